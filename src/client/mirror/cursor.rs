@@ -1,4 +1,5 @@
-//! Turns the source's batches into those of the copy.
+//! Turns batches fetched from the source into *excerpts*: runs of batches that the target appends
+//! at their original offsets.
 //!
 //! Committed records keep their bytes and their offsets. Aborted and empty batches and markers
 //! become gaps. So the copy has no transactions, and a promotion has nothing to repair.
@@ -8,7 +9,7 @@ use std::borrow::Cow;
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 
-use crate::records::Fetched;
+use crate::records::{Fetched, FetchedBatch};
 use hutong_protocol::kafka::compact;
 use hutong_protocol::kafka::mirror::{Excerpt, OFFSET_END};
 use hutong_protocol::kafka::record_batch::{BATCH_HEADER_BYTES, BatchHeader, has_old_format};
@@ -17,13 +18,13 @@ use hutong_protocol::limits::{
     ENTRY_BYTES_TARGET, PRODUCE_DECOMPRESSED_BYTES_MAX, RECORD_BATCH_BYTES_MAX,
 };
 
-/// The cure for a copy that can't be trusted to be the beginning of its source.
+/// The advice in an error message if the target's topic may not be a prefix of the source's.
 const COPY_ANEW: &str = "delete the topic at the target to have it copied anew";
 
-/// The cure if the copy may be the last one of some records.
+/// The advice in an error message if the target may hold records that the source has lost.
 pub(super) const KEEP_COPY: &str = "keep the copy with 'hutong mirror promote --force'. If you \
     delete it instead, it is copied anew, and the records that only it has are lost";
-/// The cure for a batch that can't be copied.
+/// The advice in an error message if a batch of the source can't be copied.
 pub(super) const TRIM: &str = "give up this and all earlier records of the partition, in both \
     clusters: run 'hutong topic trim' with --partition at the source, and start the mirror with \
     --skip-lost";
@@ -31,21 +32,26 @@ pub(super) const TRIM: &str = "give up this and all earlier records of the parti
 /// How far the copy of a partition has come.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Cursor {
-    /// The copy's log end, once all excerpts are written.
+    /// The partition's end offset at the target, once all batches that were taken so far are
+    /// written.
     pub end: i64,
-    /// The offset to fetch. It is behind `end` if the source begins there.
+    /// The offset to fetch next from the source. It is greater than `end` if the source has deleted
+    /// the records in between.
     pub next: i64,
     /// The `delete.retention.ms` of a compacted topic.
     pub tombstone_ms: Option<i64>,
-    /// The source hadn't compacted any tombstone that the copy needs before this time.
+    /// A time in milliseconds since 1970, before which the source can't have written a tombstone
+    /// that the target still lacks.
     pub safe_since_ms: i64,
 }
 
 impl Cursor {
-    /// The next excerpt of the copy, if the source has sent anything new.
+    /// Converts fetched batches into the next excerpt to append at the target, and advances the
+    /// cursor. Returns `None` if the source has sent nothing new.
     ///
     /// # Errors
-    /// The first batch can't be copied. An excerpt just ends before a later batch of that kind.
+    /// Fails if the first batch can't be copied. If a later batch can't, the excerpt ends before
+    /// that batch.
     pub(super) fn take(&mut self, fetched: &Fetched, now_ms: i64) -> Result<Option<Bytes>> {
         let (first, bytes) = (self.next, fetched.bytes());
         ensure!(
@@ -57,26 +63,32 @@ impl Cursor {
         if self.end == 0 {
             self.safe_since_ms = now_ms;
         }
-        let (mut excerpt, mut timestamp) = (Excerpt::new(self.end, bytes.len()), now_ms);
-        for (batch, header, is_committed) in fetched.batches() {
+        let mut excerpt = Excerpt::new(self.end, bytes.len());
+        let mut timestamp = now_ms;
+        for FetchedBatch { bytes: batch, header, is_visible } in fetched.batches() {
             let is_full = excerpt.bytes() > 0 && excerpt.bytes() + batch.len() > ENTRY_BYTES_TARGET;
-            // No checksum covers the base offset.
-            if is_full || !(self.next..fetched.end.min(OFFSET_END)).contains(&header.last_offset())
-            {
+            // No checksum covers a batch's base offset, so it is checked against the offsets that
+            // the source can have.
+            let possible_offsets = self.next..fetched.end.min(OFFSET_END);
+            if is_full || !possible_offsets.contains(&header.last_offset()) {
                 break;
             }
-            let added = self.check(batch, &header, now_ms).and_then(|()| match is_committed {
+            let added = self.check(batch, &header, now_ms).and_then(|()| match is_visible {
                 true => self.add(&mut excerpt, batch, &header),
                 false => Ok(()),
             });
             match added {
                 Err(error) if self.next == first => return Err(error),
                 Err(_) => break,
-                Ok(()) => (self.next, timestamp) = (header.last_offset() + 1, header.max_timestamp),
+                Ok(()) => {
+                    self.next = header.last_offset() + 1;
+                    timestamp = header.max_timestamp;
+                }
             }
             self.safe_since_ms = self.safe_since_ms.max(timestamp.min(now_ms));
         }
-        // A partition without records must still end where its source does.
+        // If the last offsets hold no committed record, a marker takes the last one, so that the
+        // partition has the same end offset in both clusters.
         if self.next > self.end && (self.next > first || self.next == fetched.high_watermark) {
             excerpt.add_marker(self.next - 1, timestamp);
             self.end = self.next;
@@ -119,9 +131,10 @@ impl Cursor {
             compact::end_at(batch.to_mut(), header, last);
         }
         if header.base_offset < next {
-            // The source has deleted its first records, so nobody may read them from the copy.
+            // The source has deleted the first records of this batch, so they must not be readable
+            // at the target either.
             let mut rest = Vec::new();
-            compact::retain(&batch, &mut Vec::new(), &mut rest, |it| it.offset >= next);
+            compact::retain(&batch, &mut Vec::new(), &mut rest, |record| record.offset >= next);
             batch = rest.into();
         }
         if !batch.is_empty() {
@@ -138,7 +151,8 @@ pub(super) fn damaged(offset: i64) -> String {
 
 fn last_record(batch: &[u8], header: &BatchHeader) -> Option<i64> {
     let unpacked = Unpacked::new(batch, &mut { PRODUCE_DECOMPRESSED_BYTES_MAX }).ok()?;
-    let last = unpacked.records().try_fold(-1, |_, it| it.map(|record| record.offset)).ok()?;
+    let last =
+        unpacked.records().try_fold(-1, |_, record| record.map(|record| record.offset)).ok()?;
     (header.base_offset..=header.last_offset()).contains(&last).then_some(last)
 }
 

@@ -1,7 +1,7 @@
 //! A mirror's Fetch requests.
 //!
-//! They name a topic by its id and a leader by its epoch. So they fail if the topic was made anew,
-//! or if another leader may have changed its records.
+//! A mirror's Fetch requests name a topic by its id and a leader by its epoch. So they fail if the
+//! topic was deleted and created again, or if another leader may have changed its records.
 
 use std::collections::BTreeMap;
 
@@ -11,19 +11,46 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{FetchRequest, TopicName};
 use uuid::Uuid;
 
-use super::survey::{Place, by_leader};
+use super::survey::{Location, by_leader};
 use crate::cluster::{Cluster, Key};
 use crate::connection::{ClientError, Connection, check, explained};
 use crate::records::{FETCH_BY_NAME, Fetched, undelayed};
 
-/// How many partitions a peek asks for at once, and how many bytes of each. Only the first one gets
-/// a batch that is larger, so the others are asked for again in the next way.
-const PEEKS: [(usize, i32); 3] = [(256, 16 << 10), (4, 1 << 20), (1, 1)];
+/// The size of the requests in one pass of [`peek`].
+struct PeekSize {
+    partitions: usize,
+    bytes_per_partition: i32,
+}
 
-/// A partition, and the offset to fetch.
-pub(super) type Wanted<'a> = (&'a Key, Place, i64);
+/// The passes of [`peek`]. A broker only exceeds the byte limit for the first partition of a
+/// request, so a partition whose batch didn't fit is asked for again in the next pass.
+const PEEKS: [PeekSize; 3] = [
+    PeekSize { partitions: 256, bytes_per_partition: 16 << 10 },
+    PeekSize { partitions: 4, bytes_per_partition: 1 << 20 },
+    PeekSize { partitions: 1, bytes_per_partition: 1 },
+];
 
-/// The partitions that a response may have, each with a number of the caller's.
+/// A partition to fetch from, and the offset to fetch.
+#[derive(Clone, Copy)]
+pub(super) struct Wanted<'a> {
+    pub key: &'a Key,
+    pub location: Location,
+    pub offset: i64,
+}
+
+impl Wanted<'_> {
+    fn topic(&self) -> &TopicName {
+        let (topic, _) = self.key;
+        topic
+    }
+
+    fn partition(&self) -> i32 {
+        let (_, partition) = self.key;
+        *partition
+    }
+}
+
+/// Maps the partitions of a Fetch response to their indexes in the caller's list of partitions.
 #[derive(Default)]
 pub(super) struct Expected {
     by_name: bool,
@@ -31,18 +58,20 @@ pub(super) struct Expected {
 }
 
 impl Expected {
-    /// Numbers these partitions from 0.
+    /// Indexes these partitions, by topic id if the broker supports that and by topic name
+    /// otherwise.
     pub(super) fn new(connection: &Connection, all: &[Wanted<'_>]) -> Result<Expected> {
         let by_name = connection.version::<FetchRequest>()? <= FETCH_BY_NAME
-            || all.iter().any(|(_, place, _)| place.topic_id.is_nil());
-        let keys = all.iter().map(|((name, number), place, _)| match by_name {
-            true => (Uuid::nil(), *number, name.clone()),
-            false => (place.topic_id, *number, TopicName::default()),
+            || all.iter().any(|wanted| wanted.location.topic_id.is_nil());
+        let keys = all.iter().map(|wanted| match by_name {
+            true => (Uuid::nil(), wanted.partition(), wanted.topic().clone()),
+            false => (wanted.location.topic_id, wanted.partition(), TopicName::default()),
         });
         Ok(Expected { by_name, numbers: keys.zip(0..).collect() })
     }
 
-    /// Sends a request. Returns the id of its session, and each partition with its number.
+    /// Sends a Fetch request. Returns the id of the fetch session, and the data of each partition
+    /// by its index.
     pub(super) fn fetch(
         &self,
         connection: &mut Connection,
@@ -61,37 +90,42 @@ impl Expected {
     }
 }
 
-/// A request for committed records that doesn't wait, with so many bytes for each partition.
+/// Builds a Fetch request for committed records that doesn't wait, with a limit of `bytes` for each
+/// partition.
 pub(super) fn request(wanted: &[Wanted<'_>], bytes: i32) -> FetchRequest {
-    let topics = wanted.chunk_by(|a, b| a.0.0 == b.0.0).map(|own| {
-        let partitions = own.iter().map(|((_, number), place, offset)| {
+    let topics = wanted.chunk_by(|left, right| left.topic() == right.topic()).map(|own| {
+        let partitions = own.iter().map(|wanted| {
             FetchPartition::default()
-                .with_partition(*number)
-                .with_current_leader_epoch(place.epoch)
-                .with_fetch_offset(*offset)
+                .with_partition(wanted.partition())
+                .with_current_leader_epoch(wanted.location.epoch)
+                .with_fetch_offset(wanted.offset)
                 .with_partition_max_bytes(bytes)
         });
-        let ((name, _), place, _) = own[0];
-        let topic = FetchTopic::default().with_topic(name.clone()).with_topic_id(place.topic_id);
+        let topic = FetchTopic::default()
+            .with_topic(own[0].topic().clone())
+            .with_topic_id(own[0].location.topic_id);
         topic.with_partitions(partitions.collect())
     });
     let request = FetchRequest::default().with_min_bytes(1).with_isolation_level(1);
     undelayed(request.with_topics(topics.collect()))
 }
 
-/// Shows `visit` at least one batch of each partition, unless that has none to give. Each comes
-/// with the number that the caller gave it.
+/// Fetches at least one batch of each partition, unless the partition has none at that offset.
+/// Calls `visit` with the index that the caller gave the partition, and the fetched data or an
+/// error.
 pub(super) fn peek(
     cluster: &mut Cluster,
     wanted: Vec<(usize, Wanted<'_>)>,
     visit: &mut dyn FnMut(usize, Result<&Fetched, String>),
 ) {
-    for (leader, mut left) in by_leader(wanted.into_iter().map(|it| (it.1.1.leader, it))) {
+    let wanted =
+        wanted.into_iter().map(|(number, wanted)| (wanted.location.leader, (number, wanted)));
+    for (leader, mut left) in by_leader(wanted) {
         // A broker that has failed isn't waited for again.
         let mut failure = None;
-        for (count, bytes) in PEEKS {
+        for PeekSize { partitions: count, bytes_per_partition: bytes } in PEEKS {
             for some in std::mem::take(&mut left).chunks(count) {
-                let asked = Vec::from_iter(some.iter().map(|it| it.1));
+                let asked = Vec::from_iter(some.iter().map(|(_, wanted)| *wanted));
                 let mut told = failure.clone().map_or(Ok(()), Err).and_then(|()| {
                     peek_once(cluster, leader, &asked, bytes).map_err(|error| {
                         // One huge batch must not hold up the other partitions.
@@ -105,10 +139,15 @@ pub(super) fn peek(
                     let data = told.as_mut().map_err(|why| why.clone()).and_then(|all| {
                         all.remove(&at).ok_or("its leader leaves it out of its answer".into())
                     });
-                    match data.map(|data| Fetched::new(data, wanted.2, true)) {
-                        Ok(it) if !it.code.is_none() => visit(number, Err(explained(it.code.0))),
-                        Ok(it) if it.batches().next().is_some() || it.from >= it.end => {
-                            visit(number, Ok(&it));
+                    match data.map(|data| Fetched::new(data, wanted.offset, true)) {
+                        Ok(fetched) if !fetched.code.is_none() => {
+                            visit(number, Err(explained(fetched.code.0)))
+                        }
+                        Ok(fetched)
+                            if fetched.batches().next().is_some()
+                                || fetched.from >= fetched.end =>
+                        {
+                            visit(number, Ok(&fetched));
                         }
                         _ if count > 1 => left.push((number, wanted)),
                         last => visit(number, last.as_ref().map_err(Clone::clone)),
@@ -126,5 +165,7 @@ fn peek_once(
     bytes: i32,
 ) -> Result<BTreeMap<usize, PartitionData>> {
     let connection = cluster.broker(leader)?;
-    Ok(Expected::new(connection, wanted)?.fetch(connection, &request(wanted, bytes))?.1)
+    let expected = Expected::new(connection, wanted)?;
+    let (_session_id, partitions) = expected.fetch(connection, &request(wanted, bytes))?;
+    Ok(partitions)
 }

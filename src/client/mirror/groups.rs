@@ -1,8 +1,10 @@
-//! Copies the places and the settings of groups. A *place* is a committed offset, or a queue.
+//! Copies the positions and the settings of groups. A group's position in a partition, which
+//! messages call its *place*, is a committed offset, or the state of a share group's queue.
 //!
-//! The offsets are read first, then the source's ends. They are committed once the copies have
-//! reached those. So no offset lies past its partition's end, and no program's input is marked as
-//! done while its output is still missing.
+//! A mirror first reads the groups' offsets, and then the end offsets of the source's partitions.
+//! It commits the groups' offsets at the target once the records up to those ends are copied. So no
+//! offset lies past its partition's end, and no program's input is marked as done while its output
+//! is still missing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -12,8 +14,8 @@ use kafka_protocol::messages::TopicName;
 use kafka_protocol::protocol::StrBytes;
 
 use super::queues;
+use super::relation::{Relation, judge};
 use super::survey::{Pair, by_leader, remembers};
-use super::verdict::{Verdict, judge};
 use crate::cluster::{Cluster, Key};
 use crate::connection::{code_of, is_denial};
 use crate::group::coordinator::{Commit, Commits, commits_of};
@@ -27,71 +29,88 @@ use hutong_protocol::kafka::mirror_fields::Image;
 /// A consumer group or a share group.
 #[derive(Debug, Default)]
 pub struct Group {
-    /// The protocol that it uses.
+    /// The group's type as ListGroups names it, in lower case: classic, consumer, share or streams.
     pub kind: String,
     pub has_members: bool,
-    /// Whether it is a consumer group that has ever had some.
+    /// Whether the group is a consumer group that has ever had members.
     had_members: bool,
-    /// Whether the user lacks the right to see its offsets.
+    /// Whether the mirror's user lacks the right to see the group's offsets.
     pub is_hidden: bool,
-    /// The topics that it reads.
+    /// The topics that the group reads.
     pub topics: BTreeSet<TopicName>,
     pub places: BTreeMap<Key, Image>,
-    /// The partitions whose places wait for a transaction or for a leader.
+    /// The partitions in which the group's position isn't known, because a transaction is open or
+    /// the leader doesn't answer.
     pub unsettled: BTreeSet<Key>,
     metadata: BTreeMap<Key, StrBytes>,
-    /// If the cluster only tells where its queues start, the lags that are known.
+    /// A share group's known lag in each partition, if the cluster only reports the start offsets
+    /// of its queues, as Kafka does. `None` if the whole state is known.
     pub lags: Option<BTreeMap<Key, i64>>,
 }
 
 /// Groups by their ids.
 pub type Groups = BTreeMap<String, Group>;
 
-/// The partitions that count, each with its offsets at the source.
+/// The partitions in which groups are compared or copied, each with its range of offsets.
 pub type Bounds = BTreeMap<Key, Range<i64>>;
+
+/// The position that a group should get in one partition of the target.
+struct PositionToCopy {
+    position: Image,
+    /// How many records that the group has finished at the source may be delivered again.
+    repeats: i64,
+}
 
 impl Group {
     fn take(&mut self, commits: Commits) {
         for (key, Commit { offset, metadata, copied }) in commits.offsets {
             let place = Image {
-                copied: copied.map(|it| it as u64),
-                has_run: copied.map_or(self.had_members, |it| offset > it),
-                is_reset: copied.is_some_and(|it| offset < it),
+                copied: copied.map(|copied| copied as u64),
+                has_run: copied.map_or(self.had_members, |copied| offset > copied),
+                is_reset: copied.is_some_and(|copied| offset < copied),
                 ..Image::at(offset)
             };
             self.places.insert(key.clone(), place);
             self.metadata.insert(key, metadata);
         }
         self.unsettled.extend(commits.unstable);
-        self.topics.extend(self.places.keys().chain(&self.unsettled).map(|key| key.0.clone()));
+        self.topics
+            .extend(self.places.keys().chain(&self.unsettled).map(|(topic, _)| topic.clone()));
     }
 
-    /// Whether a group of the target is at work there.
+    /// Whether a group of the target is in use there: it has members, has committed, or was reset.
     fn has_moved(&self) -> bool {
-        self.has_members || self.places.values().any(|it| it.has_run || it.is_reset)
+        self.has_members
+            || self.places.values().any(|position| position.has_run || position.is_reset)
     }
 
-    /// Whether it reads the topic of one of these partitions.
+    /// Whether the group reads the topic of one of the partitions in `bounds`.
     pub fn reads(&self, bounds: &Bounds) -> bool {
-        self.topics.iter().any(|it| bounds.range(of_topic(it)).next().is_some())
+        self.topics.iter().any(|topic| bounds.range(of_topic(topic)).next().is_some())
     }
 
-    /// The place that the target should get in a partition, and how many finished records that may
-    /// forget. A target that `remembers` takes whole queues.
-    fn to_copy(&self, key: &Key, offsets: &Range<i64>, remembers: bool) -> Option<(Image, i64)> {
-        let Some(place) = self.places.get(key) else {
-            // A queue reads a partition that was added to its topic from the start.
-            self.lags.as_ref().and(self.places.range(of_topic(&key.0)).next())?;
-            return Some((Image { print: 0, ..Image::at(offsets.start) }, 0));
+    /// Returns the position that the target should get for this group of the source in a partition.
+    /// A target that `remembers` (feature level 4) takes the whole state of a queue, and an older
+    /// one only its start offset.
+    fn to_copy(&self, key: &Key, offsets: &Range<i64>, remembers: bool) -> Option<PositionToCopy> {
+        let Some(position) = self.places.get(key) else {
+            // A share group reads a partition that was added to its topic from the start.
+            let (topic, _) = key;
+            let reads_topic = self.places.range(of_topic(topic)).next().is_some();
+            if self.lags.is_none() || !reads_topic {
+                return None;
+            }
+            let position = Image { print: 0, ..Image::at(offsets.start) };
+            return Some(PositionToCopy { position, repeats: 0 });
         };
-        if remembers && !place.lanes.is_empty() && place.seen <= offsets.end {
-            return Some((place.clone(), 0));
+        if remembers && !position.lanes.is_empty() && position.seen <= offsets.end {
+            return Some(PositionToCopy { position: position.clone(), repeats: 0 });
         }
-        let start = place.start.min(offsets.end);
-        let finished = self.lags.as_ref().map_or(place.finished, |lags| {
+        let start = position.start.min(offsets.end);
+        let repeats = self.lags.as_ref().map_or(position.finished, |lags| {
             (offsets.end - start - lags.get(key).unwrap_or(&0)).max(0)
         });
-        Some((Image::at(start), finished))
+        Some(PositionToCopy { position: Image::at(start), repeats })
     }
 }
 
@@ -99,7 +118,8 @@ fn of_topic(name: &TopicName) -> Range<Key> {
     (name.clone(), 0)..(name.clone(), i32::MAX)
 }
 
-/// The wanted groups of a cluster, with their stable offsets.
+/// Reads the groups of a cluster for which `is_wanted` is true, with the offsets that no open
+/// transaction can change.
 pub fn read(cluster: &mut Cluster, is_wanted: &dyn Fn(&str) -> bool) -> Result<Groups> {
     let note = |id: &str, group: &mut Group, read: Result<()>| {
         group.is_hidden = read.as_ref().is_err_and(|why| code_of(why).is_some_and(is_denial));
@@ -107,7 +127,7 @@ pub fn read(cluster: &mut Cluster, is_wanted: &dyn Fn(&str) -> bool) -> Result<G
     };
     let (mut all, mut consumers) = (Groups::new(), Vec::new());
     let listed = groups_of_all(cluster, Filter::default())?;
-    for (broker, listed) in listed.into_iter().filter(|(_, it)| is_wanted(&it.group_id)) {
+    for (broker, listed) in listed.into_iter().filter(|(_, listed)| is_wanted(&listed.group_id)) {
         let (id, kind) = (listed.group_id.to_string(), listed.group_type.to_lowercase());
         let mut group =
             Group { kind, has_members: has_members(&listed.group_state), ..Group::default() };
@@ -124,7 +144,7 @@ pub fn read(cluster: &mut Cluster, is_wanted: &dyn Fn(&str) -> bool) -> Result<G
         for some in ids.chunks(GROUPS_PER_REQUEST) {
             for (id, commits) in commits_of(cluster, broker, some, true)? {
                 let Some(group) = all.get_mut(&id) else { continue };
-                let read = commits.map(|it| group.take(it));
+                let read = commits.map(|commits| group.take(commits));
                 note(&id, group, read)?;
             }
         }
@@ -132,9 +152,9 @@ pub fn read(cluster: &mut Cluster, is_wanted: &dyn Fn(&str) -> bool) -> Result<G
     Ok(all)
 }
 
-/// A sentence for each group whose offsets the source hides.
+/// Returns a message for each group whose offsets the mirror's user may not see at the source.
 pub fn hidden(groups: &Groups) -> Vec<String> {
-    let ids = groups.iter().filter(|(_, it)| it.is_hidden).map(|(id, _)| id);
+    let ids = groups.iter().filter(|(_, group)| group.is_hidden).map(|(id, _)| id);
     ids.map(|id| format!("group {id} is left behind: the source's user lacks DESCRIBE")).collect()
 }
 
@@ -142,27 +162,36 @@ pub fn hidden(groups: &Groups) -> Vec<String> {
 #[derive(Debug, Default)]
 pub struct Sides {
     pub source: Groups,
-    /// These were read first. So no mirror has brought a place here that is newer than `source`'s.
+    /// The target's groups. They are read before the source's, so no other mirror can have copied a
+    /// position that is newer than those in `source`.
     pub target: Groups,
     /// Whether the target remembers what was copied.
     pub remembers: bool,
 }
 
-/// A group's two places in a partition.
+/// The comparison of a group's positions at the source and at the target, in one partition.
 #[derive(Debug)]
 pub struct Compared {
     pub key: Key,
-    pub verdict: Verdict,
-    /// The source's place, as it can be copied.
+    pub relation: Relation,
+    /// The group's position at the source, in the form in which the target can take it.
     pub source: Option<Image>,
     /// Where the group starts at the target.
     pub target: Option<i64>,
-    /// How many finished records that copy may forget.
+    /// How many finished records of a share group may be delivered again if `source` is copied.
     pub repeats: i64,
 }
 
+impl Compared {
+    /// The topic of the compared partition.
+    pub fn topic(&self) -> &TopicName {
+        let (topic, _) = &self.key;
+        topic
+    }
+}
+
 impl Sides {
-    /// Reads the wanted groups.
+    /// Reads the groups of both clusters for which `is_wanted` is true.
     pub fn read(pair: &mut Pair, is_wanted: &dyn Fn(&str) -> bool) -> Result<Sides> {
         let failed = |side| format!("can't read the groups of the {side}");
         let target = read(&mut pair.target, is_wanted).with_context(|| failed("target"))?;
@@ -170,43 +199,50 @@ impl Sides {
         Ok(Sides { source, target, remembers: remembers(&mut pair.target)? })
     }
 
-    /// Compares the places of a group that both sides tell.
+    /// Compares a group's positions at the source and at the target, in each partition of `bounds`
+    /// where both are known.
     pub fn compare(&self, id: &str, bounds: &Bounds) -> Vec<Compared> {
         self.compare_with(id, self.target.get(id).unwrap_or(&Group::default()), bounds)
     }
 
     fn compare_with(&self, id: &str, here: &Group, bounds: &Bounds) -> Vec<Compared> {
-        let (none, is_used) = (Group::default(), here.had_members || here.has_moved());
+        let none = Group::default();
         let there = self.source.get(id).unwrap_or(&none);
-        let is_other = !here.kind.is_empty() && (here.kind == SHARE) != (there.kind == SHARE);
-        let all = there.topics.union(&here.topics).flat_map(|it| bounds.range(of_topic(it)));
-        let is_known =
-            |key| !there.is_hidden && [there, here].iter().all(|it| !it.unsettled.contains(key));
+        let is_used = here.had_members || here.has_moved();
+        let is_other_kind = !here.kind.is_empty() && (here.kind == SHARE) != (there.kind == SHARE);
+        let all = there.topics.union(&here.topics).flat_map(|topic| bounds.range(of_topic(topic)));
+        let is_known = |key| {
+            !there.is_hidden && !there.unsettled.contains(key) && !here.unsettled.contains(key)
+        };
         let each = all.filter(|(key, _)| is_known(*key)).filter_map(|(key, offsets)| {
-            let (source, repeats) = there.to_copy(key, offsets, self.remembers).unzip();
+            let to_copy = there.to_copy(key, offsets, self.remembers);
+            let repeats = to_copy.as_ref().map_or(0, |to_copy| to_copy.repeats);
+            let source = to_copy.map(|to_copy| to_copy.position);
             let target = here.places.get(key);
-            let verdict = match source.as_ref().map(|it| judge(it, target, offsets.start)) {
-                None if target?.copied.is_some() && !is_used => Verdict::Dropped,
-                None => Verdict::Moved,
-                Some(_) if is_other => Verdict::Disputed,
-                Some(Verdict::Outdated) if here.has_members => Verdict::InUse,
-                Some(verdict) => verdict,
+            let relation = match source.as_ref().map(|source| judge(source, target, offsets.start))
+            {
+                None if target?.copied.is_some() && !is_used => Relation::Dropped,
+                None => Relation::Moved,
+                Some(_) if is_other_kind => Relation::Disputed,
+                Some(Relation::Outdated) if here.has_members => Relation::InUse,
+                Some(relation) => relation,
             };
-            let (target, repeats) = (target.map(|it| it.start), repeats.unwrap_or(0));
-            Some(Compared { key: key.clone(), verdict, source, target, repeats })
+            let target = target.map(|position| position.start);
+            Some(Compared { key: key.clone(), relation, source, target, repeats })
         });
         each.collect()
     }
 
-    /// Copies the places that are outdated. If it `renews`, it also commits equal offsets again, so
-    /// that they don't expire. Returns the result for each group: whether nothing is left over.
+    /// Copies the group positions that are outdated at the target. With `renews`, equal offsets are
+    /// committed again, so that they don't expire. Returns each group's id, and whether all its
+    /// positions are now up to date.
     pub fn copy(
         &self,
         target: &mut Cluster,
         bounds: &Bounds,
         renews: bool,
     ) -> Result<Vec<(&str, Result<bool>)>> {
-        let is_wanted = |id: &str| self.source.get(id).is_some_and(|it| it.reads(bounds));
+        let is_wanted = |id: &str| self.source.get(id).is_some_and(|group| group.reads(bounds));
         let now = read(target, &is_wanted).context("can't read the groups of the target")?;
         let none = Group::default();
         let each = self.source.keys().filter(|id| is_wanted(id)).map(|id| {
@@ -227,44 +263,48 @@ impl Sides {
         ensure!(!here.is_hidden, "the target's user lacks READ on the group");
         let (there, mut new) = (&self.source[id], Vec::new());
         let mut is_whole = !here.unsettled.iter().any(|key| bounds.contains_key(key));
-        for Compared { key, verdict, source, .. } in self.compare_with(id, here, bounds) {
+        for Compared { key, relation, source, .. } in self.compare_with(id, here, bounds) {
             let (Some(source), old) = (source, here.places.get(&key)) else { continue };
-            // Another mirror may have brought a newer place meanwhile.
-            let is_still = old == self.target.get(id).and_then(|it| it.places.get(&key));
+            // Another mirror may have copied a newer position since the groups were read.
+            let is_still = old == self.target.get(id).and_then(|group| group.places.get(&key));
             let is_exact =
-                old.is_some_and(|it| it.print == source.print && it.copied == Some(it.print));
+                old.is_some_and(|old| old.print == source.print && old.copied == Some(old.print));
             let is_renewed = there.kind != SHARE || self.remembers && !is_exact;
-            match verdict {
-                Verdict::Outdated if is_still => new.push((key, source)),
-                Verdict::Same if renews && is_renewed && !here.has_members => {
+            match relation {
+                Relation::Outdated if is_still => new.push((key, source)),
+                Relation::Same if renews && is_renewed && !here.has_members => {
                     new.push((key, source))
                 }
-                _ => is_whole &= verdict < Verdict::Outdated,
+                _ => is_whole &= relation < Relation::Outdated,
             }
         }
         if new.is_empty() {
             return Ok(is_whole);
         } else if there.kind != SHARE {
-            let commits = new.iter().map(|(key, it)| {
+            let commits = new.iter().map(|(key, position)| {
                 let metadata = there.metadata[key].clone();
-                (key, Commit { offset: it.start, metadata, copied: Some(it.start) })
+                (key, Commit { offset: position.start, metadata, copied: Some(position.start) })
             });
             commit_all(target, id, commits.collect())?;
         } else if self.remembers {
             queues::write(target, id, here, new)?;
         } else {
-            alter_starts(target, id, &new.into_iter().map(|(key, it)| (key, it.start)).collect())?;
+            alter_starts(
+                target,
+                id,
+                &new.into_iter().map(|(key, position)| (key, position.start)).collect(),
+            )?;
         }
         Ok(is_whole)
     }
 }
 
-/// Copies the settings that the groups of these partitions have of their own, unless they have
-/// moved. Returns a sentence for each that is left behind.
+/// Copies the group-level settings of the groups that read these partitions, except for groups that
+/// are already in use at the target. Returns a message for each setting that can't be copied.
 pub fn copy_settings(pair: &mut Pair, sides: &Sides, bounds: &Bounds) -> Result<Vec<String>> {
-    let wanted = sides.source.iter().filter(|(id, it)| {
+    let wanted = sides.source.iter().filter(|(id, group)| {
         let has_moved = sides.target.get(*id).is_some_and(Group::has_moved);
-        [SHARE, "consumer"].contains(&it.kind.as_str()) && it.reads(bounds) && !has_moved
+        [SHARE, "consumer"].contains(&group.kind.as_str()) && group.reads(bounds) && !has_moved
     });
     let ids = Vec::from_iter(wanted.map(|(id, _)| Of::Group(id)));
     let mut notes = Vec::new();
@@ -272,9 +312,12 @@ pub fn copy_settings(pair: &mut Pair, sides: &Sides, bounds: &Bounds) -> Result<
         let mut copies = values(&mut pair.target, some, None)?;
         for (id, source) in values(&mut pair.source, some, None)? {
             let copy = copies.remove(&id).and_then(Result::ok).unwrap_or_default();
-            let why = source.as_ref().err();
-            notes.extend(why.map(|why| format!("the settings of group {id} are unknown: {why}")));
-            for own in source.iter().flatten().filter(|it| it.config_source == SOURCE_GROUP) {
+            if let Err(why) = &source {
+                notes.push(format!("the settings of group {id} are unknown: {why}"));
+            }
+            for own in
+                source.iter().flatten().filter(|setting| setting.config_source == SOURCE_GROUP)
+            {
                 let (name, value) = (own.name.as_str(), own.value.as_deref());
                 if value_of(&copy, name) != value
                     && let Err(why) = alter(&mut pair.target, Of::Group(&id), [(name, value)])

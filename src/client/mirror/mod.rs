@@ -1,7 +1,9 @@
 //! Copies topics from any Kafka cluster to Hutong, with their offsets.
 //!
-//! To the *source* a mirror is a consumer of committed records. It keeps no state: the ends of the
-//! *copies* on the *target* say where to go on.
+//! A mirror reads committed records from the *source* cluster like a consumer, and writes them to
+//! topics of the same names in the *target* cluster, the *copies*. It stores no state of its own:
+//! the end offsets of the copies say where to go on. A *promotion* ends the mirroring of a topic,
+//! and opens its copy to producers.
 //!
 //! - `survey`: the topics of both clusters, and the ends of their partitions
 //! - `settings`: creates the copies, and keeps their settings like the source's
@@ -10,12 +12,12 @@
 //! - `audit`: finds out whether the copy of a partition may go on
 //! - `stream`, `reader`, `writer`: the threads that carry the records
 //! - `partitions`: gives each partition a stream, and a new one after a failure
-//! - `groups`, `queues`: read the places of groups, and copy them
-//! - `verdict`: decides whose place counts, the source's or the target's
+//! - `groups`, `queues`: read the positions of consumer groups and share groups, and copy them
+//! - `relation`: decides whether the source's or the target's position of a group wins
 //! - `access`, `receipts`: compare and copy ACLs and quotas, each only once
 //! - `expiry`: finds the records that retention will delete after a promotion
-//! - `notes`: tells the user of each trouble once
-//! - `run`: drives all of these
+//! - `notes`: prints each warning only once
+//! - `run`: the main loop of a running mirror
 
 pub mod access;
 pub mod audit;
@@ -28,9 +30,9 @@ mod partitions;
 mod queues;
 mod reader;
 mod receipts;
+pub mod relation;
 pub mod run;
 pub mod settings;
 mod stream;
 pub mod survey;
-pub mod verdict;
 pub mod writer;

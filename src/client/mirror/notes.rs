@@ -1,9 +1,9 @@
-//! Tells the user of each trouble once, although a mirror meets it in every round.
+//! Prints each warning of a running mirror only once, although its cause comes up in every round.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// A trouble that wasn't met for this long counts as new.
+/// A warning whose cause hasn't come up for this long is printed again the next time.
 const MEMORY: Duration = Duration::from_secs(600);
 
 pub(super) struct Notes {
@@ -20,21 +20,23 @@ impl Notes {
         self.tell_as(line.clone(), || line);
     }
 
-    /// Tells one line for all that have the same cause.
+    /// Prints a warning, unless one with the same `cause` was printed recently.
     pub(super) fn tell_as(&mut self, cause: String, line: impl FnOnce() -> String) {
         if self.last_met.insert(cause, Instant::now()).is_none() {
             (self.say)(&line());
         }
     }
 
-    /// Tells of a failure, and goes on without the result.
-    pub(super) fn bear<T>(&mut self, result: anyhow::Result<T>) -> Option<T> {
+    /// Returns the value of a result. An error is printed as a warning instead.
+    pub(super) fn ok_or_warn<T>(&mut self, result: anyhow::Result<T>) -> Option<T> {
         result.map_err(|error| self.tell(format!("{error:#}"))).ok()
     }
 
-    /// Tells these lines, or the failure.
+    /// Prints each of these lines as a warning, or the error if there is one.
     pub(super) fn tell_all(&mut self, lines: anyhow::Result<Vec<String>>) {
-        self.bear(lines).into_iter().flatten().for_each(|line| self.tell(line));
+        for line in self.ok_or_warn(lines).unwrap_or_default() {
+            self.tell(line);
+        }
     }
 
     pub(super) fn forget_old(&mut self) {

@@ -1,4 +1,5 @@
-//! The partitions of a running mirror. It audits those without a stream, and gives them one.
+//! The partitions of a running mirror. A partition that isn't being copied is audited, and then
+//! gets a *stream*, which carries its records from a reader thread to a writer thread.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -9,37 +10,46 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use uuid::Uuid;
 
-use super::audit::{Sound, Trouble, audit};
+use super::audit::{Obstacle, Verified, audit};
 use super::notes::Notes;
-use super::reader::{self, Lane};
+use super::reader::{self, Feed};
 use super::stream::{Flow, Load, Stream};
 use super::survey::{DatedEnd, Ends, Pair, Part};
 use super::writer;
 use crate::cluster::{Cluster, Dialer, Key};
 use crate::connection::Endpoint;
 
-/// The backoff doubles from the first of these to the second.
-const BACKOFF: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
-/// A stream that has lasted this long ends a row of failures.
+/// The wait after a partition's first failure. It doubles with each further failure in a row.
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
+/// The longest wait between two attempts to copy a partition.
+const BACKOFF_MAX: Duration = Duration::from_secs(5);
+/// If a partition was copied for this long without a failure, its count of failures starts again at
+/// 0.
 const STEADY: Duration = Duration::from_secs(20);
-/// Fewer failures in a row, as in an election, aren't worth a line.
+/// Up to this many failures of a partition in a row print no warning, since a leader election
+/// causes a few.
 const SILENT_FAILURES: u32 = 4;
 
 enum State {
-    /// It is audited at this time.
+    /// The partition isn't being copied, and is audited again at this time.
     Waits(Instant),
-    /// It has had this stream since then.
-    Flows(Arc<Stream>, Instant),
+    /// The partition is being copied by this stream.
+    Flows {
+        stream: Arc<Stream>,
+        since: Instant,
+    },
     Stopped,
 }
 
 /// The result of a partition's last audit.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Verdict {
+enum LastAudit {
     Unknown,
-    /// Its stream may have lost against another mirror since.
-    Sound,
-    /// It stops if a second audit agrees. A deposed leader may have misled the first.
+    /// The audit has passed. The stream may have failed since, for example because a second mirror
+    /// has written the same records first.
+    Passed,
+    /// The audit has found a permanent obstacle. The partition only stops if a second audit agrees,
+    /// since a deposed leader may have misled the first.
     Suspect,
 }
 
@@ -48,57 +58,70 @@ pub(super) struct Slot {
     copy_id: Option<Uuid>,
     state: State,
     failures: u32,
-    verdict: Verdict,
-    /// An end of the source that the copy hasn't reached.
+    last_audit: LastAudit,
+    /// An end offset of the source that the copy hasn't reached yet, with the time at which it was
+    /// read.
     goal: Option<DatedEnd>,
-    /// The last one that it has reached. The time is 0 until there is one.
+    /// The latest end offset of the source that the copy has reached. Its time is 0 until there is
+    /// one.
     pub reached: DatedEnd,
-    /// How many offsets were left to copy at the last look.
+    /// How many offsets were left to copy when the end offsets were last read.
     pub lag: i64,
 }
 
 pub(super) struct Partitions {
     pub slots: BTreeMap<Key, Slot>,
     pub flow: Arc<Flow>,
-    readers: Threads<Lane>,
+    readers: Threads<Feed>,
     writers: Threads<Load>,
 }
 
-/// A thread for each broker.
+/// The reader threads or the writer threads of a mirror, one for each broker.
 struct Threads<T> {
-    queues: BTreeMap<i32, (Endpoint, Sender<T>)>,
+    by_broker: BTreeMap<i32, Worker<T>>,
     work: fn(&Dialer, &Receiver<T>, &Arc<Flow>),
+}
+
+/// A thread that talks to one broker, and the queue through which it gets its work.
+struct Worker<T> {
+    broker_at: Endpoint,
+    queue: Sender<T>,
 }
 
 impl<T: Send + 'static> Threads<T> {
     fn of(&mut self, cluster: &Cluster, broker: i32, flow: &Arc<Flow>) -> Result<&Sender<T>> {
         let dialer = cluster.dialer(broker)?;
-        if self.queues.get(&broker).is_none_or(|(at, _)| *at != dialer.at) {
-            let ((sender, queue), at) = (channel(), dialer.at.clone());
-            let (work, flow) = (self.work, flow.clone());
+        if self.by_broker.get(&broker).is_none_or(|worker| worker.broker_at != dialer.at) {
+            let (sender, queue) = channel();
+            let broker_at = dialer.at.clone();
+            let work = self.work;
+            let flow = flow.clone();
             let thread = std::thread::Builder::new().spawn(move || work(&dialer, &queue, &flow));
             thread.context("can't start a thread")?;
-            self.queues.insert(broker, (at, sender));
+            self.by_broker.insert(broker, Worker { broker_at, queue: sender });
         }
-        Ok(&self.queues[&broker].1)
+        Ok(&self.by_broker[&broker].queue)
     }
 }
 
 impl Partitions {
     pub(super) fn new(flow: Flow) -> Partitions {
-        let readers = Threads { queues: BTreeMap::new(), work: reader::run };
-        let writers = Threads { queues: BTreeMap::new(), work: writer::run };
+        let readers = Threads { by_broker: BTreeMap::new(), work: reader::run };
+        let writers = Threads { by_broker: BTreeMap::new(), work: writer::run };
         Partitions { slots: BTreeMap::new(), flow: flow.into(), readers, writers }
     }
 
-    /// Notes the streams that have ended. Returns whether an audit is due.
+    /// Schedules a new audit for each partition whose stream has ended. Returns whether any audit
+    /// is due now.
     pub(super) fn collect(&mut self, notes: &mut Notes) -> bool {
         let (now, mut is_due) = (Instant::now(), false);
         for slot in self.slots.values_mut() {
-            if let State::Flows(stream, since) = &slot.state
+            if let State::Flows { stream, since } = &slot.state
                 && let Some(why) = stream.ended.get().cloned()
             {
-                slot.failures *= u32::from(now - *since < STEADY);
+                if now - *since >= STEADY {
+                    slot.failures = 0;
+                }
                 slot.fail(&stream.part.clone(), why, notes);
             }
             is_due |= slot.is_due(now);
@@ -106,18 +129,20 @@ impl Partitions {
         is_due
     }
 
-    /// Makes these its partitions. Returns whether it has dropped any.
+    /// Replaces the set of mirrored partitions, and keeps the state of those that stay. Returns
+    /// whether any partition was dropped, or belongs to a topic that was created again.
     pub(super) fn follow(&mut self, parts: &[&Part]) -> bool {
         let (mut old, mut has_dropped) = (std::mem::take(&mut self.slots), false);
         self.slots = BTreeMap::from_iter(parts.iter().map(|part| {
-            let (copy_id, mut slot) = (part.copy.map(|it| it.topic_id), old.remove(&part.key));
-            has_dropped |= slot.take_if(|it| it.copy_id != copy_id).is_some();
+            let copy_id = part.copy.map(|location| location.topic_id);
+            let mut slot = old.remove(&part.key);
+            has_dropped |= slot.take_if(|slot| slot.copy_id != copy_id).is_some();
             (part.key.clone(), slot.unwrap_or_else(|| Slot::new(copy_id)))
         }));
         has_dropped || !old.is_empty()
     }
 
-    /// Audits those of its partitions that are due.
+    /// Audits the partitions whose audit is due, and starts a stream for each one that passes.
     pub(super) fn start(
         &mut self,
         pair: &mut Pair,
@@ -127,43 +152,50 @@ impl Partitions {
     ) {
         let now = Instant::now();
         let due = Vec::from_iter(parts.iter().filter_map(|&part| {
-            let slot = self.slots.get(&part.key).filter(|it| it.is_due(now))?;
+            let slot = self.slots.get(&part.key).filter(|slot| slot.is_due(now))?;
             Some(Part { reached: slot.reached, ..part.clone() })
         }));
         for (part, finding) in due.iter().zip(audit(pair, &Vec::from_iter(&due), skips_lost)) {
-            let begun = finding.and_then(|sound| {
-                sound.lost.iter().for_each(|lost| notes.tell(format!("{part}: {lost}")));
-                self.begin(pair, part, &sound).map_err(|why| Trouble::Waits(format!("{why:#}")))
+            let begun = finding.and_then(|verified| {
+                if let Some(lost) = &verified.lost {
+                    notes.tell(format!("{part}: {lost}"));
+                }
+                self.begin(pair, part, &verified).map_err(|why| Obstacle::Waits(format!("{why:#}")))
             });
             let Some(slot) = self.slots.get_mut(&part.key) else { continue };
             match begun {
                 Ok(stream) => {
-                    (slot.state, slot.verdict) = (State::Flows(stream, now), Verdict::Sound)
+                    slot.state = State::Flows { stream, since: now };
+                    slot.last_audit = LastAudit::Passed;
                 }
-                Err(Trouble::Stopped(why)) if slot.verdict == Verdict::Suspect => {
+                Err(Obstacle::Stopped(why)) if slot.last_audit == LastAudit::Suspect => {
                     notes.tell(format!("{part} has stopped: {why}"));
                     slot.state = State::Stopped;
                 }
-                Err(Trouble::Stopped(_)) => {
-                    let again = State::Waits(Instant::now() + Duration::from_secs(1));
-                    (slot.state, slot.verdict) = (again, Verdict::Suspect);
+                Err(Obstacle::Stopped(_)) => {
+                    slot.state = State::Waits(Instant::now() + Duration::from_secs(1));
+                    slot.last_audit = LastAudit::Suspect;
                 }
-                Err(Trouble::Waits(why)) => {
-                    slot.verdict = Verdict::Unknown;
+                Err(Obstacle::Waits(why)) => {
+                    slot.last_audit = LastAudit::Unknown;
                     slot.fail(part, why, notes);
                 }
             }
         }
     }
 
-    fn begin(&mut self, pair: &Pair, part: &Part, sound: &Sound) -> Result<Arc<Stream>> {
+    fn begin(&mut self, pair: &Pair, part: &Part, verified: &Verified) -> Result<Arc<Stream>> {
         let leader = part.copy.context("it has no copy")?.leader;
         let writer = self.writers.of(&pair.target, leader, &self.flow)?.clone();
         let reader = self.readers.of(&pair.source, part.source.leader, &self.flow)?;
-        let (part, written, ended) = (part.clone(), sound.ends.end.into(), OnceLock::new());
-        let stream = Arc::new(Stream { part, written, complete_at_ms: 0.into(), ended });
-        let lane = Lane { stream: stream.clone(), cursor: sound.cursor, writer };
-        ensure!(reader.send(lane).is_ok(), "its reader has ended");
+        let stream = Arc::new(Stream {
+            part: part.clone(),
+            written: verified.ends.end.into(),
+            complete_at_ms: 0.into(),
+            ended: OnceLock::new(),
+        });
+        let feed = Feed { stream: stream.clone(), cursor: verified.cursor, writer };
+        ensure!(reader.send(feed).is_ok(), "its reader has ended");
         Ok(stream)
     }
 }
@@ -175,7 +207,7 @@ impl Slot {
             copy_id,
             state,
             failures: 0,
-            verdict: Verdict::Unknown,
+            last_audit: LastAudit::Unknown,
             goal: None,
             reached: DatedEnd::default(),
             lag: 0,
@@ -191,11 +223,11 @@ impl Slot {
     }
 
     pub(super) fn flows(&self) -> bool {
-        matches!(&self.state, State::Flows(stream, _) if stream.goes_on())
+        matches!(&self.state, State::Flows { stream, .. } if stream.goes_on())
     }
 
     fn fail(&mut self, part: &Part, why: String, notes: &mut Notes) {
-        let backoff = BACKOFF.0.saturating_mul(1 << self.failures.min(16)).min(BACKOFF.1);
+        let backoff = BACKOFF_MIN.saturating_mul(1 << self.failures.min(16)).min(BACKOFF_MAX);
         self.state = State::Waits(Instant::now() + backoff);
         self.failures = self.failures.saturating_add(1);
         if self.failures > SILENT_FAILURES {
@@ -203,26 +235,30 @@ impl Slot {
         }
     }
 
-    /// The end of the copy as its stream knows it.
+    /// The end offset up to which the partition's stream has written to the target, or 0 without a
+    /// stream.
     pub(super) fn written(&self) -> i64 {
-        let State::Flows(stream, _) = &self.state else { return 0 };
+        let State::Flows { stream, .. } = &self.state else { return 0 };
         stream.written.load(Ordering::Relaxed)
     }
 
-    /// Takes the ends. They were asked for after this time, and after `written`. Returns them if
-    /// the copy is sound.
+    /// Updates the partition's lag from its start and end offsets in both clusters. They must have
+    /// been requested after the time `asked_ms`, and after `written` was read. Returns them if the
+    /// partition's last audit has passed.
     pub(super) fn measure(&mut self, ends: Ends, written: i64, asked_ms: i64) -> Option<Ends> {
-        (self.lag, self.reached) = (ends.lag(), self.reached.within(ends));
-        if self.verdict != Verdict::Sound {
+        self.lag = ends.lag();
+        self.reached = self.reached.within(ends);
+        if self.last_audit != LastAudit::Passed {
             return None;
         }
         let newest = DatedEnd { end: ends.source_end, at_ms: asked_ms };
-        let goal = self.goal.take_if(|it| it.end <= ends.end);
+        let goal = self.goal.take_if(|goal| goal.end <= ends.end);
         self.reached = if self.lag == 0 { newest } else { goal.unwrap_or(self.reached) };
         self.goal.get_or_insert(newest);
-        if let State::Flows(stream, _) = &self.state {
+        if let State::Flows { stream, .. } = &self.state {
             stream.complete_at_ms.store(self.reached.at_ms, Ordering::Relaxed);
-            // A restored target has lost records, and a quiet stream would never notice.
+            // A target that was restored from a backup may have lost records. A stream without new
+            // records would never notice that.
             if ends.end < written {
                 stream.end("the copy has gone back");
             }
@@ -233,7 +269,7 @@ impl Slot {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        if let State::Flows(stream, _) = &self.state {
+        if let State::Flows { stream, .. } = &self.state {
             stream.end("it isn't mirrored any more");
         }
     }
@@ -246,7 +282,7 @@ mod tests {
     #[test]
     fn a_copy_is_only_as_fresh_as_the_last_end_that_it_still_has() {
         let mut slot = Slot::new(None);
-        slot.verdict = Verdict::Sound;
+        slot.last_audit = LastAudit::Passed;
         let rounds = [(0, 10, 0), (10, 20, 1), (20, 20, 3), (20, 30, 3), (5, 30, 0), (30, 40, 4)];
         for ((end, source_end, fresh), now_ms) in rounds.into_iter().zip(1..) {
             slot.measure(Ends { source_start: 0, start: 0, end, source_end }, 0, now_ms);

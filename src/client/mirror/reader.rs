@@ -1,6 +1,7 @@
 //! The thread that fetches from one broker of the source.
 //!
-//! It uses a fetch session, so that quiet partitions cost neither side anything.
+//! The reader uses a fetch session, so that partitions without new records cost neither side
+//! anything.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -19,11 +20,12 @@ use hutong_protocol::limits::ENTRY_BYTES_TARGET;
 
 /// How long the source may wait for records.
 const WAIT_MS: i32 = 500;
-/// After so many responses in a row that have bytes but nothing to copy, their streams end.
+/// After this many Fetch responses in a row that have bytes but nothing to copy, the affected
+/// partitions fail and are audited again.
 const USELESS_MAX: u32 = 3;
 
-/// A stream as its reader has it.
-pub(super) struct Lane {
+/// A partition that a reader thread fetches, with its cursor and the queue of its writer thread.
+pub(super) struct Feed {
     pub stream: Arc<Stream>,
     pub cursor: Cursor,
     pub writer: Sender<Load>,
@@ -32,25 +34,27 @@ pub(super) struct Lane {
 #[derive(Default)]
 struct Reader {
     connection: Option<Connection>,
-    lanes: Vec<Lane>,
+    feeds: Vec<Feed>,
     expected: Expected,
     session_id: i32,
-    /// With 0, the next request names all lanes, and replaces the session.
+    /// The epoch of the fetch session. With 0, the next request names all partitions, and opens a
+    /// new session.
     epoch: i32,
-    /// The lanes whose offsets have moved since the last request.
+    /// The indexes in `feeds` of the partitions whose fetch offsets have advanced since the last
+    /// request.
     moved: Vec<usize>,
     useless: u32,
 }
 
-/// Reads until it has no lane, and can't get any.
-pub(super) fn run(dialer: &Dialer, new: &Receiver<Lane>, flow: &Arc<Flow>) {
+/// Runs a reader thread. It ends when it has no partition left and the sender of `new` is gone.
+pub(super) fn run(dialer: &Dialer, new: &Receiver<Feed>, flow: &Arc<Flow>) {
     while let Ok(first) = new.recv() {
-        let mut reader = Reader { lanes: vec![first], ..Reader::default() };
+        let mut reader = Reader { feeds: vec![first], ..Reader::default() };
         flow.readers.fetch_add(1, Ordering::Relaxed);
         while reader.update(new) {
             if let Err(error) = reader.fetch(dialer, flow) {
                 let why = format!("at the source, {error:#}");
-                reader.lanes.iter().for_each(|lane| lane.stream.end(&why));
+                reader.feeds.iter().for_each(|feed| feed.stream.end(&why));
                 break;
             }
         }
@@ -59,20 +63,24 @@ pub(super) fn run(dialer: &Dialer, new: &Receiver<Lane>, flow: &Arc<Flow>) {
 }
 
 impl Reader {
-    /// Drops the lanes that have ended, and takes the new ones. Returns whether it has any.
-    fn update(&mut self, new: &Receiver<Lane>) -> bool {
-        // Without a session, those that were served must go last, or the others could starve.
-        if let Some(last) = self.moved.last().filter(|_| self.epoch == 0) {
-            self.lanes.rotate_left(last + 1);
+    /// Drops the partitions whose streams have ended, and adds the new ones. Returns whether any
+    /// partition is left.
+    fn update(&mut self, new: &Receiver<Feed>) -> bool {
+        // Without a fetch session, the partitions that got records last must move to the end of the
+        // request, or the others could starve.
+        if self.epoch == 0
+            && let Some(last) = self.moved.last()
+        {
+            self.feeds.rotate_left(last + 1);
         }
-        let before = self.lanes.len();
-        self.lanes.extend(new.try_iter());
-        let with_new = self.lanes.len();
-        self.lanes.retain(|lane| lane.stream.goes_on());
-        if with_new != before || with_new != self.lanes.len() {
+        let before = self.feeds.len();
+        self.feeds.extend(new.try_iter());
+        let with_new = self.feeds.len();
+        self.feeds.retain(|feed| feed.stream.goes_on());
+        if with_new != before || with_new != self.feeds.len() {
             self.epoch = 0;
         }
-        !self.lanes.is_empty()
+        !self.feeds.is_empty()
     }
 
     fn fetch(&mut self, dialer: &Dialer, flow: &Arc<Flow>) -> Result<()> {
@@ -81,9 +89,9 @@ impl Reader {
             none => none.insert(dialer.open()?),
         };
         if self.epoch == 0 {
-            self.moved = (0..self.lanes.len()).collect();
+            self.moved = (0..self.feeds.len()).collect();
         }
-        let wanted = Vec::from_iter(self.moved.drain(..).map(|at| self.lanes[at].wanted()));
+        let wanted = Vec::from_iter(self.moved.drain(..).map(|at| self.feeds[at].wanted()));
         if self.epoch == 0 {
             self.expected = Expected::new(connection, &wanted)?;
         }
@@ -98,12 +106,13 @@ impl Reader {
         self.epoch = if session_id == 0 { 0 } else { self.epoch.checked_add(1).unwrap_or(1) };
         let (mut bytes, now_ms) = (0, now_ms());
         for (at, data) in parts {
-            let lane = &mut self.lanes[at];
-            let fetched = Fetched::new(data, lane.cursor.next, true);
+            let feed = &mut self.feeds[at];
+            let fetched = Fetched::new(data, feed.cursor.next, true);
             bytes += fetched.bytes().len();
-            match lane.pass_on(&fetched, flow, now_ms, self.useless >= USELESS_MAX) {
-                Ok(has_moved) => self.moved.extend(has_moved.then_some(at)),
-                Err(error) => lane.stream.end(&format!("at the source, {error:#}")),
+            match feed.pass_on(&fetched, flow, now_ms, self.useless >= USELESS_MAX) {
+                Ok(true) => self.moved.push(at),
+                Ok(false) => {}
+                Err(error) => feed.stream.end(&format!("at the source, {error:#}")),
             }
         }
         self.useless = if bytes > 0 && self.moved.is_empty() { self.useless + 1 } else { 0 };
@@ -112,12 +121,14 @@ impl Reader {
     }
 }
 
-impl Lane {
+impl Feed {
     fn wanted(&self) -> Wanted<'_> {
-        (&self.stream.part.key, self.stream.part.source, self.cursor.next)
+        let part = &self.stream.part;
+        Wanted { key: &part.key, location: part.source, offset: self.cursor.next }
     }
 
-    /// Hands what was fetched to the writer. Returns whether there was anything.
+    /// Passes the fetched batches to the partition's writer thread. Returns whether there was
+    /// anything to write.
     fn pass_on(
         &mut self,
         fetched: &Fetched,

@@ -1,5 +1,6 @@
-//! The target's list of the ACLs or quotas that were copied from a source. Each is copied only
-//! once, so one that is removed at the target doesn't come back.
+//! The target's list of the ACLs or quotas that were copied from a source. The list has a *receipt*
+//! for each, which is a hash of its fields. An item with a receipt isn't copied again, so one that
+//! is removed at the target doesn't come back.
 
 use std::collections::BTreeSet;
 
@@ -16,29 +17,35 @@ use hutong_protocol::model::codec::put_list;
 
 #[derive(Debug, Default)]
 pub(super) struct Receipts {
-    /// The list's key. `None` below level 4, and for a user who may not describe the cluster.
+    /// The key under which the target stores the receipts. `None` below feature level 4, and for a
+    /// user who may not describe the cluster.
     list: Option<u64>,
     pub all: BTreeSet<u64>,
 }
 
-/// The receipt for an item with these fields.
+/// Computes the hash by which the target remembers that an ACL or a quota with these fields was
+/// copied.
 pub(super) fn receipt(fields: Value) -> u64 {
     fingerprint(fields.to_string().as_bytes())
 }
 
 impl Receipts {
-    /// Reads the list for one kind of items.
+    /// Reads the target's receipts for this source, either those for ACLs or those for quotas, as
+    /// `kind` says.
     pub(super) fn read(pair: &mut Pair, kind: &str) -> Result<Receipts> {
         let list = receipt(json!([kind, pair.source.metadata(Some(&[]))?.cluster_id.as_deref()]));
         let field = list.to_le_bytes().to_vec().into();
         let request = DescribeAclsRequest::default().with_unknown_tagged_field(MIRROR_TAG, field);
         let answer = pair.target.controller()?.send(&request)?;
         let field = answer.unknown_tagged_fields.get(&MIRROR_TAG);
-        let all = field.iter().flat_map(|it| it.as_chunks().0).map(|it| u64::from_le_bytes(*it));
+        let all = field
+            .iter()
+            .flat_map(|field| field.as_chunks().0)
+            .map(|bytes| u64::from_le_bytes(*bytes));
         Ok(Receipts { list: field.map(|_| list), all: all.collect() })
     }
 
-    /// Makes these the list's receipts.
+    /// Replaces the receipts at the target with `new`. Only the additions and removals are sent.
     pub(super) fn store(&self, target: &mut Cluster, new: &BTreeSet<u64>) -> Result<()> {
         let Some(list) = self.list else { return Ok(()) };
         for some in Vec::from_iter(self.all.symmetric_difference(new)).chunks(ACLS_PER_CHANGE_MAX) {

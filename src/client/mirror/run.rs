@@ -1,4 +1,6 @@
-//! A running mirror. Its threads carry the records, and it does all else in rounds.
+//! A running mirror. Its reader and writer threads copy the records. Its main loop does everything
+//! else in periodic *rounds*: it creates topics, measures the lag, and copies groups, ACLs and
+//! quotas.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -9,26 +11,28 @@ use anyhow::Result;
 use super::groups::{self, Bounds, Sides};
 use super::notes::Notes;
 use super::partitions::Partitions;
+use super::relation::Relation;
 use super::stream::Flow;
 use super::survey::{DELETED, Ends, Pair, Part, State, Topic, mirrored};
-use super::verdict::Verdict;
 use super::{access, settings, writer};
 use crate::cluster::Key;
 use crate::command_line::UsageError;
 use crate::records::now_ms;
 
-/// The pause between two rounds, and after a cluster couldn't be asked.
+/// The pause between two rounds of the mirror's main loop.
 const ROUND: Duration = Duration::from_secs(5);
+/// The pause after a request to one of the clusters has failed.
 const RETRY: Duration = Duration::from_secs(1);
 /// The pause between two copies of ACLs and quotas, of the settings of groups, and of offsets that
 /// haven't changed.
 const RARE: Duration = Duration::from_secs(30);
-/// With many groups, that pause is so many times as long as their copy took.
+/// With many groups, the pause between two full copies of their settings and offsets grows to this
+/// multiple of the time that the last copy took.
 const RARE_SHARE: u32 = 20;
 /// The number of topics whose settings are compared in a round.
 const TOPICS_PER_ROUND: usize = 200;
 
-/// The operator's choices.
+/// The options of `hutong mirror run`.
 pub struct Options {
     pub is_wanted: Box<dyn Fn(&str) -> bool>,
     pub bytes_per_second: Option<u64>,
@@ -37,25 +41,27 @@ pub struct Options {
     pub has_group: Box<dyn Fn(&str) -> bool>,
     pub acls: bool,
     pub quotas: bool,
-    /// These choices as each new copy notes them.
+    /// The options in the encoded form that is stored in each topic that the mirror creates.
     pub noted: String,
 }
 
-/// How far a topic had come in the last round.
+/// The progress of one mirrored topic, as of the mirror's last round.
 #[derive(Clone, Debug)]
 pub struct Progress {
     pub topic: String,
     /// How many offsets are left to copy.
     pub lag: i64,
-    /// The copy has all that the source had at this time. Until then, the mirror's start.
+    /// The target has all records that the source had at this time, in milliseconds since 1970. It
+    /// is never earlier than the mirror's start.
     pub complete_at_ms: i64,
-    /// How many of its partitions wait for a broker.
+    /// How many partitions of the topic are waiting for a retry after a temporary failure.
     pub waiting: usize,
-    /// How many wait for an operator.
+    /// How many partitions of the topic have stopped, and need an operator.
     pub stopped: usize,
 }
 
-/// Offsets that wait until the copies have reached these ends.
+/// Group offsets that were read at the source. They are only committed at the target once the
+/// records up to `ends` are copied.
 struct Pending {
     groups: Sides,
     ends: BTreeMap<Key, i64>,
@@ -63,8 +69,8 @@ struct Pending {
 }
 
 impl Pending {
-    /// The offsets that may be committed for each partition that goes on. `None` until the
-    /// copies have reached all of them.
+    /// Returns the range in which group offsets may be committed, for each partition that is still
+    /// being copied. Returns `None` until all those partitions are copied up to their `ends`.
     fn reached(&self, known: &BTreeMap<&Key, Ends>) -> Option<Bounds> {
         let going = self.ends.iter().filter_map(|(key, goal)| Some((key, *goal, known.get(key)?)));
         let each = going.map(|(key, goal, ends)| {
@@ -76,7 +82,7 @@ impl Pending {
     }
 }
 
-/// A mirror between two of its steps.
+/// The state of a running mirror, which the caller drives by calling [`Mirror::step`].
 pub struct Mirror {
     pair: Pair,
     options: Options,
@@ -87,19 +93,21 @@ pub struct Mirror {
     next_round: Instant,
     next_access: Instant,
     next_renewal: Instant,
-    /// The place among the topics from which settings are compared next.
+    /// The index of the first topic whose settings the next round compares.
     next_topic: usize,
     started_ms: i64,
-    /// The topics that should be copied.
+    /// The progress of each topic that should be copied.
     pub progress: Vec<Progress>,
-    /// When the offsets of groups that were copied last were read.
+    /// When the group offsets that were last copied had been read at the source, in milliseconds
+    /// since 1970.
     pub groups_at_ms: i64,
-    /// Whether all its topics were promoted.
+    /// Whether all mirrored topics were promoted, so that the mirror can end.
     pub is_done: bool,
 }
 
 impl Mirror {
-    /// `say` gets a line about each trouble.
+    /// Creates a mirror that hasn't started yet. `say` is called with each warning for the
+    /// operator.
     pub fn new(pair: Pair, options: Options, say: fn(&str)) -> Mirror {
         let now = Instant::now();
         Mirror {
@@ -120,22 +128,29 @@ impl Mirror {
         }
     }
 
-    /// The size of the batches that it has written.
+    /// How many bytes of batches the mirror has written to the target.
     pub fn written_bytes(&self) -> u64 {
         self.partitions.flow.written_bytes.load(Ordering::Relaxed)
     }
 
-    /// Does what is due. It must be called several times a second. Returns whether it has worked.
+    /// Runs the round or the audits that are due, and returns whether any were. It must be called
+    /// several times a second.
     ///
     /// # Errors
-    /// The target takes no mirrors. All other trouble is told, and waited out.
+    /// Fails only if the target doesn't accept mirrored topics. Any other failure is printed as a
+    /// warning, and retried later.
     pub fn step(&mut self) -> Result<bool> {
-        let (needs_audit, now) = (self.partitions.collect(&mut self.notes), Instant::now());
-        let done = match () {
-            () if now < self.not_before => return Ok(false),
-            () if now >= self.next_round => self.round(),
-            () if needs_audit => self.look().map(drop),
-            () => return Ok(false),
+        let needs_audit = self.partitions.collect(&mut self.notes);
+        let now = Instant::now();
+        if now < self.not_before {
+            return Ok(false);
+        }
+        let done = if now >= self.next_round {
+            self.round()
+        } else if needs_audit {
+            self.start_streams().map(drop)
+        } else {
+            return Ok(false);
         };
         match done {
             Err(error) if error.is::<UsageError>() => return Err(error),
@@ -148,8 +163,9 @@ impl Mirror {
         Ok(true)
     }
 
-    /// Gives the partitions of today's topics their streams.
-    fn look(&mut self) -> Result<Vec<Topic>> {
+    /// Reads the current topics of both clusters, and starts copying the partitions that aren't
+    /// being copied. Returns the topics.
+    fn start_streams(&mut self) -> Result<Vec<Topic>> {
         let topics = self.pair.survey(&self.options.is_wanted)?;
         let parts = mirrored(&topics);
         if self.partitions.follow(&parts) {
@@ -160,26 +176,29 @@ impl Mirror {
     }
 
     fn round(&mut self) -> Result<()> {
-        let (began_ms, wants_groups) = (now_ms(), self.options.groups && self.pending.is_none());
+        let began_ms = now_ms();
+        let wants_groups = self.options.groups && self.pending.is_none();
         let groups = wants_groups.then(|| Sides::read(&mut self.pair, &self.options.has_group));
-        let topics = self.look()?;
-        let groups = self.notes.bear(groups.transpose()).flatten();
+        let topics = self.start_streams()?;
+        let groups = self.notes.ok_or_warn(groups.transpose()).flatten();
         if self.follow_settings(&topics)? {
-            // The new partitions must be among those that the offsets wait for.
+            // The target has got new partitions. The round starts over, so that no group's offsets
+            // are committed before the records of those partitions are copied.
             return Ok(());
         }
         let parts = mirrored(&topics);
         let ends = self.measure(&parts, began_ms);
         self.copy_groups(&parts, &ends, groups, began_ms);
-        // After the last promotion, the rights are the target's own matter.
+        // Once the last topic is promoted, the target's ACLs and quotas are left alone.
         if !parts.is_empty() && Instant::now() >= self.next_access {
             self.next_access = Instant::now() + RARE;
             if self.options.acls {
-                self.notes
-                    .tell_all(access::copy_acls(&mut self.pair, &topics, false).map(|it| it.1));
+                let copied = access::copy_acls(&mut self.pair, &topics, false);
+                self.notes.tell_all(copied.map(|copied| copied.left_behind));
             }
             if self.options.quotas {
-                self.notes.tell_all(access::copy_quotas(&mut self.pair, false).map(|it| it.1));
+                let copied = access::copy_quotas(&mut self.pair, false);
+                self.notes.tell_all(copied.map(|copied| copied.left_behind));
             }
         }
         self.report(&topics);
@@ -188,13 +207,14 @@ impl Mirror {
         Ok(())
     }
 
-    /// Returns whether the target has got partitions.
+    /// Creates missing topics and partitions at the target, and copies the settings of some topics.
+    /// Returns whether the target has got new partitions.
     fn follow_settings(&mut self, topics: &[Topic]) -> Result<bool> {
         let turn = self.next_topic..self.next_topic + TOPICS_PER_ROUND;
         self.next_topic = if turn.end < topics.len() { turn.end } else { 0 };
-        let due = topics.iter().enumerate().filter(|(at, it)| match it.state {
-            State::New => it.partitions > 0,
-            State::Mirrored => turn.contains(at) || it.parts.len() < it.partitions,
+        let due = topics.iter().enumerate().filter(|(at, topic)| match topic.state {
+            State::New => topic.partitions > 0,
+            State::Mirrored => turn.contains(at) || topic.parts.len() < topic.partitions,
             _ => false,
         });
         let due = Vec::from_iter(due.map(|(_, topic)| topic));
@@ -204,16 +224,17 @@ impl Mirror {
         Ok(followed.has_grown)
     }
 
-    /// Moves the log starts. Returns the ends of the partitions that are being copied.
+    /// Updates each partition's lag, and moves its start offset at the target up to the source's.
+    /// Returns the start and end offsets of the partitions that are being copied.
     fn measure(&mut self, parts: &[&Part], began_ms: i64) -> Vec<Option<Ends>> {
         let slots = &mut self.partitions.slots;
-        let written = Vec::from_iter(parts.iter().map(|it| slots[&it.key].written()));
+        let written = Vec::from_iter(parts.iter().map(|part| slots[&part.key].written()));
         let told = parts.iter().zip(self.pair.ends(parts)).zip(written);
         let ends = Vec::from_iter(told.map(|((part, ends), written)| {
             slots.get_mut(&part.key)?.measure(ends.ok()?, written, began_ms)
         }));
         let known = parts.iter().zip(&ends).filter_map(|(part, ends)| Some((*part, (*ends)?)));
-        self.notes.bear(writer::trim(&mut self.pair.target, known));
+        self.notes.ok_or_warn(writer::trim(&mut self.pair.target, known));
         ends
     }
 
@@ -234,23 +255,36 @@ impl Mirror {
             let ends = known.iter().map(|(key, ends)| ((*key).clone(), ends.source_end)).collect();
             self.pending = Some(Pending { groups, ends, read_at_ms });
         }
-        let Some(ends) = self.pending.as_ref().and_then(|it| it.reached(&known)) else { return };
+        let Some(ends) = self.pending.as_ref().and_then(|pending| pending.reached(&known)) else {
+            return;
+        };
         let Some(Pending { groups, read_at_ms, .. }) = self.pending.take() else { return };
         let began = Instant::now();
-        let renews = began >= self.next_renewal && groups.source.values().any(|it| it.reads(&ends));
+        let renews =
+            began >= self.next_renewal && groups.source.values().any(|group| group.reads(&ends));
         if renews {
             self.notes.tell_all(groups::copy_settings(&mut self.pair, &groups, &ends));
         }
         let is_disputed = |id: &str| {
-            groups.compare(id, &ends).iter().any(|it| it.verdict >= Verdict::Unexplained)
+            groups
+                .compare(id, &ends)
+                .iter()
+                .any(|compared| compared.relation >= Relation::Unexplained)
         };
         let failures = groups.copy(&mut self.pair.target, &ends, renews).map(|all| {
-            for (id, _) in all.iter().filter(|(id, it)| matches!(it, Ok(false)) && is_disputed(id))
-            {
-                self.notes
-                    .tell(format!("group {id} isn't copied: 'hutong mirror status' says why"));
+            let mut failures = Vec::new();
+            for (id, outcome) in all {
+                match outcome {
+                    Ok(false) if is_disputed(id) => {
+                        let line =
+                            format!("group {id} isn't copied: 'hutong mirror status' says why");
+                        self.notes.tell(line);
+                    }
+                    Ok(_) => {}
+                    Err(why) => failures.push(format!("{why:#}")),
+                }
             }
-            Vec::from_iter(all.into_iter().filter_map(|(_, it)| Some(format!("{:#}", it.err()?))))
+            failures
         });
         if renews {
             self.next_renewal = began + RARE.max(RARE_SHARE * began.elapsed());
@@ -263,9 +297,9 @@ impl Mirror {
 
     fn report(&mut self, topics: &[Topic]) {
         let before = std::mem::take(&mut self.progress);
-        if topics.iter().all(|it| it.state.is_left()) {
-            let open = BTreeSet::from_iter(topics.iter().map(|it| it.name.as_str()));
-            self.is_done = before.iter().any(|it| open.contains(it.topic.as_str()));
+        if topics.iter().all(|topic| topic.state.is_left()) {
+            let open = BTreeSet::from_iter(topics.iter().map(|topic| topic.name.as_str()));
+            self.is_done = before.iter().any(|progress| open.contains(progress.topic.as_str()));
             if self.is_done {
                 return;
             }
@@ -286,23 +320,24 @@ impl Mirror {
                 State::Stopped(why) => self.notes.tell(format!("topic {name} has stopped: {why}")),
                 State::New | State::Mirrored => {}
             }
-            let own = Vec::from_iter(topic.parts.iter().filter_map(|it| slots.get(&it.key)));
-            let complete_at_ms = own.iter().map(|it| it.reached.at_ms).min().unwrap_or(0);
+            let own = Vec::from_iter(topic.parts.iter().filter_map(|part| slots.get(&part.key)));
+            let complete_at_ms = own.iter().map(|slot| slot.reached.at_ms).min().unwrap_or(0);
             self.progress.push(Progress {
                 topic: name.to_owned(),
-                lag: own.iter().fold(0, |sum, it| it.lag.saturating_add(sum)),
+                lag: own.iter().fold(0, |sum, slot| slot.lag.saturating_add(sum)),
                 complete_at_ms: complete_at_ms.max(self.started_ms),
-                waiting: own.iter().filter(|it| !it.flows() && !it.is_stopped()).count(),
-                stopped: topic.partitions - own.iter().filter(|it| !it.is_stopped()).count(),
+                waiting: own.iter().filter(|slot| !slot.flows() && !slot.is_stopped()).count(),
+                stopped: topic.partitions - own.iter().filter(|slot| !slot.is_stopped()).count(),
             });
         }
     }
 
-    /// How many partitions wait for an operator.
+    /// How many partitions have stopped, and need an operator.
     pub fn stopped(&self) -> usize {
-        // An audit may have stopped some since the last round.
-        let audited = self.partitions.slots.values().filter(|it| it.is_stopped()).count();
-        audited.max(self.progress.iter().map(|it| it.stopped).sum())
+        // `progress` is only as new as the last round, and an audit may have stopped more
+        // partitions since.
+        let audited = self.partitions.slots.values().filter(|slot| slot.is_stopped()).count();
+        audited.max(self.progress.iter().map(|progress| progress.stopped).sum())
     }
 }
 

@@ -19,7 +19,8 @@ use hutong_protocol::model::MIRROR_SOURCE;
 
 const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
 
-/// These are copied even if the topic has them from its brokers, whose defaults may differ here.
+/// The topic settings that are copied even if the source's topic only inherits them from its
+/// brokers, because the target's defaults may differ.
 const IN_EFFECT: [&str; 10] = [
     "cleanup.policy",
     "delete.retention.ms",
@@ -33,26 +34,28 @@ const IN_EFFECT: [&str; 10] = [
     "retention.ms",
 ];
 
-/// The result of a look at some topics.
+/// The result of creating or updating some mirrored topics at the target.
 #[derive(Debug, Default)]
 pub struct Followed {
-    /// Whether the target has got partitions.
+    /// Whether a topic or a partition was created at the target.
     pub has_grown: bool,
-    /// A sentence for each setting that is left behind.
+    /// A message for each setting that can't be copied.
     pub notes: Vec<String>,
     /// Why topics couldn't be created or changed, by their names.
     pub failed: BTreeMap<String, String>,
 }
 
-/// Creates the new ones among these topics, and changes the mirrored ones. With `dry`, the target
-/// only says whether it would create them. A new copy notes the mirror's `options`.
+/// Creates the topics that the target lacks, and updates the partitions and settings of the
+/// mirrored ones. With `dry`, the target only validates the creation. `options` are the mirror's
+/// encoded options, which are stored in each new topic.
 ///
 /// # Errors
-/// A cluster can't be asked. It is a [`UsageError`] if the target takes no mirrors.
+/// Fails if a request to a cluster gets no response, or with a [`UsageError`] if the target doesn't
+/// accept mirrored topics.
 pub fn follow(pair: &mut Pair, topics: &[&Topic], options: &str, dry: bool) -> Result<Followed> {
     let mut followed = Followed::default();
     for some in topics.chunks(RESOURCES_PER_REQUEST) {
-        let names = Vec::from_iter(some.iter().map(|it| Of::Topic(&it.name)));
+        let names = Vec::from_iter(some.iter().map(|topic| Of::Topic(&topic.name)));
         let mut sources = values(&mut pair.source, &names, None)?;
         let mut copies = values(&mut pair.target, &names, None)?;
         for topic in some {
@@ -77,12 +80,13 @@ pub fn follow(pair: &mut Pair, topics: &[&Topic], options: &str, dry: bool) -> R
     Ok(followed)
 }
 
-/// For each of these copies that would keep or deliver other records than its source, a sentence
-/// about one such setting. Values that the target refuses don't count.
+/// Finds the mirrored topics whose settings would make the target keep or deliver other records
+/// than the source. Returns each topic's name, and a message about one such setting. A value that
+/// the target would refuse is ignored.
 pub fn differing<'a>(pair: &mut Pair, copies: &[&'a Topic]) -> Result<Vec<(&'a str, String)>> {
     let mut found = Vec::new();
     for some in copies.chunks(RESOURCES_PER_REQUEST) {
-        let names = Vec::from_iter(some.iter().map(|it| Of::Topic(&it.name)));
+        let names = Vec::from_iter(some.iter().map(|topic| Of::Topic(&topic.name)));
         let sources = values(&mut pair.source, &names, None)?;
         let targets = values(&mut pair.target, &names, None)?;
         for topic in some {
@@ -93,20 +97,21 @@ pub fn differing<'a>(pair: &mut Pair, copies: &[&'a Topic]) -> Result<Vec<(&'a s
             };
             found.extend(source.iter().find_map(|setting| {
                 let name = setting.name.as_str();
-                let (there, here) =
-                    (Followed::default().wanted(topic, setting)?, value_of(copy, name)?);
-                let mut trial =
-                    || validate(&mut pair.target, Of::Topic(id), [(name, Some(&*there))]);
-                let differs = (IN_EFFECT.contains(&name) || name.starts_with("hutong."))
-                    && there != here
-                    && !trial().is_err_and(|why| is_refusal(&why));
-                let text = || {
-                    format!(
-                        "topic {id} has {name}={there} at the source and {here} at the target: \
+                let there = Followed::default().wanted(topic, setting)?;
+                let here = value_of(copy, name)?;
+                let affects_records = IN_EFFECT.contains(&name) || name.starts_with("hutong.");
+                if !affects_records || there == here {
+                    return None;
+                }
+                let trial = validate(&mut pair.target, Of::Topic(id), [(name, Some(&*there))]);
+                if trial.is_err_and(|why| is_refusal(&why)) {
+                    return None;
+                }
+                let text = format!(
+                    "topic {id} has {name}={there} at the source and {here} at the target: \
                      'hutong mirror run' must copy that, or set the same in both"
-                    )
-                };
-                differs.then(|| (id, text()))
+                );
+                Some((id, text))
             }));
         }
     }
@@ -123,7 +128,8 @@ impl Followed {
             .push(format!("{setting} of topic {} is left behind: {why}", topic.name.as_str()));
     }
 
-    /// The value that the copy should have of its own for a setting of the source.
+    /// Returns the value that the target's topic should have for a setting of the source's topic,
+    /// or `None` if it should inherit its default.
     fn wanted(&mut self, topic: &Topic, setting: &Described) -> Option<String> {
         let (name, value) = (setting.name.as_str(), setting.value.as_deref()?);
         let is_own = setting.config_source == SOURCE_TOPIC || IN_EFFECT.contains(&name);
@@ -154,18 +160,23 @@ impl Followed {
             create(target, &new).map(drop)
         };
         let mut wanted = vec![(MIRROR_SOURCE, topic.mark(now_ms(), options))];
-        wanted.extend(source.iter().filter_map(|it| Some((&*it.name, self.wanted(topic, it)?))));
+        wanted.extend(
+            source
+                .iter()
+                .filter_map(|setting| Some((&*setting.name, self.wanted(topic, setting)?))),
+        );
         let mut made = ask(&wanted, dry);
         if made.as_ref().is_err_and(is_refusal) {
             let mut taken = Vec::new();
             for setting in wanted {
+                let (name, _) = setting;
                 match ask(std::slice::from_ref(&setting), true) {
-                    Err(why) if is_refusal(&why) && setting.0 == MIRROR_SOURCE => {
+                    Err(why) if is_refusal(&why) && name == MIRROR_SOURCE => {
                         let cure = "--bootstrap must name a Hutong cluster at level 3, to which \
                                     'hutong cluster upgrade' raises it";
                         bail!(UsageError(format!("the target takes no mirrors: {cure}")));
                     }
-                    Err(why) if is_refusal(&why) => self.note(topic, setting.0, why),
+                    Err(why) if is_refusal(&why) => self.note(topic, name, why),
                     _ => taken.push(setting),
                 }
             }
@@ -173,7 +184,7 @@ impl Followed {
         }
         self.has_grown |= made.is_ok();
         match made.as_ref().err().and_then(code_of) {
-            // Another mirror was quicker, or the metadata was old.
+            // Another mirror has created the topic first, or the metadata was out of date.
             Some(ErrorCode::TOPIC_ALREADY_EXISTS) if !dry => Ok(()),
             _ => made.context("the target doesn't create it"),
         }
@@ -191,9 +202,12 @@ impl Followed {
                 .context("the target doesn't give it more partitions")?;
             self.has_grown = true;
         }
-        for setting in source.iter().filter(|it| it.name.as_str() != MIRROR_SOURCE) {
-            let Ok(at) = copy.binary_search_by(|it| it.name.cmp(&setting.name)) else { continue };
-            let own = copy[at].value.as_deref().filter(|_| copy[at].config_source == SOURCE_TOPIC);
+        for setting in source.iter().filter(|setting| setting.name.as_str() != MIRROR_SOURCE) {
+            let Ok(at) = copy.binary_search_by(|copied| copied.name.cmp(&setting.name)) else {
+                continue;
+            };
+            let is_own = copy[at].config_source == SOURCE_TOPIC;
+            let own = if is_own { copy[at].value.as_deref() } else { None };
             let (name, wanted) = (setting.name.as_str(), self.wanted(topic, setting));
             if own != wanted.as_deref() {
                 match alter(target, Of::Topic(&topic.name), [(name, wanted.as_deref())]) {

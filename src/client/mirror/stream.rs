@@ -1,4 +1,4 @@
-//! The state that the readers and the writers share.
+//! The state that a mirror's reader and writer threads share.
 //!
 //! A *stream* carries one partition from a reader to a writer. Any failure ends it for good, and
 //! only an audit begins a new one. So neither thread has anything to repair.
@@ -13,19 +13,21 @@ use super::survey::Part;
 
 /// How many bytes may wait for the writers, and how many all readers together fetch at a time.
 const BYTES_MAX: usize = 24 << 20;
-/// The least and the most that one reader fetches at a time.
-const FETCH_BYTES: (usize, usize) = (16 << 10, 4 << 20);
-/// The memory that an excerpt takes besides its bytes.
+/// The lower bound of the byte limit in a reader's Fetch request.
+const FETCH_BYTES_MIN: usize = 16 << 10;
+/// The upper bound of the byte limit in a reader's Fetch request.
+const FETCH_BYTES_MAX: usize = 4 << 20;
+/// The bytes of memory that are charged for each queued write, in addition to its batches.
 const LOAD_BYTES: usize = 256;
 
 /// A partition that is being copied.
 pub(super) struct Stream {
     pub part: Part,
-    /// The end of the last excerpt that the target has taken.
+    /// The end offset up to which the target has acknowledged this partition's records.
     pub written: AtomicI64,
-    /// The copy has all that the source had at this time.
+    /// The target has all records that the source had at this time, in milliseconds since 1970.
     pub complete_at_ms: AtomicI64,
-    /// Why it has ended.
+    /// The reason why the stream has ended. It is unset while the stream runs.
     pub ended: OnceLock<String>,
 }
 
@@ -39,11 +41,12 @@ impl Stream {
     }
 }
 
-/// The limits and the counts of all streams.
+/// The rate limit, the memory limit and the counters that all streams of a mirror share.
 #[derive(Default)]
 pub(super) struct Flow {
     bytes_per_second: Option<u64>,
-    /// When the bytes that were fetched so far are within that rate.
+    /// The time until which readers must pause, so that the bytes fetched so far stay within
+    /// `bytes_per_second`.
     paid_at: Mutex<Option<Instant>>,
     waiting_bytes: Mutex<usize>,
     has_room: Condvar,
@@ -51,11 +54,12 @@ pub(super) struct Flow {
     pub written_bytes: AtomicU64,
 }
 
-/// An excerpt on its way to a writer. It takes room until it is dropped.
+/// Batches of one partition on their way to a writer thread. They count against the mirror's memory
+/// limit until they are dropped.
 pub(super) struct Load {
     pub stream: Arc<Stream>,
     pub excerpt: Bytes,
-    /// The offset behind it.
+    /// The partition's end offset at the target after these batches are written.
     pub end: i64,
     flow: Arc<Flow>,
 }
@@ -68,12 +72,16 @@ impl Flow {
     /// How many bytes a reader may ask for.
     pub(super) fn fetch_bytes(&self) -> usize {
         let all = self.bytes_per_second.map_or(BYTES_MAX, |rate| BYTES_MAX.min(rate as usize / 4));
-        (all / self.readers.load(Ordering::Relaxed).max(1)).clamp(FETCH_BYTES.0, FETCH_BYTES.1)
+        (all / self.readers.load(Ordering::Relaxed).max(1)).clamp(FETCH_BYTES_MIN, FETCH_BYTES_MAX)
     }
 
-    /// Waits until the bytes of a fetch that began at this time are within the rate.
+    /// Sleeps long enough to keep the mirror within its rate limit, after a fetch that began at
+    /// `began` has returned `bytes`.
     pub(super) fn throttle(&self, bytes: usize, began: Instant) {
-        let Some(rate) = self.bytes_per_second.filter(|_| bytes > 0) else { return };
+        let Some(rate) = self.bytes_per_second else { return };
+        if bytes == 0 {
+            return;
+        }
         let mut paid_at = self.paid_at.lock().unwrap_or_else(PoisonError::into_inner);
         let cost = Duration::from_secs_f64(bytes as f64 / rate as f64);
         let until = paid_at.map_or(began, |at| at.max(began)) + cost;
@@ -82,7 +90,8 @@ impl Flow {
         std::thread::sleep(until.saturating_duration_since(Instant::now()));
     }
 
-    /// Waits until there is room for an excerpt.
+    /// Waits until the queued writes are below the memory limit, and then charges this excerpt to
+    /// that limit.
     pub(super) fn load(self: &Arc<Flow>, stream: Arc<Stream>, excerpt: Bytes, end: i64) -> Load {
         let waiting = self.waiting_bytes.lock().unwrap_or_else(PoisonError::into_inner);
         let waiting = self.has_room.wait_while(waiting, |bytes| *bytes >= BYTES_MAX);

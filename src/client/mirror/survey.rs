@@ -15,7 +15,7 @@ use hutong_protocol::kafka::mirror::{OFFSET_END, source_of};
 use hutong_protocol::kafka::mirror_fields::{MIRROR_TAG, Memory};
 use hutong_protocol::model::release::FeatureLevel;
 
-/// The longest value that a setting may have.
+/// The most bytes that the value of the `hutong.mirror.source` setting may have.
 const MARK_BYTES_MAX: usize = 1024;
 
 /// Why a topic is [`State::Deleted`].
@@ -27,24 +27,25 @@ const REMADE: &str = "the source's topic isn't the one that was copied, but was 
                       another cluster: keep the copy with 'hutong mirror promote --force', or \
                       delete it with all its records to have the new one copied";
 
-/// The two clusters.
+/// The connections to a mirror's source cluster and target cluster.
 pub struct Pair {
     pub source: Cluster,
     pub target: Cluster,
 }
 
-/// How a topic of the target stands to the source's of the same name.
+/// The relation between a topic of the source and the target's topic of the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
-    /// The target has none.
+    /// The target has no topic of this name.
     New,
     Mirrored,
-    /// It is open to producers: it never was a copy, or was promoted below level 4.
+    /// The target's topic is open to producers: it never was mirrored, or was promoted below
+    /// feature level 4.
     Open,
     Promoted,
-    /// It was promoted, and deleted later.
+    /// The topic was promoted, and later deleted at the target.
     Deleted,
-    /// It is a copy that can't go on, for this reason.
+    /// The topic was mirrored, but can't be any longer, for this reason.
     Stopped(&'static str),
 }
 
@@ -54,7 +55,7 @@ impl State {
         matches!(self, State::Mirrored | State::Stopped(_))
     }
 
-    /// Whether a mirror leaves the topic to the target.
+    /// Whether the topic belongs to the target alone, so that a mirror doesn't touch it.
     pub fn is_left(self) -> bool {
         matches!(self, State::Open | State::Promoted | State::Deleted)
     }
@@ -69,25 +70,41 @@ pub struct Topic {
     pub origin: String,
     /// The options of the mirror that has created its copy, unless they were the defaults.
     pub options: String,
-    /// How many partitions it has at the source. If it is stopped, how many the copy has.
+    /// How many partitions the topic has at the source, or at the target if the mirroring has
+    /// stopped.
     pub partitions: usize,
-    /// If it is mirrored, the partitions that both have. If it is no copy, the source's.
+    /// For a mirrored topic, the partitions that both clusters have. For a new, open or promoted
+    /// topic, the source's partitions. Otherwise empty.
     pub parts: Vec<Part>,
 }
 
-/// A partition in both clusters.
+/// A partition of the source, together with its copy at the target if there is one.
 #[derive(Clone, Debug)]
 pub struct Part {
     pub key: Key,
-    pub source: Place,
-    pub copy: Option<Place>,
+    pub source: Location,
+    pub copy: Option<Location>,
     /// When the copy was created, in milliseconds since 1970.
     pub since_ms: i64,
     /// The last end of the source that a running mirror has seen the copy reach.
     pub reached: DatedEnd,
 }
 
-/// The end that a source had at a time.
+impl Part {
+    /// The name of the partition's topic, which is the same in both clusters.
+    pub fn topic(&self) -> &TopicName {
+        let (topic, _) = &self.key;
+        topic
+    }
+
+    /// The partition's number within its topic.
+    pub fn number(&self) -> i32 {
+        let (_, number) = self.key;
+        number
+    }
+}
+
+/// The end offset that a partition of the source had at a certain time.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DatedEnd {
     pub end: i64,
@@ -95,22 +112,23 @@ pub struct DatedEnd {
 }
 
 impl DatedEnd {
-    /// Forgets it if the copy ends before it, as after a restore of the target.
+    /// Keeps this end offset only if the target's partition still reaches it. A restore of the
+    /// target may have cut the partition shorter.
     pub(super) fn within(self, ends: Ends) -> DatedEnd {
         if self.end <= ends.end { self } else { DatedEnd::default() }
     }
 }
 
-/// A partition in one cluster.
+/// The topic id and the leader of a partition in one cluster, as a request needs them.
 #[derive(Clone, Copy, Debug)]
-pub struct Place {
+pub struct Location {
     pub topic_id: Uuid,
-    /// Negative if it has none.
+    /// The leader's broker id, which is negative if the partition has no leader.
     pub leader: i32,
     pub epoch: i32,
 }
 
-/// Where a partition and its copy begin and end.
+/// The start and end offsets of a partition at the source, and of its copy at the target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ends {
     pub source_start: i64,
@@ -128,39 +146,51 @@ impl Ends {
 
 impl fmt::Display for Part {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "partition {} of topic {}", self.key.1, self.key.0.as_str())
+        write!(f, "partition {} of topic {}", self.number(), self.topic().as_str())
     }
 }
 
 /// The partitions of the mirrored topics.
 pub fn mirrored(topics: &[Topic]) -> Vec<&Part> {
-    topics.iter().filter(|it| it.state == State::Mirrored).flat_map(|it| &it.parts).collect()
+    topics
+        .iter()
+        .filter(|topic| topic.state == State::Mirrored)
+        .flat_map(|topic| &topic.parts)
+        .collect()
 }
 
-/// These topics or all, and what the cluster remembers. Kafka and earlier releases tell no memory.
+/// Requests the metadata of these topics or of all, together with the cluster's record of promoted
+/// topics. Kafka and earlier releases of Hutong have no such record.
 pub(super) fn with_memory(
     cluster: &mut Cluster,
     topics: Option<&[String]>,
 ) -> Result<(MetadataResponse, Option<Memory>)> {
     let request = metadata_request(topics, false);
     let told = cluster.send_metadata(&request.with_unknown_tagged_field(MIRROR_TAG, "".into()))?;
-    let memory = told.unknown_tagged_fields.get(&MIRROR_TAG).map(|it| Memory::decode(it));
+    let memory = told.unknown_tagged_fields.get(&MIRROR_TAG).map(|field| Memory::decode(field));
     Ok((told, memory.transpose()?))
 }
 
 /// Whether a target remembers what was copied and promoted.
 pub fn remembers(target: &mut Cluster) -> Result<bool> {
-    Ok(with_memory(target, Some(&[]))?.1.is_some_and(|it| it.level >= FeatureLevel::MOVES))
+    let (_, memory) = with_memory(target, Some(&[]))?;
+    Ok(memory.is_some_and(|memory| memory.level >= FeatureLevel::MOVES))
 }
 
 impl Pair {
-    /// The wanted topics, by their names. Kafka's internal ones are never among them.
+    /// Reads the wanted topics of both clusters, and returns them sorted by name. Kafka's internal
+    /// topics are never among them.
     pub fn survey(&mut self, is_wanted: &dyn Fn(&str) -> bool) -> Result<Vec<Topic>> {
         let by_name = |topics: Vec<MetadataResponseTopic>| {
-            let wanted = topics.into_iter().filter(|it| !it.is_internal).filter_map(|it| {
-                // A copy of the name doesn't keep the response in memory.
-                Some((cluster::topic(it.name.as_ref().filter(|name| is_wanted(name))?), it))
-            });
+            let wanted =
+                topics.into_iter().filter(|topic| !topic.is_internal).filter_map(|topic| {
+                    // The name is copied, because a slice of the response would keep all of it in
+                    // memory.
+                    Some((
+                        cluster::topic(topic.name.as_ref().filter(|name| is_wanted(name))?),
+                        topic,
+                    ))
+                });
             BTreeMap::from_iter(wanted)
         };
         let (target, memory) =
@@ -169,27 +199,35 @@ impl Pair {
         let cluster_id = format!("{}/", source.cluster_id.as_deref().unwrap_or_default());
         let (mut copies, mut all) = (by_name(target.topics), Vec::new());
         for (name, topic) in by_name(source.topics) {
-            let (origin, copy) = (format!("{cluster_id}{}", topic.topic_id), copies.remove(&name));
-            let promoted = memory.as_ref().and_then(|it| it.promoted.get(name.as_str()));
+            let origin = format!("{cluster_id}{}", topic.topic_id);
+            let copy = copies.remove(&name);
+            let promoted = memory.as_ref().and_then(|memory| memory.promoted.get(name.as_str()));
             let was_promoted = promoted == Some(&origin);
             all.push(Topic::new(name, origin, &topic, copy.as_ref(), was_promoted));
         }
         for (name, copy) in copies {
-            if let Some(origin) = source_of(&copy).filter(|it| it.starts_with(&cluster_id)) {
-                let (state, partitions) = (State::Stopped(GONE), copy.partitions.len());
-                let (origin, options) = (origin.into(), String::new());
-                all.push(Topic { name, state, origin, options, partitions, parts: vec![] });
+            if let Some(origin) = source_of(&copy).filter(|origin| origin.starts_with(&cluster_id))
+            {
+                all.push(Topic {
+                    name,
+                    state: State::Stopped(GONE),
+                    origin: origin.into(),
+                    options: String::new(),
+                    partitions: copy.partitions.len(),
+                    parts: Vec::new(),
+                });
             }
         }
-        all.sort_by(|a, b| a.name.cmp(&b.name));
+        all.sort_by(|left, right| left.name.cmp(&right.name));
         Ok(all)
     }
 
-    /// The ends of these partitions, or why they aren't known.
+    /// Requests the start and end offsets of these partitions in both clusters. Returns them, or
+    /// the reason why they aren't known.
     pub fn ends(&mut self, parts: &[&Part]) -> Vec<Result<Ends, String>> {
         let mut found = vec![Ok([0; 4]); parts.len()];
-        // A mirror may be writing. In this order, the copy's end only lies outside of the source's
-        // offsets if it truly has.
+        // A mirror may be writing meanwhile. With the requests in this order, the target's end
+        // offset only appears outside of the source's offsets if it really was outside.
         let questions = [(true, EARLIEST), (false, EARLIEST), (false, LATEST), (true, LATEST)];
         for (nth, (is_source, time)) in questions.into_iter().enumerate() {
             let (cluster, side) = match is_source {
@@ -197,8 +235,8 @@ impl Pair {
                 false => (&mut self.target, "target"),
             };
             let open = parts.iter().enumerate().filter(|(at, _)| found[*at].is_ok());
-            let place = |part: &Part| if is_source { Some(part.source) } else { part.copy };
-            let open = open.filter_map(|(at, part)| Some((place(part)?.leader, at)));
+            let location = |part: &Part| if is_source { Some(part.source) } else { part.copy };
+            let open = open.filter_map(|(at, part)| Some((location(part)?.leader, at)));
             for (leader, own) in by_leader(open) {
                 let keys = Vec::from_iter(own.iter().map(|at| parts[*at].key.clone()));
                 for (at, told) in own.into_iter().zip(offsets(cluster, leader, &keys, time)) {
@@ -216,7 +254,7 @@ impl Pair {
             end,
             source_end,
         };
-        found.into_iter().map(|it| it.map(ends)).collect()
+        found.into_iter().map(|offsets| offsets.map(ends)).collect()
     }
 }
 
@@ -231,14 +269,14 @@ fn offsets(
         _ => list_offsets(cluster, leader, keys, time, false).map_err(|why| format!("{why:#}")),
     };
     let offset = |key| match told.as_ref().map_err(Clone::clone)?.get(key) {
-        Some(it) if it.error_code != 0 => Err(explained(it.error_code)),
-        Some(it) if (0..OFFSET_END).contains(&it.offset) => Ok(it.offset),
+        Some(partition) if partition.error_code != 0 => Err(explained(partition.error_code)),
+        Some(partition) if (0..OFFSET_END).contains(&partition.offset) => Ok(partition.offset),
         _ => Err("its leader tells no valid offset".to_owned()),
     };
     keys.iter().map(offset).collect()
 }
 
-/// Sorts items by the broker that must be asked about them.
+/// Groups items by the id of the broker that must be asked about them.
 pub(super) fn by_leader<T>(items: impl Iterator<Item = (i32, T)>) -> BTreeMap<i32, Vec<T>> {
     let mut sorted = BTreeMap::<_, Vec<_>>::new();
     items.for_each(|(leader, item)| sorted.entry(leader).or_default().push(item));
@@ -253,7 +291,7 @@ impl Topic {
         copy: Option<&MetadataResponseTopic>,
         was_promoted: bool,
     ) -> Topic {
-        let mark = copy.and_then(source_of).map(|it| it.rsplit_once('@').unwrap_or((it, "")));
+        let mark = copy.and_then(source_of).map(|mark| mark.rsplit_once('@').unwrap_or((mark, "")));
         let (state, counted) = match (copy, mark) {
             (None, _) if was_promoted => (State::Deleted, source),
             (None, _) => (State::New, source),
@@ -264,13 +302,14 @@ impl Topic {
         };
         let rest = mark.map_or("", |(_, rest)| rest);
         let (since, options) = rest.split_once(' ').unwrap_or((rest, ""));
-        let (since_ms, options) = (since.parse().unwrap_or(0), options.to_owned());
-        let copies = copy.map(places).unwrap_or_default();
-        let parts = places(source).into_iter().filter_map(|(number, source)| {
+        let since_ms = since.parse().unwrap_or(0);
+        let options = options.to_owned();
+        let copies = copy.map(locations).unwrap_or_default();
+        let parts = locations(source).into_iter().filter_map(|(number, source)| {
             let (copy, reached) = (copies.get(&number).copied(), DatedEnd::default());
-            let counts = matches!(state, State::New | State::Open | State::Promoted)
+            let is_listed = matches!(state, State::New | State::Open | State::Promoted)
                 || state == State::Mirrored && copy.is_some();
-            counts.then(|| Part { key: (name.clone(), number), source, copy, since_ms, reached })
+            is_listed.then(|| Part { key: (name.clone(), number), source, copy, since_ms, reached })
         });
         Topic {
             parts: parts.collect(),
@@ -282,8 +321,8 @@ impl Topic {
         }
     }
 
-    /// The value of `hutong.mirror.source` for a copy that is created at this time. The `options`
-    /// have no '@', and are left out if they don't fit.
+    /// Builds the value of `hutong.mirror.source` for a topic that is created at the target now.
+    /// `options` must not contain '@', and are left out if the value would get too long.
     pub(super) fn mark(&self, now_ms: i64, options: &str) -> String {
         let mark = format!("{}@{now_ms}", self.origin);
         let fits = !options.is_empty() && mark.len() + options.len() < MARK_BYTES_MAX;
@@ -291,10 +330,14 @@ impl Topic {
     }
 }
 
-fn places(topic: &MetadataResponseTopic) -> BTreeMap<i32, Place> {
-    let all = topic.partitions.iter().map(|it| {
-        let (topic_id, leader, epoch) = (topic.topic_id, *it.leader_id, it.leader_epoch);
-        (it.partition_index, Place { topic_id, leader, epoch })
+fn locations(topic: &MetadataResponseTopic) -> BTreeMap<i32, Location> {
+    let all = topic.partitions.iter().map(|partition| {
+        let location = Location {
+            topic_id: topic.topic_id,
+            leader: *partition.leader_id,
+            epoch: partition.leader_epoch,
+        };
+        (partition.partition_index, location)
     });
     all.collect()
 }

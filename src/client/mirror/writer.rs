@@ -1,4 +1,5 @@
-//! Writes excerpts to the target, with a thread for each of its brokers.
+//! Writes the batches that a mirror has fetched to the target, with one thread for each of the
+//! target's brokers.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,14 +16,16 @@ use crate::cluster::{Cluster, Dialer};
 use crate::connection::{Connection, check};
 use hutong_protocol::kafka::mirror::{Excerpt, FROM_BYTES, MIRROR_ACKS};
 
-/// A request takes no more excerpts once it has this many bytes.
+/// Once a Produce request has this many bytes, no further batches are added to it.
 const REQUEST_BYTES: usize = 4 << 20;
 /// How long the target may take to make a request durable.
 const TIMEOUT_MS: i32 = 10_000;
 
-/// Writes until no reader is left. All that arrives during a request goes into the next one.
+/// Runs a writer thread until all senders of its queue are gone. Batches that arrive while a
+/// request is in flight go into the next request.
 pub(super) fn run(dialer: &Dialer, queue: &Receiver<Load>, flow: &Arc<Flow>) {
-    let (mut connection, goes_on) = (None, |load: &Load| load.stream.goes_on());
+    let goes_on = |load: &Load| load.stream.goes_on();
+    let mut connection = None;
     while let Some(first) = queue.iter().find(goes_on) {
         let (mut bytes, mut loads) = (first.excerpt.len(), vec![first]);
         while bytes < REQUEST_BYTES
@@ -31,7 +34,8 @@ pub(super) fn run(dialer: &Dialer, queue: &Receiver<Load>, flow: &Arc<Flow>) {
             bytes += load.excerpt.len();
             loads.push(load);
         }
-        let all = Vec::from_iter(loads.iter().map(|it| (&it.stream.part, it.excerpt.clone())));
+        let all =
+            Vec::from_iter(loads.iter().map(|load| (&load.stream.part, load.excerpt.clone())));
         let open = connection.take().map_or_else(|| dialer.open(), Ok);
         let outcomes = open.and_then(|open| write(connection.insert(open), &all));
         for (at, load) in loads.iter().enumerate() {
@@ -47,32 +51,38 @@ pub(super) fn run(dialer: &Dialer, queue: &Receiver<Load>, flow: &Arc<Flow>) {
     }
 }
 
-/// Returns the outcome of each excerpt.
+/// Sends batches for several partitions in one Produce request. Returns the outcome for each entry
+/// of `all`.
 fn write(connection: &mut Connection, all: &[(&Part, Bytes)]) -> Result<Vec<Result<()>>> {
     let topics = all.iter().map(|(part, excerpt)| {
-        let data = PartitionProduceData::default().with_index(part.key.1);
+        let data = PartitionProduceData::default().with_index(part.number());
         TopicProduceData::default()
-            .with_name(part.key.0.clone())
-            .with_topic_id(part.copy.map(|it| it.topic_id).unwrap_or_default())
+            .with_name(part.topic().clone())
+            .with_topic_id(part.copy.map(|location| location.topic_id).unwrap_or_default())
             .with_partition_data(vec![data.with_records(Some(excerpt.clone()))])
     });
     let request = ProduceRequest::default().with_acks(MIRROR_ACKS).with_timeout_ms(TIMEOUT_MS);
     let answer = connection.send(&request.with_topic_data(topics.collect()))?;
     let told = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
-    let outcomes = Vec::from_iter(told.map(|it| check(it.error_code, it.error_message.as_ref())));
+    let outcomes = Vec::from_iter(
+        told.map(|partition| check(partition.error_code, partition.error_message.as_ref())),
+    );
     ensure!(outcomes.len() == all.len(), "the answer doesn't name each partition");
     Ok(outcomes)
 }
 
-/// Moves the log starts of these copies to their sources', where they have come that far.
+/// Deletes the records at the target that the source has deleted, by moving each partition's start
+/// offset up to the source's. A partition that isn't copied up to that offset is skipped.
 pub fn trim<'a>(target: &mut Cluster, all: impl Iterator<Item = (&'a Part, Ends)>) -> Result<()> {
-    let behind = all.filter(|(_, it)| it.start < it.source_start && it.source_start <= it.end);
+    let behind =
+        all.filter(|(_, ends)| ends.start < ends.source_start && ends.source_start <= ends.end);
     let moves = behind.filter_map(|(part, ends)| {
         Some((part.copy?.leader, (part, Excerpt::new(ends.source_start, 0).finish())))
     });
     let done = by_leader(moves).into_iter().map(|(leader, own)| -> Result<()> {
         write(target.broker(leader)?, &own)?.into_iter().collect()
     });
-    // A leader that fails doesn't keep the others from their work.
+    // All requests are sent before an error is returned, so that one failing leader doesn't hold up
+    // the others.
     Result::from_iter(Vec::from_iter(done)).context("can't delete the first records of a copy")
 }

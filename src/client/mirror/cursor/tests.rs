@@ -12,7 +12,8 @@ use hutong_protocol::kafka::record_batch::{
 
 const NOW: i64 = 1_000_000;
 
-/// Three records in a transaction of this producer. `change` comes before the crc.
+/// Builds a transactional batch of three records. `change` may edit its bytes before the checksum
+/// is computed.
 fn batch_with(offset: i64, id: i64, codec: u8, change: impl Fn(&mut Vec<u8>)) -> Vec<u8> {
     let record = NewRecord { key: Some(b"k"), value: Some(&[7; 99]), timestamp_delta_ms: 0 };
     let (records, producer) = ([(record, &[][..]); 3], Producer { id, epoch: 1, base_sequence: 0 });
@@ -36,8 +37,9 @@ fn marker(offset: i64, producer_id: i64, commit: bool) -> Vec<u8> {
     batch.to_vec()
 }
 
-/// The offsets of the excerpt's records, with a marker's as a negative one. The source ends at 100,
-/// and producer 9 has aborted its first transaction.
+/// Lets a cursor take these batches, and returns the offsets of the copied records. A marker's
+/// offset is negated. The source ends at offset 100, and producer 9 has aborted its first
+/// transaction.
 fn take(cursor: &mut Cursor, log: &[Vec<u8>]) -> Result<Vec<i64>, String> {
     let aborted = AbortedTransaction::default().with_producer_id(9.into());
     let data = PartitionData::default().with_high_watermark(100).with_last_stable_offset(100);
@@ -50,7 +52,7 @@ fn take(cursor: &mut Cursor, log: &[Vec<u8>]) -> Result<Vec<i64>, String> {
         for (range, header) in batches(all) {
             let unpacked = Unpacked::new(&all[range], &mut 9999).unwrap();
             let sign = if header.is_control() { -1 } else { 1 };
-            offsets.extend(unpacked.records().map(|it| sign * it.unwrap().offset));
+            offsets.extend(unpacked.records().map(|record| sign * record.unwrap().offset));
             assert_eq!(offsets.last(), Some(&(sign * header.last_offset())));
         }
         assert_eq!((from, offsets.last().unwrap().abs() + 1), (end, cursor.end));
@@ -71,9 +73,9 @@ fn only_committed_records_are_copied_and_a_marker_takes_the_last_offset() {
 
 #[test]
 fn no_batch_is_empty_or_ends_in_a_gap() {
-    let empty = batch_with(20, 1, 0, |it| drop(it.splice(57.., [0; 4])));
+    let empty = batch_with(20, 1, 0, |bytes| drop(bytes.splice(57.., [0; 4])));
     for codec in 0..=CODEC_ZSTD {
-        let log = [batch_with(4, 1, codec, |it| it[26] = 9), empty.clone()];
+        let log = [batch_with(4, 1, codec, |bytes| bytes[26] = 9), empty.clone()];
         assert_eq!(take(&mut at(1, 1), &log[..1]), Ok(vec![4, 5, 6, -13]));
         assert_eq!(take(&mut at(1, 1), &log), Ok(vec![4, 5, 6, -22]));
     }
@@ -93,8 +95,8 @@ fn a_bad_batch_stops_the_copy_at_its_own_offset() {
     damaged[90] ^= 1;
     for (bad, words) in [
         (damaged, "at offset 3 is damaged"),
-        (batch_with(3, 1, 0, |it| it[16] = 1), "offset 3 has a format from before"),
-        (batch_with(3, 1, 0, |it| it.resize(17 << 20, 0)), "at offset 3 has 17825792 bytes"),
+        (batch_with(3, 1, 0, |bytes| bytes[16] = 1), "offset 3 has a format from before"),
+        (batch_with(3, 1, 0, |bytes| bytes.resize(17 << 20, 0)), "at offset 3 has 17825792 bytes"),
         (batch(2, 1), "other records than the copy before offset 3"),
     ] {
         let (mut cursor, log) = (at(0, 0), [batch(0, 1), bad, batch(6, 1)]);
