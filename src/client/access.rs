@@ -24,9 +24,10 @@ use hutong_protocol::security::acl::{
 };
 use hutong_protocol::security::scram::Hash;
 
-/// Whom a quota is for: a name for each of Kafka's entity types. `None` is the type's default.
+/// The clients that a quota applies to: a name for each of Kafka's entity types, such as `user`.
+/// `None` stands for the type's default.
 pub type Entity = BTreeMap<String, Option<String>>;
-/// Rates by Kafka's keys.
+/// The limits of one entity by Kafka's quota keys, such as `producer_byte_rate`.
 pub type Quotas = BTreeMap<String, f64>;
 
 /// The cluster has no authorizer.
@@ -34,10 +35,10 @@ pub type Quotas = BTreeMap<String, f64>;
 #[error("ACLs are off, so every client may do everything; 'hutong acl enable' turns them on")]
 pub struct AclsOff;
 
-/// The mechanisms of a user, each with its iterations.
+/// The SCRAM mechanisms for which a user has credentials, each with its number of iterations.
 pub type Mechanisms = BTreeMap<Hash, u32>;
 
-/// The user with this name, or all users.
+/// Reads the SCRAM credentials of the user with this name, or of all users.
 pub fn users(cluster: &mut Cluster, name: Option<&str>) -> Result<BTreeMap<String, Mechanisms>> {
     const FAILED: &str = "can't read the users (DESCRIBE)";
     let named = name.map(|name| vec![UserName::default().with_name(text(name))]);
@@ -47,7 +48,7 @@ pub fn users(cluster: &mut Cluster, name: Option<&str>) -> Result<BTreeMap<Strin
     check(answer.error_code, answer.error_message.as_ref()).context(FAILED)?;
     let mut users = BTreeMap::new();
     let results = answer.results.iter();
-    for user in results.filter(|it| ErrorCode(it.error_code) != ErrorCode::RESOURCE_NOT_FOUND) {
+    for user in results.filter(|user| ErrorCode(user.error_code) != ErrorCode::RESOURCE_NOT_FOUND) {
         check(user.error_code, user.error_message.as_ref()).context(FAILED)?;
         let mechanisms = user.credential_infos.iter().filter_map(|info| {
             Some((Hash::from_code(info.mechanism)?, u32::try_from(info.iterations).ok()?))
@@ -66,7 +67,7 @@ pub fn acls(
     describe_acls(cluster, &acl_filter(principal, resource))
 }
 
-/// All ACLs. Hutong tells them to a super user even while they are off.
+/// Reads all ACLs. Hutong reports them to a super user even while ACLs are turned off.
 pub fn stored_acls(cluster: &mut Cluster) -> Result<BTreeSet<Acl>> {
     describe_acls(
         cluster,
@@ -96,7 +97,7 @@ fn describe_acls(cluster: &mut Cluster, request: &DescribeAclsRequest) -> Result
     }
     check(answer.error_code, answer.error_message.as_ref())
         .context("can't read the ACLs (DESCRIBE)")?;
-    let acls = answer.resources.iter().flat_map(|on| on.acls.iter().map(move |it| known(on, it)));
+    let acls = answer.resources.iter().flat_map(|on| on.acls.iter().map(move |acl| known(on, acl)));
     acls.collect::<Option<_>>().context("an ACL is of a kind that this release doesn't know")
 }
 
@@ -117,7 +118,7 @@ pub fn add_acls(cluster: &mut Cluster, acls: &[Acl]) -> Result<Vec<Result<()>>> 
     create_acls(cluster, CreateAclsRequest::default(), acls)
 }
 
-/// Like [`add_acls`]. Hutong takes them from a super user even while ACLs are off.
+/// Like [`add_acls`], but Hutong accepts the ACLs from a super user even while ACLs are turned off.
 pub fn store_acls(cluster: &mut Cluster, acls: &[Acl]) -> Result<Vec<Result<()>>> {
     create_acls(
         cluster,
@@ -136,7 +137,11 @@ fn create_acls(
         answer.results.iter().map(|result| result.error_code).collect()
     })?;
     ensure!(answer.results.len() == acls.len(), "the answer doesn't name each ACL");
-    Ok(answer.results.iter().map(|it| check(it.error_code, it.error_message.as_ref())).collect())
+    Ok(answer
+        .results
+        .iter()
+        .map(|result| check(result.error_code, result.error_message.as_ref()))
+        .collect())
 }
 
 fn creation(acl: &Acl) -> AclCreation {
@@ -173,7 +178,10 @@ pub fn quotas(cluster: &mut Cluster) -> Result<BTreeMap<Entity, Quotas>> {
         let entity = entry.entity.iter().map(|part| {
             (part.entity_type.to_string(), part.entity_name.as_deref().map(str::to_owned))
         });
-        (entity.collect(), entry.values.iter().map(|it| (it.key.to_string(), it.value)).collect())
+        (
+            entity.collect(),
+            entry.values.iter().map(|quota| (quota.key.to_string(), quota.value)).collect(),
+        )
     });
     Ok(entries.collect())
 }
@@ -202,7 +210,7 @@ pub fn alter_quotas(
     check(result.error_code, result.error_message.as_ref())
 }
 
-/// Such as `user alice, default client-id`.
+/// Formats a quota's entity for people, such as `user alice, default client-id`.
 pub fn shown(entity: &Entity) -> String {
     let parts = entity.iter().rev().map(|(kind, name)| match name {
         Some(name) => format!("{kind} {name}"),

@@ -23,10 +23,10 @@ use hutong_protocol::model::units::seconds;
 use hutong_protocol::security::scram::Hash;
 use hutong_protocol::security::secret::Secret;
 
-/// How often the controller is looked for. It may just be moving.
+/// How many attempts are made to find the controller, which may be changing in an election.
 const CONTROLLER_TRIES: u32 = 6;
 
-/// The pause before the next try. It grows with each try.
+/// The pause before the second attempt to find the controller. It grows with each attempt.
 const CONTROLLER_PAUSE: Duration = Duration::from_millis(150);
 
 // The options that say how to reach a cluster. This is no doc comment, because clap would show it
@@ -56,7 +56,8 @@ impl ConnectArgs {
         self.connector()?()
     }
 
-    /// The same for a command that decides by what it reads, if it `makes_changes`.
+    /// Connects and logs in. If the command `makes_changes`, it also turns to a broker with current
+    /// metadata, because the command decides by what it reads.
     pub fn connect_for(&self, makes_changes: bool) -> anyhow::Result<Cluster> {
         let mut cluster = self.connect()?;
         if makes_changes {
@@ -85,7 +86,7 @@ pub struct Cluster {
     seed: Connection,
     connections: BTreeMap<i32, Connection>,
     brokers: BTreeMap<i32, Endpoint>,
-    /// Addresses that count instead of those in the metadata.
+    /// The addresses to use for some brokers instead of those that they advertise, by broker id.
     detours: BTreeMap<i32, Endpoint>,
     controller: Option<i32>,
 }
@@ -128,8 +129,8 @@ impl Cluster {
         self.login.user()
     }
 
-    /// Whether a user can log in with a password, by both SCRAM mechanisms. `None` unless this
-    /// client has logged in with one.
+    /// Checks whether a user can log in with this password by both SCRAM mechanisms. Returns `None`
+    /// unless this client has itself logged in with a password.
     pub fn takes_password(&self, user: &str, password: &Secret) -> anyhow::Result<Option<bool>> {
         for hash in Hash::ALL {
             let Some(login) = self.login.for_user(hash, user, password.clone()) else {
@@ -143,12 +144,13 @@ impl Cluster {
         Ok(Some(true))
     }
 
-    /// Makes later reads go to a broker that knows of all changes. A node that was removed or is
-    /// cut off still answers, with what it knew last.
+    /// Makes later metadata requests go to a broker that knows of all changes. A node that was
+    /// removed or is cut off still answers, but with out-of-date metadata.
     pub fn turn_to_up_to_date(&mut self) -> anyhow::Result<()> {
         let request = metadata_request(Some(&[]), false)
             .with_unknown_tagged_field(UP_TO_DATE_TAG, bytes::Bytes::new());
-        // Kafka doesn't tell.
+        // Kafka doesn't say whether its metadata is current, so a response without the field is
+        // accepted.
         let will_do = |answer: MetadataResponse| {
             answer.unknown_tagged_fields.get(&UP_TO_DATE_TAG).is_none_or(|told| told[..] == [1])
         };
@@ -160,8 +162,8 @@ impl Cluster {
             }
             // Each broker that is asked names the others, and its controller.
             let mut asked = vec![self.seed.at.clone()];
-            while let Some(at) =
-                self.next_to_ask(&asked).filter(|_| began.elapsed() < 2 * self.timeout)
+            while began.elapsed() < 2 * self.timeout
+                && let Some(at) = self.next_to_ask(&asked)
             {
                 let opened = match self.controller.map(|id| self.dialer(id)) {
                     Some(Ok(dialer)) if dialer.at == at => {
@@ -190,12 +192,15 @@ impl Cluster {
         known.find(|at| !asked.contains(at)).cloned()
     }
 
-    /// Lets `ask` wait at most this long for each broker that is asked for metadata.
+    /// Runs `ask` with a shorter timeout for metadata requests, and then restores the usual one.
     pub fn hurried<T>(&mut self, timeout: Duration, ask: impl FnOnce(&mut Cluster) -> T) -> T {
-        let (usual, short) = (self.timeout, self.timeout.min(timeout));
-        (self.timeout, self.seed.timeout) = (short, short);
+        let usual = self.timeout;
+        let short = usual.min(timeout);
+        self.timeout = short;
+        self.seed.timeout = short;
         let answer = ask(self);
-        (self.timeout, self.seed.timeout) = (usual, usual);
+        self.timeout = usual;
+        self.seed.timeout = usual;
         answer
     }
 
@@ -214,7 +219,8 @@ impl Cluster {
         self.send_metadata(&metadata_request(topics, create))
     }
 
-    /// The same for a request with tagged fields.
+    /// Sends a Metadata request that the caller has built, and remembers the brokers and the
+    /// controller that the response names.
     pub(crate) fn send_metadata(
         &mut self,
         request: &MetadataRequest,
@@ -261,7 +267,7 @@ impl Cluster {
         self.detours.insert(broker, at);
     }
 
-    /// What it takes to make further connections to a broker that the metadata named.
+    /// Returns a [`Dialer`], with which any thread can connect to a broker that the metadata named.
     pub fn dialer(&self, id: i32) -> anyhow::Result<Dialer> {
         let at = self.detours.get(&id).or(self.brokers.get(&id)).cloned();
         let at = at.ok_or_else(|| anyhow!("the cluster names broker {id} but not its address"))?;
@@ -275,7 +281,8 @@ impl Cluster {
         self.broker(id)
     }
 
-    /// The broker id of [that controller](Cluster::controller).
+    /// The broker id of the controller. If there is none, as during an election, this waits for
+    /// one.
     pub fn controller_id(&mut self) -> anyhow::Result<i32> {
         for tried in 1..=CONTROLLER_TRIES {
             if self.controller.is_none() {
@@ -301,7 +308,7 @@ impl Cluster {
             let answer = self.controller()?.send(request)?;
             let codes = codes(&answer);
             let wrong_broker = !codes.is_empty()
-                && codes.iter().all(|&c| ErrorCode(c) == ErrorCode::NOT_CONTROLLER);
+                && codes.iter().all(|&code| ErrorCode(code) == ErrorCode::NOT_CONTROLLER);
             if !wrong_broker || tried == CONTROLLER_TRIES {
                 return Ok(answer);
             }
@@ -339,7 +346,8 @@ impl Dialer {
     }
 }
 
-/// The request for these topics, or for all. Hutong's answer also says which are mirrors.
+/// Builds a Metadata request for these topics, or for all. Hutong's response to it also says which
+/// topics are mirrored.
 pub fn metadata_request(topics: Option<&[String]>, create: bool) -> MetadataRequest {
     let named = |name: &String| MetadataRequestTopic::default().with_name(Some(topic(name)));
     MetadataRequest::default()

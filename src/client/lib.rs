@@ -1,4 +1,4 @@
-//! The Kafka client of the commands, the page and `hutong-load`. It works with any Kafka broker.
+//! The Kafka client of the commands, the web UI and `hutong-load`. It works with any Kafka broker.
 //!
 //! - `connection/`: one blocking connection to a broker
 //! - `cluster`: the brokers of a cluster, and which of them to ask

@@ -1,5 +1,5 @@
-//! Asks whether the user has a right, without using it. Brokers judge each part of a request by
-//! itself, so a change of several parts asks first.
+//! Asks whether the user has a right, without using it. Brokers authorize each part of a request
+//! separately, so a change of several topics checks first, to avoid being made only in part.
 
 use anyhow::Result;
 use kafka_protocol::messages::MetadataRequest;
@@ -9,7 +9,7 @@ use crate::connection::check;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::security::acl::Operation;
 
-/// The first version of Metadata that tells rights.
+/// The first version of Metadata that reports the user's authorized operations on a topic.
 const OF_TOPICS_FROM: i16 = 8;
 
 /// Each of these topics, with an error if it is missing or the user lacks the right on it.
@@ -35,7 +35,8 @@ pub fn on_topics(
     Ok(outcomes.collect())
 }
 
-/// A broker that describes something allows at least that. So it hasn't told if no bit is set.
+/// Whether a bit field of authorized operations lacks this one. A field without any bit means that
+/// the broker hasn't reported the rights, since describing the topic is one of them.
 fn lacks(operations: i32, operation: Operation) -> bool {
     operations > 0 && operations & (1 << operation.code()) == 0
 }

@@ -36,7 +36,7 @@ pub(crate) const RESOURCES_PER_REQUEST: usize = 100;
 /// A setting with the value that is in effect.
 pub type Described = DescribeConfigsResourceResult;
 
-/// What has settings.
+/// A resource that has settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Of<'a> {
     Topic(&'a str),
@@ -77,7 +77,7 @@ pub fn validate<'a>(
     ask_to_alter(cluster, of, changes, true)
 }
 
-/// [`validate`] or [`alter`].
+/// Sends changes of settings to the controller. With `validate_only`, it only checks them.
 pub fn ask_to_alter<'a>(
     cluster: &mut Cluster,
     of: Of<'_>,
@@ -102,8 +102,8 @@ pub fn ask_to_alter<'a>(
     check(result.error_code, result.error_message.as_ref())
 }
 
-/// The settings of each of these, by their names, or why a broker doesn't tell them. Those without
-/// effect only come if somebody has set them.
+/// Reads the settings of each resource, and returns them or an error with the resource's name.
+/// Settings that have no effect in Hutong are only included if somebody has set them.
 pub fn describe(
     cluster: &mut Cluster,
     all: &[Of<'_>],
@@ -111,7 +111,8 @@ pub fn describe(
     ask(cluster, all, None, true)
 }
 
-/// The values that were set for each of these, and aren't inherited. All are of one kind.
+/// Reads the settings that each resource has of its own, and doesn't inherit. All resources must be
+/// of one kind.
 pub fn own(
     cluster: &mut Cluster,
     all: &[Of<'_>],
@@ -122,10 +123,11 @@ pub fn own(
         _ => SOURCE_CLUSTER,
     };
     let found = values(cluster, all, None)?.into_iter().map(|(name, told)| {
-        let set = told?.into_iter().filter(|it| it.config_source == source);
+        let set = told?.into_iter().filter(|setting| setting.config_source == source);
         Ok((
             name,
-            set.filter_map(|it| Some((it.name.to_string(), it.value?.to_string()))).collect(),
+            set.filter_map(|setting| Some((setting.name.to_string(), setting.value?.to_string())))
+                .collect(),
         ))
     });
     found.collect::<Result<_>>().context("can't read the settings (DESCRIBE_CONFIGS)")
@@ -136,15 +138,16 @@ pub fn groups(cluster: &mut Cluster) -> Result<Vec<String>> {
     if cluster.any().version::<ListConfigResourcesRequest>().unwrap_or(0) == 0 {
         return Ok(Vec::new());
     }
-    let kinds = vec![Of::Group("").resource().0];
+    let (group_type, _) = Of::Group("").resource();
+    let kinds = vec![group_type];
     let answer =
         cluster.any().send(&ListConfigResourcesRequest::default().with_resource_types(kinds))?;
     check(answer.error_code, None).context("can't list the groups (DESCRIBE_CONFIGS)")?;
-    Ok(answer.config_resources.iter().map(|it| it.resource_name.to_string()).collect())
+    Ok(answer.config_resources.iter().map(|resource| resource.resource_name.to_string()).collect())
 }
 
-/// [`describe`] for the settings with these names, or for all. It costs far less, but keeps those
-/// without effect.
+/// Reads the settings with these names, or all settings. This costs far less than [`describe`]
+/// because it skips the documentation, but it can't filter out settings that have no effect.
 pub(crate) fn values(
     cluster: &mut Cluster,
     all: &[Of<'_>],
@@ -183,8 +186,8 @@ fn ask(
     Ok(found)
 }
 
-/// Of the settings that were just set, those that do nothing, each with the broker's reason if it
-/// gives one. In Kafka there are none.
+/// Returns the settings among `names` that the broker accepts but ignores, each with the broker's
+/// reason if it gives one. Kafka has no such settings.
 pub fn without_effect<'a>(
     cluster: &mut Cluster,
     of: Of<'_>,
@@ -194,7 +197,8 @@ pub fn without_effect<'a>(
     if names.peek().is_none() {
         return Ok(Vec::new());
     }
-    // The controller is the first to know of a change. For the cluster it only lists what is set.
+    // The controller is the first to know of a change. For the cluster as a whole it only lists the
+    // settings that are set, so its own broker settings are read instead.
     let id = cluster.controller_id()?.to_string();
     let (kind, name) = if of == Of::Cluster { Of::Broker(&id) } else { of }.resource();
     let resource = DescribeConfigsResource::default().with_configuration_keys(None);
@@ -202,44 +206,49 @@ pub fn without_effect<'a>(
     let request = DescribeConfigsRequest::default().with_include_documentation(true);
     let told = cluster.controller()?.send(&request.with_resources(vec![resource]))?.results.pop();
     let all = told.context("the answer is empty")?.configs;
-    let is_hutong = all.iter().any(|it| it.name.starts_with("hutong.") || is_idle(it));
-    let idle = names.filter_map(|name| match all.iter().find(|it| it.name.as_str() == name) {
-        Some(it) => {
-            let why = it.documentation.as_ref()?.split_once(": ");
-            is_idle(it).then(|| (name, why.map(|(_, why)| why.trim_end_matches('.').into())))
-        }
-        // Below level 3, a cluster doesn't even store some of them.
-        None => is_hutong.then_some((name, None)),
-    });
+    let is_hutong =
+        all.iter().any(|setting| setting.name.starts_with("hutong.") || is_idle(setting));
+    let idle =
+        names.filter_map(|name| match all.iter().find(|setting| setting.name.as_str() == name) {
+            Some(setting) => {
+                let why = setting.documentation.as_ref()?.split_once(": ");
+                is_idle(setting)
+                    .then(|| (name, why.map(|(_, why)| why.trim_end_matches('.').into())))
+            }
+            // Below feature level 3, Hutong doesn't even store some of the settings that it ignores.
+            None => is_hutong.then_some((name, None)),
+        });
     Ok(idle.collect())
 }
 
 fn is_idle(setting: &Described) -> bool {
-    setting.documentation.as_ref().is_some_and(|it| it.starts_with(WITHOUT_EFFECT))
+    setting.documentation.as_ref().is_some_and(|text| text.starts_with(WITHOUT_EFFECT))
 }
 
 fn with_effect(all: Vec<Described>) -> Vec<Described> {
-    // Copies don't keep the response in memory.
-    let copy = |it: Described| {
-        let copy =
-            Described::default().with_name(text(&it.name)).with_config_source(it.config_source);
-        let copy = copy.with_is_sensitive(it.is_sensitive).with_read_only(it.read_only);
-        copy.with_value(it.value.as_deref().map(text))
+    // The strings are copied, because slices of the response would keep all of it in memory.
+    let copy = |setting: Described| {
+        let copy = Described::default()
+            .with_name(text(&setting.name))
+            .with_config_source(setting.config_source);
+        let copy = copy.with_is_sensitive(setting.is_sensitive).with_read_only(setting.read_only);
+        copy.with_value(setting.value.as_deref().map(text))
     };
-    let mut kept =
-        Vec::from_iter(all.into_iter().filter(|it| is_set(it) || !is_idle(it)).map(copy));
-    kept.sort_by(|a, b| a.name.cmp(&b.name));
+    let mut kept = Vec::from_iter(
+        all.into_iter().filter(|setting| is_set(setting) || !is_idle(setting)).map(copy),
+    );
+    kept.sort_by(|left, right| left.name.cmp(&right.name));
     kept
 }
 
-/// Whether somebody has set it.
+/// Whether a setting has a value that somebody has set, and not its default.
 pub fn is_set(setting: &Described) -> bool {
     setting.config_source != SOURCE_DEFAULT
 }
 
 /// The value of the setting with this name.
-pub fn value_of<'a>(settings: &'a [Described], name: &str) -> Option<&'a str> {
-    settings.iter().find(|it| it.name.as_str() == name)?.value.as_deref()
+pub fn value_of<'left>(settings: &'left [Described], name: &str) -> Option<&'left str> {
+    settings.iter().find(|setting| setting.name.as_str() == name)?.value.as_deref()
 }
 
 /// A setting's value with a unit such as `7d`, if it has one that fits.

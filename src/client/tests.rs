@@ -25,7 +25,7 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What the peer does with a request.
+/// The way in which the test's fake broker answers a request.
 enum Reply {
     /// Sends this as a frame.
     Frame(BytesMut),
@@ -210,7 +210,9 @@ fn nobody_there_names_the_address() {
 #[test]
 fn a_controller_that_moved_is_looked_for_again() {
     let own_port = Arc::new(Mutex::new(0));
-    let (port, mut creations, mut lookups) = (own_port.clone(), 0, 0);
+    let port = own_port.clone();
+    let mut creations = 0;
+    let mut lookups = 0;
     let at = peer_then(move |header| match header.request_api_key {
         MetadataRequest::KEY => {
             lookups += 1;

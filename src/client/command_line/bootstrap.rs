@@ -1,8 +1,8 @@
 //! The `--bootstrap` option: where to find the cluster. All commands of all our tools take it in
 //! the same form.
 //!
-//! A file of client properties can name the cluster, too. The command line counts before the
-//! environment, and within each of them an address counts before a file.
+//! A file of client properties can name the cluster, too. The command line wins over the
+//! environment, and within each of them an address wins over a file.
 
 use std::any::TypeId;
 use std::ffi::OsString;
@@ -20,7 +20,7 @@ use crate::login::PropertiesFile;
 use hutong_protocol::model::text::printable;
 use hutong_tls::secret_file::meant;
 
-/// Other names of the option. Some commands had them before, and Kafka's own tools have them.
+/// The aliases of `--bootstrap`, which include the names that Kafka's own tools use.
 const OTHER_NAMES: [&str; 3] = ["bootstrap-server", "brokers", "broker"];
 
 /// An environment variable that sets the option for all commands in a terminal.
@@ -30,7 +30,7 @@ const VARIABLE: &str = "HUTONG_BOOTSTRAP";
 const ADDRESSES: &str = "bootstrap";
 const FILE: &str = "command_config";
 
-/// One place that names a cluster.
+/// An option, a variable or a file that names the brokers of a cluster.
 struct Source {
     name: String,
     /// The addresses, or why they can't be used.
@@ -46,8 +46,8 @@ pub fn command<P: Parser>() -> Command {
     })
 }
 
-/// Parses such a command line. If several places name different clusters, a line on standard error
-/// says which one counts.
+/// Parses a command line that was built by [`command`]. If options, variables and files name
+/// different clusters, a line on standard error says which one is used.
 ///
 /// # Errors
 /// clap's error: what is wrong with the line, or the help text that it asks for.
@@ -82,7 +82,7 @@ fn properties_file(matches: &ArgMatches) -> Option<PropertiesFile> {
     typed.cloned().or_else(PropertiesFile::of_variable)
 }
 
-/// The places that name a cluster. The first one counts.
+/// Lists the options, variables and files that name a cluster. The first one in the list is used.
 fn sources(matches: &ArgMatches, given: &[Endpoint], file: Option<&PropertiesFile>) -> Vec<Source> {
     let is_typed = |id| matches.value_source(id) == Some(ValueSource::CommandLine);
     let option = is_typed(ADDRESSES)
@@ -98,11 +98,14 @@ fn sources(matches: &ArgMatches, given: &[Endpoint], file: Option<&PropertiesFil
     [option, filed.take_if(|_| is_typed(FILE)), variable, filed].into_iter().flatten().collect()
 }
 
-/// The sentence for sources that share no address with the one that counts.
+/// Builds the warning about options, variables or files that name another cluster than the one that
+/// is used.
 fn disagreement(name: &str, servers: &[Endpoint], others: &[Source]) -> Option<String> {
     let named = |name: &str, servers: &[Endpoint]| format!("{name} ({})", listed(servers));
-    let is_used = |it: &Endpoint| {
-        servers.iter().any(|own| own.port == it.port && own.host.eq_ignore_ascii_case(&it.host))
+    let is_used = |server: &Endpoint| {
+        servers
+            .iter()
+            .any(|own| own.port == server.port && own.host.eq_ignore_ascii_case(&server.host))
     };
     let ignored = others.iter().filter_map(|other| {
         let servers = other.servers.as_ref().ok().filter(|all| !all.iter().any(is_used))?;
@@ -112,10 +115,11 @@ fn disagreement(name: &str, servers: &[Endpoint], others: &[Source]) -> Option<S
     (!ignored.is_empty()).then(|| format!("{} counts, and not {ignored}", named(name, servers)))
 }
 
-/// The command line whose `--bootstrap` is these servers unless it is typed. It takes the file as
-/// it was read, because a pipe can be read only once.
+/// Builds the command line with these servers as the default of `--bootstrap`. The properties file
+/// is passed in already read, because a pipe can be read only once.
 fn with_defaults<P: Parser>(servers: &[Endpoint], file: Option<PropertiesFile>) -> Command {
-    // clap's defaults must be static. A process parses its command line once.
+    // clap's defaults must be static. Leaking the text is harmless, since a process parses its
+    // command line only once.
     let servers: &'static str = listed(servers).leak();
     in_all(plain::<P>(), &|argument| match (argument.get_id().as_str(), file.clone()) {
         (ADDRESSES, _) => argument.aliases(OTHER_NAMES).default_value(servers),
@@ -132,7 +136,7 @@ fn plain<P: Parser>() -> Command {
     in_all(
         with_examples_last(P::command()),
         &|argument| match argument.get_value_parser().type_id() == TypeId::of::<PathBuf>() {
-            true => argument.value_parser(PathBufValueParser::new().try_map(|it| meant(&it))),
+            true => argument.value_parser(PathBufValueParser::new().try_map(|path| meant(&path))),
             false => argument,
         },
     )

@@ -43,8 +43,10 @@ pub fn server_error(code: i16, message: Option<&StrBytes>) -> String {
         Some(message) if !message.is_empty() => format!("{name}: {message}"),
         _ => name,
     };
-    // A message of Hutong may name the command itself.
-    let has_cure = ["hutong acl", "hutong cluster upgrade"].iter().any(|it| said.contains(it));
+    // Hutong's own error messages may already name the command that helps, so no advice is added to
+    // those.
+    let has_cure =
+        ["hutong acl", "hutong cluster upgrade"].iter().any(|command| said.contains(command));
     match cure(code).filter(|_| !has_cure) {
         Some(cure) => format!("{}; {cure}", said.trim_end_matches('.')),
         None => said,

@@ -1,8 +1,9 @@
 //! Decodes a response without trusting its counts.
 //!
 //! `kafka-protocol` allocates as many elements as an array's count says, so five wrong bytes could
-//! abort the process. It reads all numbers through its buffer, and this one never shows it a count
-//! above [`COUNT_MAX`]. That needs no schema of each response.
+//! abort the process. It reads all numbers through a buffer, and the buffer in this file lowers
+//! each number that could be a count to at most [`COUNT_MAX`]. That works without a schema of each
+//! response.
 
 use std::ops::Range;
 
@@ -21,10 +22,11 @@ struct Counted {
     lowers_i32: bool,
     /// How many bytes of a varint were read.
     varint_bytes: u8,
-    /// By how much the last number was lowered. It may be the length of the bytes that follow.
+    /// By how much the last number was lowered to `COUNT_MAX`. If it turns out to be the length of
+    /// a string or of bytes, the excess is added back.
     excess: usize,
-    /// How many more reads are allowed, once an `i32` was lowered. An array of that many elements
-    /// needs more, so it can't pass.
+    /// How many more reads are allowed after an `i32` was lowered. If that number was the count of
+    /// an array, its elements need more reads, so decoding fails.
     reads_left: Option<usize>,
 }
 
@@ -40,7 +42,8 @@ pub(super) fn decode<M: Decodable>(body: Bytes, version: i16, is_flexible: bool)
     };
     match read(!is_flexible)? {
         (message, false) => Ok(message),
-        // The lowered numbers were no counts, so they can be read as they are.
+        // Decoding has succeeded, so none of the lowered numbers was an array's count. The response
+        // is decoded again with their real values.
         _ => Ok(read(false)?.0),
     }
 }
@@ -56,7 +59,8 @@ impl Buf for Counted {
 
     fn advance(&mut self, bytes: usize) {
         if let Some(left) = &mut self.reads_left {
-            (*left, self.excess) = (left.saturating_sub(1), 0);
+            *left = left.saturating_sub(1);
+            self.excess = 0;
         }
         self.bytes.advance(bytes);
     }
@@ -72,9 +76,10 @@ impl Buf for Counted {
         if self.varint_bytes < 3 {
             return Ok(byte);
         }
-        // A fifth byte would make it larger than any response.
+        // A varint with a fifth byte would be larger than any response.
         let high = usize::from(self.bytes.try_get_u8()?) << 7 | usize::from(byte & 0x7f);
-        (self.varint_bytes, self.excess) = (0, high.saturating_sub(0x7f) << 14);
+        self.varint_bytes = 0;
+        self.excess = high.saturating_sub(0x7f) << 14;
         Ok(high.min(0x7f) as u8)
     }
 

@@ -1,6 +1,7 @@
 //! One blocking connection to a Kafka broker. It sends a request and waits for the response.
 //!
-//! It is small on purpose. It sends each request in the highest version that both sides know.
+//! The client is small on purpose. It sends each request in the highest version that both sides
+//! know.
 
 mod codes;
 mod counted;
@@ -112,16 +113,24 @@ impl ClientError {
     }
 }
 
+/// A SASL login that the broker only accepts for a limited time.
+#[derive(Clone, Copy)]
+struct SaslSession {
+    began: Instant,
+    lifetime: Duration,
+}
+
 /// A connection, and the API versions that its broker knows.
 pub struct Connection {
     pub(crate) at: Endpoint,
     stream: ClientStream,
     login: Login,
-    /// When the session began and how long it lasts, if the broker limits it.
-    session: Option<(Instant, Duration)>,
+    /// The SASL session, if the broker limits its lifetime.
+    session: Option<SaslSession>,
     /// Whether the broker has answered a request that a SASL listener takes only after a login.
     is_admitted: bool,
-    /// Whether a request has got no response. The stream is out of step then.
+    /// Whether a request has got no response. A late response would be taken for that of the next
+    /// request, so the connection can't be used again.
     is_broken: bool,
     pub(crate) timeout: Duration,
     versions: Vec<ApiVersion>,
@@ -191,7 +200,7 @@ impl Connection {
 
     /// The lifetime of the session from its login on, if the broker limits it.
     pub fn session(&self) -> Option<Duration> {
-        self.session.map(|(_, lifetime)| lifetime)
+        self.session.map(|session| session.lifetime)
     }
 
     /// The broker's address, if the last request got no response. The next one connects anew.
@@ -255,7 +264,8 @@ impl Connection {
         if !self.versions.iter().any(|api| api.api_key == R::KEY && api.max_version > known) {
             return Err(ClientError::Unsupported { at: self.at.clone(), what: name::<R>() });
         }
-        // Only share sessions come here, and their locks would end with the connection.
+        // Only share sessions send such requests. A new connection would release their locked
+        // records, so the login is renewed on the same one.
         self.renew_in_place()?;
         let answer = self.exchange_body::<R>(known + 1, |frame| {
             let mut body = Vec::new();
@@ -316,7 +326,8 @@ impl Connection {
         self.exchange_body::<R>(version, |frame| request.encode(frame, version))
     }
 
-    /// The same for a request whose body `put` appends to the frame.
+    /// Sends a request whose body `put` appends to the frame, and returns the response without its
+    /// header.
     fn exchange_body<R: Request>(
         &mut self,
         version: i16,
@@ -328,7 +339,9 @@ impl Connection {
             .and_then(|()| put(&mut frame))
             .and_then(|()| put_length(&mut frame))
             .map_err(|cause| {
-                let (at, what, cause) = (self.at.clone(), name::<R>(), cause.to_string());
+                let at = self.at.clone();
+                let what = name::<R>();
+                let cause = cause.to_string();
                 ClientError::Unwritable { at, what, cause }
             })?;
         let deadline = Instant::now() + self.timeout;
@@ -350,13 +363,15 @@ impl Connection {
     }
 
     fn failed<R: Request>(&self, cause: io::Error) -> ClientError {
-        let (at, what, timeout) = (self.at.clone(), name::<R>(), self.timeout);
+        let at = self.at.clone();
+        let what = name::<R>();
+        let timeout = self.timeout;
         match cause.kind() {
             ErrorKind::WouldBlock | ErrorKind::TimedOut => {
                 ClientError::TimedOut { at, what, timeout }
             }
             ErrorKind::FileTooLarge => self.unreadable::<R>(cause),
-            // This is the kind of all mistakes with TLS.
+            // The TLS layer reports all its errors as `InvalidData`.
             ErrorKind::InvalidData => self.refused(cause.to_string()),
             ErrorKind::UnexpectedEof => {
                 let cause = io::Error::other("it closed the connection");
@@ -367,7 +382,9 @@ impl Connection {
     }
 
     fn unreadable<R: Request>(&self, cause: impl fmt::Display) -> ClientError {
-        let (at, what, cause) = (self.at.clone(), name::<R>(), cause.to_string());
+        let at = self.at.clone();
+        let what = name::<R>();
+        let cause = cause.to_string();
         ClientError::Unreadable { at, what, cause }
     }
 }

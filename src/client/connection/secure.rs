@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::{ClientError, Connection, Endpoint, server_error};
+use super::{ClientError, Connection, Endpoint, SaslSession, server_error};
 use crate::login::{Login, renew_after};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::text::printable;
@@ -20,7 +20,8 @@ use hutong_protocol::security::names::Mechanism;
 use hutong_protocol::security::scram::Hash;
 use hutong_tls::client::ClientStream;
 
-/// How long the second connection may take. It only improves an error.
+/// The timeout of the second connection that finds out which protocol a listener expects. It is
+/// short, because the result only improves an error message.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The four ways in which the protocols of a tool and a listener can differ.
@@ -75,7 +76,8 @@ impl Connection {
             }
             next = exchange.step(&answer.auth_bytes).map_err(|why| self.refused(why))?;
             let lifetime = u64::try_from(answer.session_lifetime_ms).ok().filter(|ms| *ms > 0);
-            self.session = lifetime.map(|ms| (sent, Duration::from_millis(ms)));
+            self.session =
+                lifetime.map(|ms| SaslSession { began: sent, lifetime: Duration::from_millis(ms) });
         }
         Ok(())
     }
@@ -83,11 +85,9 @@ impl Connection {
     /// Connects anew if the connection broke or the session is nearly over. Unlike a second login
     /// on the same connection, that also works after any pause.
     pub(super) fn renew(&mut self) -> Result<(), ClientError> {
-        if self.is_broken
-            || self
-                .session
-                .is_some_and(|(began, lifetime)| began.elapsed() >= renew_after(lifetime))
-        {
+        let is_due =
+            |session: SaslSession| session.began.elapsed() >= renew_after(session.lifetime);
+        if self.is_broken || self.session.is_some_and(is_due) {
             *self = Connection::open_as(&self.at, self.timeout, &self.login)?;
         }
         Ok(())
@@ -95,7 +95,7 @@ impl Connection {
 
     /// Like `renew`, but logs in again on the same connection while that is still possible.
     pub(super) fn renew_in_place(&mut self) -> Result<(), ClientError> {
-        let is_due = |(began, lifetime): (Instant, Duration)| {
+        let is_due = |SaslSession { began, lifetime }| {
             (renew_after(lifetime)..lifetime).contains(&began.elapsed())
         };
         if !self.is_broken && self.session.is_some_and(is_due) && self.log_in().is_ok() {
@@ -104,7 +104,8 @@ impl Connection {
         self.renew()
     }
 
-    /// The refusal of a listener that expects TLS or SASL, if `login` lacks it.
+    /// Finds out whether a listener expects TLS or SASL that `login` lacks. If so, returns an error
+    /// that names the missing option.
     pub(crate) fn find_forgotten(at: &Endpoint, login: &Login) -> Option<ClientError> {
         if login.mechanism().is_some() {
             return None;

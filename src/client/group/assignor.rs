@@ -13,8 +13,9 @@ pub(super) const ASSIGNORS: [&str; 4] = [RANGE, "roundrobin", COOPERATIVE, "stic
 /// The number of partitions of each topic.
 pub(super) type Counts = BTreeMap<String, usize>;
 
-/// The share of each member. All assignors but `range` deal partitions out in turn. That moves more
-/// partitions than a sticky assignor would, but two rounds with the same members agree.
+/// Computes the partitions of each member. All assignors but `range` deal partitions out in turn.
+/// That moves more partitions than a sticky assignor would, but two rebalances with the same
+/// members get the same result.
 pub(super) fn assign(assignor: &str, members: &[Subscription], counts: &Counts) -> Vec<Share> {
     let mut shares = vec![Share::new(); members.len()];
     let mut dealt = 0;
@@ -33,9 +34,11 @@ pub(super) fn assign(assignor: &str, members: &[Subscription], counts: &Counts) 
         let held_by = |member: usize| members[member].owned.get(topic).into_iter().flatten();
         let held: BTreeSet<_> = (0..members.len()).flat_map(held_by).collect();
         for (partition, owner) in (0..).zip(owners) {
-            // A cooperative member reads on during a rebalance. Its partition goes to nobody first.
-            // The member then gives it up and starts another round.
-            let moves = held.contains(&partition) && !held_by(owner).any(|it| *it == partition);
+            // A cooperative member reads on during a rebalance, so a partition that must move is
+            // first assigned to nobody. Its old owner then gives it up, and starts another
+            // rebalance.
+            let moves =
+                held.contains(&partition) && !held_by(owner).any(|owned| *owned == partition);
             if !(assignor == COOPERATIVE && moves) {
                 shares[owner].entry(topic.clone()).or_default().push(partition);
             }

@@ -28,12 +28,12 @@ const CLASSIC_MEMBER: i8 = 0;
 pub struct ConsumerGroup {
     pub id: String,
     pub state: String,
-    /// The protocol it uses: classic, consumer or share.
+    /// The group's type: classic, consumer or share.
     pub kind: &'static str,
     pub protocol_type: String,
     /// The assignor's name in the group's protocol.
     pub assignor: String,
-    /// Only groups of the consumer protocol have one.
+    /// The group epoch. Classic groups have none.
     pub epoch: Option<i32>,
     pub members: Vec<Member>,
 }
@@ -44,11 +44,11 @@ pub struct Member {
     pub instance: Option<String>,
     pub client: String,
     pub host: String,
-    /// Only members of a group of the consumer protocol have one.
+    /// The member epoch. Members of classic groups have none.
     pub epoch: Option<i32>,
     /// The protocol that the member speaks.
     pub kind: &'static str,
-    /// The partitions that are assigned to it.
+    /// The partitions that are assigned to the member.
     pub partitions: Vec<(TopicName, i32)>,
 }
 
@@ -77,7 +77,8 @@ pub fn group(cluster: &mut Cluster, id: &str) -> anyhow::Result<ConsumerGroup> {
         let group = answer.groups.into_iter().next().context("the answer names no group")?;
         match ErrorCode(group.error_code) {
             ErrorCode::NONE => return Ok(of_modern(group)),
-            // It may be a classic group. One with an empty id has no members, but may have offsets.
+            // The group may be a classic one. A group with an empty id has no members, but may have
+            // offsets.
             ErrorCode::GROUP_ID_NOT_FOUND | ErrorCode::INVALID_GROUP_ID => {}
             ErrorCode(code) => check(code, None)?,
         }
@@ -107,7 +108,9 @@ pub(super) fn of_modern(group: modern::DescribedGroup) -> ConsumerGroup {
         partitions: {
             let topics = member.assignment.topic_partitions.into_iter();
             let named = topics.map(|topic| (topic.topic_name, topic.partitions));
-            named.flat_map(|(name, all)| all.into_iter().map(move |p| (name.clone(), p))).collect()
+            named
+                .flat_map(|(name, all)| all.into_iter().map(move |number| (name.clone(), number)))
+                .collect()
         },
     });
     ConsumerGroup {

@@ -27,8 +27,9 @@ const STABLE_FROM: i16 = 7;
 pub const GROUP_KEY: i8 = 0;
 pub const TRANSACTION_KEY: i8 = 1;
 
-/// How often such a broker is asked, and the first pause in between.
+/// How many times a request is sent while the coordinator is loading or moving.
 const TRIES: u32 = 6;
+/// The pause before the second attempt. It grows with each attempt.
 const PAUSE: Duration = Duration::from_millis(150);
 
 /// The committed offsets of a group, by partition.
@@ -41,7 +42,7 @@ pub fn group_id(id: &str) -> GroupId {
 
 /// Calls `ask` again, after longer and longer pauses, as long as `is_early` holds for the answer.
 /// Returns the last answer.
-pub fn patiently<T>(
+pub fn retry_while<T>(
     mut ask: impl FnMut() -> anyhow::Result<T>,
     is_early: impl Fn(&T) -> bool,
 ) -> anyhow::Result<T> {
@@ -69,17 +70,17 @@ impl Subject<'_> {
             Subject::Group(id) => (GROUP_KEY, "group", id),
             Subject::Transaction(id) => (TRANSACTION_KEY, "transaction", id),
         };
-        // This gets the brokers' addresses.
+        // The metadata is requested so that the client knows the address of each broker.
         cluster.metadata(Some(&[]))?;
-        let is_early = |it: &Coordinator| {
+        let is_early = |found: &Coordinator| {
             matches!(
-                ErrorCode(it.error_code),
+                ErrorCode(found.error_code),
                 ErrorCode::COORDINATOR_LOAD_IN_PROGRESS | ErrorCode::COORDINATOR_NOT_AVAILABLE
             )
         };
         let ask =
             || find(cluster, key_type, &[id])?.pop().context("the answer names no coordinator");
-        let found = patiently(ask, is_early)?;
+        let found = retry_while(ask, is_early)?;
         check(found.error_code, found.error_message.as_ref())
             .with_context(|| format!("can't find the coordinator of {noun} {}", printable(id)))?;
         Ok(*found.node_id)
@@ -133,7 +134,8 @@ pub fn find(cluster: &mut Cluster, key_type: i8, ids: &[&str]) -> anyhow::Result
 
 /// All committed offsets of a group.
 pub fn committed(cluster: &mut Cluster, id: &str) -> anyhow::Result<Committed> {
-    Ok(fetch_offsets(cluster, id, false)?.0)
+    let (committed, _unstable) = fetch_offsets(cluster, id, false)?;
+    Ok(committed)
 }
 
 /// A group's committed offsets. With `stable`, a partition whose offset an open transaction may
@@ -147,19 +149,23 @@ pub fn fetch_offsets(
     let version = cluster.broker(broker)?.version::<OffsetFetchRequest>()?;
     let request = offsets_request(version, &[id.to_owned()], stable);
     let answer = Subject::Group(id).ask(cluster, &request, |answer| vec![code_of(answer)])?;
-    let told = commits_in(answer, id).swap_remove(0).1;
+    let (_, told) = commits_in(answer, id).swap_remove(0);
     let told =
         told.with_context(|| format!("can't read the offsets of group {}", printable(id)))?;
-    Ok((told.offsets.into_iter().map(|(key, it)| (key, it.offset)).collect(), told.unstable))
+    Ok((
+        told.offsets.into_iter().map(|(key, commit)| (key, commit.offset)).collect(),
+        told.unstable,
+    ))
 }
 
 /// A group's commit in a partition.
 #[derive(Debug)]
 pub struct Commit {
     pub offset: i64,
-    /// Kafka Streams keeps its time here.
+    /// The text that the consumer has committed with the offset. Kafka Streams keeps its stream
+    /// time here.
     pub metadata: StrBytes,
-    /// The offset that a mirror has copied last.
+    /// The offset that a mirror has last copied here from its source cluster, if any.
     pub copied: Option<i64>,
 }
 
@@ -178,7 +184,8 @@ pub struct Commits {
     pub unstable: Vec<Key>,
 }
 
-/// Asks a broker once about groups that it coordinates. Returns each with its id.
+/// Requests the commits of groups from the broker that coordinates them, without retries. Returns
+/// them with each group's id.
 pub(crate) fn commits_of(
     cluster: &mut Cluster,
     broker: i32,
@@ -205,7 +212,8 @@ fn offsets_request(version: i16, ids: &[String], stable: bool) -> OffsetFetchReq
     request.with_groups(groups).with_topics(Some(Vec::new()))
 }
 
-/// The groups in a response, of which there is at least one. An old version doesn't name its group.
+/// Extracts the commits of each group from an OffsetFetch response, and returns at least one entry.
+/// Old versions of the response don't name their group, so `asked` is used as its id.
 fn commits_in(answer: OffsetFetchResponse, asked: &str) -> Vec<(String, anyhow::Result<Commits>)> {
     // Both forms of the response have the same fields, in types of their own.
     macro_rules! commits {
@@ -213,16 +221,16 @@ fn commits_in(answer: OffsetFetchResponse, asked: &str) -> Vec<(String, anyhow::
             let mut all = Commits::default();
             for told in $group.topics {
                 let name = topic(&told.name);
-                for it in told.partitions {
-                    let key = (name.clone(), it.partition_index);
-                    let metadata = text(it.metadata.as_deref().unwrap_or_default());
-                    if ErrorCode(it.error_code) == ErrorCode::UNSTABLE_OFFSET_COMMIT {
+                for partition in told.partitions {
+                    let key = (name.clone(), partition.partition_index);
+                    let metadata = text(partition.metadata.as_deref().unwrap_or_default());
+                    if ErrorCode(partition.error_code) == ErrorCode::UNSTABLE_OFFSET_COMMIT {
                         all.unstable.push(key);
-                    } else if it.committed_offset >= 0 {
-                        let field = it.unknown_tagged_fields.get(&MIRROR_TAG);
-                        let copied = field.and_then(|it| it.first_chunk().copied());
+                    } else if partition.committed_offset >= 0 {
+                        let field = partition.unknown_tagged_fields.get(&MIRROR_TAG);
+                        let copied = field.and_then(|field| field.first_chunk().copied());
                         let copied = copied.map(i64::from_le_bytes);
-                        let offset = it.committed_offset;
+                        let offset = partition.committed_offset;
                         all.offsets.insert(key, Commit { offset, metadata, copied });
                     }
                 }
@@ -233,7 +241,7 @@ fn commits_in(answer: OffsetFetchResponse, asked: &str) -> Vec<(String, anyhow::
     if answer.groups.is_empty() {
         return vec![(asked.to_owned(), commits!(answer))];
     }
-    answer.groups.into_iter().map(|it| (it.group_id.to_string(), commits!(it))).collect()
+    answer.groups.into_iter().map(|group| (group.group_id.to_string(), commits!(group))).collect()
 }
 
 fn code_of(answer: &OffsetFetchResponse) -> i16 {

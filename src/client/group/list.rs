@@ -5,14 +5,14 @@ use kafka_protocol::messages::ListGroupsRequest;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::protocol::StrBytes;
 
-use super::coordinator::patiently;
+use super::coordinator::retry_while;
 use crate::cluster::Cluster;
 use crate::connection::explained;
 use hutong_protocol::kafka::error_code::ErrorCode;
 
-/// The first version in which groups can be filtered by their state.
+/// The first version of ListGroups in which groups can be filtered by their state.
 const STATES_FROM: i16 = 4;
-/// The first version in which groups can be filtered by their protocol.
+/// The first version of ListGroups in which groups can be filtered by their protocol.
 const TYPES_FROM: i16 = 5;
 
 /// The states and protocols of the wanted groups, as brokers spell them. An empty list means all.
@@ -49,7 +49,7 @@ pub fn groups_of_all(
         // The broker may just have become the coordinator of some groups, and still be loading
         // them.
         let ask = || Ok(connection.send(&request)?);
-        let answer = patiently(ask, |answer| {
+        let answer = retry_while(ask, |answer| {
             ErrorCode(answer.error_code) == ErrorCode::COORDINATOR_LOAD_IN_PROGRESS
         })?;
         if answer.error_code != 0 {

@@ -27,12 +27,12 @@ use crate::records::retry::{Patience, TICK};
 use hutong_protocol::kafka::error_code::ErrorCode;
 
 const PROTOCOL_TYPE: &str = "consumer";
-/// As in Kafka's own clients, so that every cluster accepts it.
+/// The session timeout is the default of Kafka's own clients, so that every cluster accepts it.
 const SESSION_TIMEOUT_MS: i32 = 45_000;
 const REBALANCE_TIMEOUT_MS: i32 = 60_000;
 /// A rebalance waits for the slowest member, and other clients may take five minutes.
 const REBALANCE_WAIT: Duration = Duration::from_secs(310);
-/// How often offsets are asked for while a transaction may still change them.
+/// The pause between requests for committed offsets while a transaction may still change them.
 const UNSTABLE_PAUSE: Duration = Duration::from_millis(200);
 /// The time between heartbeats, and between commits.
 const BEAT: Duration = Duration::from_secs(1);
@@ -46,25 +46,34 @@ pub type Assigned = Vec<(Key, Option<i64>)>;
 /// An offset for each of some partitions.
 pub type Offsets = BTreeMap<Key, i64>;
 
-/// This process in its group.
+/// The partition counts from which a group's leader has computed the assignment.
+struct SharedOut {
+    counts: Counts,
+    /// When the counts were last compared with the cluster's metadata.
+    checked_at: Instant,
+}
+
+/// This process as a member of a consumer group.
 pub struct Member<'a> {
     group: &'a str,
-    /// The topics that it wants, and those with which it has joined.
+    /// The topics that the member should read. If they differ from `subscribed`, it joins again.
     pub topics: Vec<String>,
+    /// The topics with which the member has last joined.
     subscribed: Vec<String>,
-    /// The topics that the caller's offsets belong to. No other topic of their names gets them.
+    /// The ids of the topics that the caller's offsets belong to. No offset is committed for a
+    /// topic that was created again under the same name.
     pub topic_ids: TopicIds,
     must_join: bool,
     patience: Patience,
     coordinator: Option<i32>,
     id: StrBytes,
     generation: i32,
-    /// When it got its assignment. `None` while it has none.
+    /// When the member got its assignment. `None` while it has none.
     joined: Option<Instant>,
     last_beat: Instant,
     committed: Offsets,
-    /// As the group's leader: the topics that it has shared out, and when it last looked at them.
-    shared_out: Option<(Counts, Instant)>,
+    /// Only set while this member is the leader of its group.
+    shared_out: Option<SharedOut>,
 }
 
 impl<'a> Member<'a> {
@@ -92,14 +101,17 @@ impl<'a> Member<'a> {
         self.joined.is_none_or(|joined| joined.elapsed() < HANDOVER)
     }
 
-    /// Lets it join again, and so learn its partitions and their offsets anew.
+    /// Makes the member join its group again, so that it learns its partitions and their offsets
+    /// anew.
     pub fn join_again(&mut self) {
         self.must_join = true;
     }
 
-    /// Does what is due. In a rebalance it releases all partitions, and returns the new ones.
+    /// Sends the commit, the heartbeat or the join that is due. In a rebalance the member releases
+    /// all partitions, and the new ones are returned.
     ///
-    /// `offsets` tells how far the caller has got. `release` stops its reading, and tells the same.
+    /// `offsets` returns the caller's current offsets. `release` stops the caller's reading, and
+    /// returns its final offsets.
     pub fn keep_up(
         &mut self,
         cluster: &mut Cluster,
@@ -120,7 +132,8 @@ impl<'a> Member<'a> {
             }
             self.joined = None;
         }
-        // Without its code, such an error no longer counts as final.
+        // An error that asks the member to join again is stripped of its code, so that the join is
+        // retried.
         let passing = |error| if asks_to_join(&error) { anyhow!("{error:#}") } else { error };
         self.retry(|member| member.join(cluster).map_err(passing))
             .with_context(|| format!("can't join group {group}"))
@@ -130,7 +143,7 @@ impl<'a> Member<'a> {
     pub fn leave(mut self, cluster: &mut Cluster, offsets: &Offsets) -> Result<()> {
         let committed = self.commit_last(cluster, offsets);
         if !self.id.is_empty() {
-            // If this fails, the session runs out, which has the same effect.
+            // If LeaveGroup fails, the member's session times out, which has the same effect.
             let _ = self.send_leave(cluster);
         }
         committed
@@ -156,13 +169,15 @@ impl<'a> Member<'a> {
             Err(error) if asks_to_join(&error) => return Ok(false),
             outcome => outcome?,
         }
-        // It is the leader's duty to notice new partitions.
-        let Some((counts, looked)) =
-            self.shared_out.as_mut().filter(|it| it.1.elapsed() >= REFRESH)
+        // The group's leader must notice new partitions, and start a rebalance for them.
+        let Some(SharedOut { counts, checked_at }) = self
+            .shared_out
+            .as_mut()
+            .filter(|shared_out| shared_out.checked_at.elapsed() >= REFRESH)
         else {
             return Ok(true);
         };
-        *looked = Instant::now();
+        *checked_at = Instant::now();
         Ok(count_partitions(cluster, counts.keys().cloned().collect())? == *counts)
     }
 
@@ -182,17 +197,18 @@ impl<'a> Member<'a> {
     }
 
     fn commit(&mut self, cluster: &mut Cluster, offsets: &Offsets) -> Result<()> {
-        let moved = offsets.iter().filter(|(it, offset)| self.committed.get(it) != Some(offset));
+        let moved = offsets.iter().filter(|(key, offset)| self.committed.get(key) != Some(offset));
         let mut moved = Vec::from_iter(moved);
         let replaced = self.replaced(cluster, moved.iter().map(|((topic, _), _)| topic))?;
         moved.retain(|((topic, _), _)| !replaced.contains(topic));
-        let topics = moved.chunk_by(|(a, _), (b, _)| a.0 == b.0).map(|own| {
+        let topics = moved.chunk_by(|((left, _), _), ((right, _), _)| left == right).map(|own| {
             let partitions = own.iter().map(|((_, partition), offset)| {
                 let asked =
                     OffsetCommitRequestPartition::default().with_partition_index(*partition);
                 asked.with_committed_offset(**offset)
             });
-            let topic = OffsetCommitRequestTopic::default().with_name(own[0].0.0.clone());
+            let ((name, _), _) = own[0];
+            let topic = OffsetCommitRequestTopic::default().with_name(name.clone());
             topic.with_partitions(partitions.collect())
         });
         if moved.is_empty() {
@@ -204,15 +220,17 @@ impl<'a> Member<'a> {
             .with_generation_id_or_member_epoch(self.generation)
             .with_member_id(self.id.clone())
             .with_topics(topics.collect());
-        for answer in self.send(cluster, &request)?.topics.iter().flat_map(|it| &it.partitions) {
+        for answer in
+            self.send(cluster, &request)?.topics.iter().flat_map(|topic| &topic.partitions)
+        {
             check(answer.error_code, None)?;
         }
         self.committed.clone_from(offsets);
         Ok(())
     }
 
-    /// Those of these topics that were made anew. A commit has only the name, so the broker would
-    /// take an old offset for the new topic.
+    /// Returns the topics among these that were deleted and created again. A commit only names a
+    /// topic, so the broker would take an old offset for the new topic.
     fn replaced<'t>(
         &self,
         cluster: &mut Cluster,
@@ -239,7 +257,8 @@ impl<'a> Member<'a> {
 
     fn join(&mut self, cluster: &mut Cluster) -> Result<Assigned> {
         let joined = self.send_join(cluster)?;
-        (self.generation, self.shared_out) = (joined.generation_id, None);
+        self.generation = joined.generation_id;
+        self.shared_out = None;
         let shares =
             if joined.leader == self.id { self.share_out(cluster, &joined)? } else { Vec::new() };
         let request = SyncGroupRequest::default()
@@ -251,12 +270,14 @@ impl<'a> Member<'a> {
             .with_assignments(shares);
         let synced = self.send_and_wait(cluster, request)?;
         check(synced.error_code, None)?;
-        let is_wanted = |key: &Key| self.subscribed.iter().any(|topic| topic == key.0.as_str());
+        let is_wanted =
+            |(name, _): &Key| self.subscribed.iter().any(|topic| topic == name.as_str());
         let own = assigned(&synced.assignment).into_iter().filter(is_wanted);
         let own = self.stable_offsets(cluster, own.collect())?;
         self.committed =
-            own.iter().filter_map(|(it, offset)| Some((it.clone(), (*offset)?))).collect();
-        (self.joined, self.must_join) = (Some(Instant::now()), false);
+            own.iter().filter_map(|(key, offset)| Some((key.clone(), (*offset)?))).collect();
+        self.joined = Some(Instant::now());
+        self.must_join = false;
         Ok(own)
     }
 
@@ -319,11 +340,12 @@ impl<'a> Member<'a> {
     ) -> Result<Vec<SyncGroupRequestAssignment>> {
         let mut members: Vec<_> = joined.members.iter().collect();
         members.sort_by_key(|member| (&member.group_instance_id, &member.member_id));
-        let wishes: Vec<_> = members.iter().map(|it| Subscription::read(&it.metadata)).collect();
+        let wishes: Vec<_> =
+            members.iter().map(|member| Subscription::read(&member.metadata)).collect();
         let topics = wishes.iter().flat_map(|wish| wish.topics.iter().cloned());
         let counts = count_partitions(cluster, topics.collect())?;
         let shares = assign(joined.protocol_name.as_deref().unwrap_or_default(), &wishes, &counts);
-        self.shared_out = Some((counts, Instant::now()));
+        self.shared_out = Some(SharedOut { counts, checked_at: Instant::now() });
         let shares = members.iter().zip(shares).map(|(member, share)| {
             Ok(SyncGroupRequestAssignment::default()
                 .with_member_id(member.member_id.clone())
@@ -379,10 +401,10 @@ fn asks_to_join(error: &Error) -> bool {
     )
 }
 
-/// A topic that doesn't exist has no partitions.
+/// Requests the number of partitions of each topic. A topic that doesn't exist has none.
 fn count_partitions(cluster: &mut Cluster, mut topics: Vec<String>) -> Result<Counts> {
     topics.sort_unstable();
     topics.dedup();
     let found = cluster.metadata(Some(&topics))?.topics.into_iter();
-    Ok(found.filter_map(|it| Some((it.name?.to_string(), it.partitions.len()))).collect())
+    Ok(found.filter_map(|topic| Some((topic.name?.to_string(), topic.partitions.len()))).collect())
 }

@@ -20,20 +20,20 @@ const ASSIGNMENT_VERSION: i16 = 0;
 /// The version of today's clients, which groups of the consumer protocol take from classic members.
 const SUBSCRIPTION_VERSION: i16 = 3;
 
-/// Some partitions of each of some topics.
+/// Partition numbers by topic name, such as the partitions that are assigned to one member.
 pub type Share = BTreeMap<String, Vec<i32>>;
 
-/// What a member says when it joins.
+/// The data that a member of a consumer group sends when it joins.
 #[derive(Debug, Default)]
 pub struct Subscription {
-    /// The topics that it wants.
+    /// The topics that the member subscribes to.
     pub topics: BTreeSet<String>,
-    /// The partitions that it is still reading.
+    /// The partitions that the member is still reading.
     pub owned: Share,
 }
 
 impl Subscription {
-    /// It is empty if it can't be decoded.
+    /// Decodes a member's subscription. Bytes that can't be decoded give an empty one.
     pub fn read(mut bytes: &[u8]) -> Subscription {
         take_subscription(&mut bytes).unwrap_or_default()
     }

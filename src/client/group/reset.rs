@@ -19,13 +19,14 @@ use hutong_protocol::kafka::mirror_fields::MIRROR_TAG;
 use hutong_protocol::model::text::printable;
 use hutong_protocol::security::acl::Operation;
 
-/// Where the offsets go. One that lies outside its partition is moved to the nearer end.
+/// The new offsets of a group that is reset. An offset outside its partition is moved to the nearer
+/// end.
 #[derive(Debug)]
 pub enum Target {
     Offset(i64),
     /// The first record with this timestamp or a later one.
     Time(i64),
-    /// So many records behind the old offset.
+    /// The old offset plus this number, which may be negative.
     Shift(i64),
     Each(Committed),
 }
@@ -64,13 +65,18 @@ impl<'a> Reset<'a> {
             (Target::Shift(shift), _) => {
                 let shifted = self.old.get(key).map(|old| old.saturating_add(*shift));
                 shifted.with_context(|| {
-                    format!("{} has no committed offset that could be shifted", place(key))
+                    format!(
+                        "{} has no committed offset that could be shifted",
+                        describe_partition(key)
+                    )
                 })
             }
             // No record is that late, so the offset is the partition's end.
             (_, Some(Ok(offset))) => Ok(offset.unwrap_or(i64::MAX)),
-            (_, Some(Err(why))) => bail!("can't look for a time in {}: {why}", place(key)),
-            (_, None) => bail!("there is no {}", place(key)),
+            (_, Some(Err(why))) => {
+                bail!("can't look for a time in {}: {why}", describe_partition(key))
+            }
+            (_, None) => bail!("there is no {}", describe_partition(key)),
         };
         chosen.iter().map(|key| Ok((key.clone(), within(key, wanted(key)?, &ends)?))).collect()
     }
@@ -103,28 +109,28 @@ pub fn topic_names<'a>(partitions: impl Iterator<Item = &'a Key>) -> Vec<String>
 fn within(key: &Key, wanted: i64, ends: &Offsets) -> anyhow::Result<i64> {
     match ends.get(key) {
         Some(Ok(ends)) => Ok(wanted.min(ends.latest).max(ends.earliest)),
-        Some(Err(why)) => bail!("can't find the ends of {}: {why}", place(key)),
-        None => bail!("there is no {}", place(key)),
+        Some(Err(why)) => bail!("can't find the ends of {}: {why}", describe_partition(key)),
+        None => bail!("there is no {}", describe_partition(key)),
     }
 }
 
-fn place(key: &Key) -> String {
-    format!("partition {} of topic {}", key.1, printable(&key.0))
+fn describe_partition((topic, partition): &Key) -> String {
+    format!("partition {partition} of topic {}", printable(topic))
 }
 
 fn commit(cluster: &mut Cluster, group: &str, new: &BTreeMap<Key, i64>) -> anyhow::Result<()> {
     commit_all(cluster, group, new.iter().map(|(key, offset)| (key, Commit::at(*offset))).collect())
 }
 
-/// Commits for a group without members. No leader epoch goes with the offsets: Java's consumer
-/// would wait for ever for that of another cluster.
+/// Commits offsets for a group without members. No leader epoch is committed with them, because
+/// Java's consumer would wait for ever for an epoch that comes from another cluster.
 pub(crate) fn commit_all(
     cluster: &mut Cluster,
     group: &str,
     new: Vec<(&Key, Commit)>,
 ) -> anyhow::Result<()> {
     let mut topics: BTreeMap<&TopicName, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
-    let tag = new.iter().any(|(_, it)| it.copied.is_some()).then_some(MIRROR_TAG);
+    let tag = new.iter().any(|(_, commit)| commit.copied.is_some()).then_some(MIRROR_TAG);
     for ((topic, partition), Commit { offset, metadata, .. }) in new {
         let partition = OffsetCommitRequestPartition::default()
             .with_partition_index(*partition)
@@ -139,7 +145,7 @@ pub(crate) fn commit_all(
     let request = OffsetCommitRequest::default()
         .with_group_id(group_id(group))
         .with_generation_id_or_member_epoch(-1)
-        .with_unknown_tagged_fields(tag.map(|it| (it, bytes::Bytes::new())).into_iter().collect())
+        .with_unknown_tagged_fields(tag.map(|tag| (tag, bytes::Bytes::new())).into_iter().collect())
         .with_topics(topics.collect());
     let codes = |answer: &kafka_protocol::messages::OffsetCommitResponse| -> Vec<i16> {
         let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);

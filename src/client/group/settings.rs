@@ -7,5 +7,7 @@ use crate::settings::{Described, Of, SOURCE_GROUP, describe};
 /// tell: most consumers lack the right, and Kafka before 4.0 has no such settings.
 pub fn settings(cluster: &mut Cluster, id: &str) -> anyhow::Result<Option<Vec<Described>>> {
     let told = describe(cluster, &[Of::Group(id)])?.pop().and_then(|(_, told)| told.ok());
-    Ok(told.map(|all| all.into_iter().filter(|it| it.config_source == SOURCE_GROUP).collect()))
+    Ok(told.map(|all| {
+        all.into_iter().filter(|setting| setting.config_source == SOURCE_GROUP).collect()
+    }))
 }

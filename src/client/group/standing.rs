@@ -1,5 +1,5 @@
-//! How far groups have come. Each coordinator is asked about many groups at once, so that a list of
-//! ten thousand takes few requests.
+//! The state and the offsets of many groups. Each coordinator is asked about many groups at once,
+//! so that a list of ten thousand takes few requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,23 +13,25 @@ use crate::cluster::{Cluster, Key};
 use crate::queue::describe::{Queues, SHARE, queues_of, queues_request, sum};
 use crate::topic::offsets::{Ends, Offsets};
 
-/// So many groups keep a broker busy for less than a millisecond.
+/// The most groups that one request asks about. So many keep a broker busy for less than a
+/// millisecond.
 pub(crate) const GROUPS_PER_REQUEST: usize = 200;
 
-/// A group, and its place in each partition that it reads.
+/// A group's state, and its position in each partition that it reads.
 #[derive(Debug, Default)]
 pub struct Standing {
     pub id: String,
     pub coordinator: i32,
     pub state: String,
-    /// The protocol that it uses: classic, consumer or share.
+    /// The group's type: classic, consumer or share.
     pub kind: String,
     pub protocol_type: String,
-    /// The committed offsets. A partition without one is here if a member has it.
+    /// The committed offset of each partition. A partition without a commit is listed as `None` if
+    /// it is assigned to a member.
     pub places: BTreeMap<Key, Option<i64>>,
-    /// The partitions that its members have.
+    /// The partitions that are assigned to the group's members.
     pub assigned: BTreeSet<Key>,
-    /// What a share group has instead.
+    /// The state of a share group in each partition. A share group has no committed offsets.
     pub queues: Queues,
 }
 
@@ -50,17 +52,17 @@ pub(crate) fn has_members(state: &str) -> bool {
 }
 
 impl Standing {
-    /// Whether any consumer of it runs.
+    /// Whether the group has any running consumer.
     pub fn has_members(&self) -> bool {
         has_members(&self.state)
     }
 
-    /// The topics that it reads.
+    /// The topics that the group reads.
     pub fn topics(&self) -> BTreeSet<&str> {
         self.places.keys().chain(self.queues.keys()).map(|(topic, _)| topic.as_str()).collect()
     }
 
-    /// The offsets that count as lag, in the partitions that have any.
+    /// Returns each partition in which the group has lag, with its first unread offset and its end.
     pub fn unread<'a>(&'a self, ends: &'a Offsets) -> impl Iterator<Item = (&'a Key, i64, i64)> {
         self.places.iter().filter_map(|(key, committed)| {
             let ends = *ends.get(key)?.as_ref().ok()?;
@@ -69,14 +71,14 @@ impl Standing {
         })
     }
 
-    /// How many records of one topic or of all it has yet to read. `None` without a commit, or
-    /// if an end is unknown: part of a sum would look like progress.
+    /// How many records of one topic, or of all, the group has yet to read. `None` without a
+    /// commit, or if an end offset is unknown, since a partial sum would look like progress.
     pub fn lag(&self, ends: &Offsets, topic: Option<&str>) -> Option<i64> {
-        let counts = |key: &Key| topic.is_none_or(|topic| key.0.as_str() == topic);
-        let queues = self.queues.iter().filter(|(key, _)| counts(key)).map(|(_, queue)| queue);
-        let commits = self.places.iter().filter_map(|(key, it)| Some((key, (*it)?)));
+        let is_included = |(name, _): &Key| topic.is_none_or(|topic| name.as_str() == topic);
+        let queues = self.queues.iter().filter(|(key, _)| is_included(key)).map(|(_, queue)| queue);
+        let commits = self.places.iter().filter_map(|(key, committed)| Some((key, (*committed)?)));
         let mut lags = commits
-            .filter(|(key, _)| counts(key))
+            .filter(|(key, _)| is_included(key))
             .map(|(key, committed)| Some(lag(*ends.get(key)?.as_ref().ok()?, committed)));
         match lags.next() {
             Some(first) => lags.try_fold(first?, |sum, lag| Some(sum.saturating_add(lag?))),
@@ -85,21 +87,23 @@ impl Standing {
     }
 }
 
-/// Asks about these groups, each with its coordinator, while `goes_on` is true for the number of
-/// partitions so far. Returns all by their ids. A group that isn't told of has no partitions.
+/// Requests the offsets of these groups from their coordinators. Before each request, `goes_on`
+/// gets the number of partitions so far, and can refuse it. Returns all groups sorted by id; one
+/// that wasn't asked about or answered for has no partitions.
 pub fn standings(
     cluster: &mut Cluster,
     listed: Vec<(i32, ListedGroup)>,
     mut goes_on: impl FnMut(usize) -> bool,
 ) -> Vec<Standing> {
-    let once =
-        BTreeMap::from_iter(listed.into_iter().map(|(at, it)| (it.group_id.clone(), (at, it))));
-    let mut all = Vec::from_iter(once.into_values().map(|(coordinator, it)| Standing {
-        id: it.group_id.to_string(),
+    let once = BTreeMap::from_iter(
+        listed.into_iter().map(|(at, group)| (group.group_id.clone(), (at, group))),
+    );
+    let mut all = Vec::from_iter(once.into_values().map(|(coordinator, group)| Standing {
+        id: group.group_id.to_string(),
         coordinator,
-        state: it.group_state.to_string(),
-        kind: it.group_type.to_string(),
-        protocol_type: it.protocol_type.to_string(),
+        state: group.group_state.to_string(),
+        kind: group.group_type.to_string(),
+        protocol_type: group.protocol_type.to_string(),
         ..Standing::default()
     }));
     let mut alike = BTreeMap::<_, Vec<_>>::new();
@@ -113,24 +117,30 @@ pub fn standings(
         if failed != Some(broker) && goes_on(partitions) && ask(cluster, broker, some).is_err() {
             failed = Some(broker);
         }
-        partitions += some.iter().map(|it| it.places.len() + it.queues.len()).sum::<usize>();
+        partitions +=
+            some.iter().map(|group| group.places.len() + group.queues.len()).sum::<usize>();
     }
     all
 }
 
 /// Asks a broker about groups of one kind, which are in the order of their ids.
 fn ask(cluster: &mut Cluster, broker: i32, groups: &mut [&mut Standing]) -> Result<()> {
-    let ids = Vec::from_iter(groups.iter().map(|it| it.id.clone()));
-    let place = |id: &str| ids.binary_search_by(|it| it.as_str().cmp(id)).ok();
+    let ids = Vec::from_iter(groups.iter().map(|group| group.id.clone()));
+    let index_of = |id: &str| ids.binary_search_by(|known| known.as_str().cmp(id)).ok();
     if groups[0].kind == SHARE {
         let request = queues_request(&Vec::from_iter(ids.iter().map(String::as_str)));
         for told in cluster.broker(broker)?.send(&request)?.groups {
-            let found = place(&told.group_id).zip(queues_of(&told).ok());
-            found.into_iter().for_each(|(at, queues)| groups[at].queues = queues);
+            if let (Some(at), Ok(queues)) = (index_of(&told.group_id), queues_of(&told)) {
+                groups[at].queues = queues;
+            }
         }
         return Ok(());
     }
-    let running = groups.iter().filter(|it| it.has_members()).map(|it| group_id(&it.id)).collect();
+    let running = groups
+        .iter()
+        .filter(|group| group.has_members())
+        .map(|group| group_id(&group.id))
+        .collect();
     let described: Vec<_> = match (running, cluster.broker(broker)?) {
         (none, _) if Vec::is_empty(&none) => Vec::new(),
         (ids, broker) if groups[0].kind == CONSUMER => {
@@ -143,12 +153,13 @@ fn ask(cluster: &mut Cluster, broker: i32, groups: &mut [&mut Standing]) -> Resu
         }
     };
     let mut owned = vec![Vec::new(); ids.len()];
-    for (at, group) in described.into_iter().filter_map(|it| Some((place(&it.id)?, it))) {
+    for (at, group) in described.into_iter().filter_map(|group| Some((index_of(&group.id)?, group)))
+    {
         owned[at] = group.members.into_iter().flat_map(|member| member.partitions).collect();
     }
     for (id, commits) in commits_of(cluster, broker, &ids, false)? {
-        let (Some(at), Ok(commits)) = (place(&id), commits) else { continue };
-        let with = commits.offsets.into_iter().map(|(key, it)| (key, Some(it.offset)));
+        let (Some(at), Ok(commits)) = (index_of(&id), commits) else { continue };
+        let with = commits.offsets.into_iter().map(|(key, commit)| (key, Some(commit.offset)));
         groups[at].assigned = owned[at].iter().cloned().collect();
         groups[at].places = owned[at].drain(..).map(|key| (key, None)).chain(with).collect();
     }

@@ -8,7 +8,7 @@ use hutong_protocol::security::names::Mechanism;
 use hutong_protocol::security::scram::{Hash, ScramClient};
 use hutong_protocol::security::secret::Secret;
 
-/// A mechanism with what it needs.
+/// A SASL mechanism, with the user and the password or the tokens that it needs.
 #[derive(Clone, Debug)]
 pub(crate) enum Credentials {
     Scram(Arc<ScramUser>),
@@ -31,7 +31,7 @@ impl Credentials {
         }
     }
 
-    /// The user, unless a token stands for it.
+    /// The name of the user, or `None` for a login by token.
     pub fn user(&self) -> Option<&str> {
         match self {
             Credentials::Scram(scram) => Some(&scram.user),
@@ -51,7 +51,7 @@ impl Credentials {
                 (Awaited::Success, [b"\0", user.as_bytes(), b"\0", password.expose()].concat())
             }
             Credentials::Bearer(tokens) => {
-                (Awaited::Verdict, tokens.message().map_err(|why| format!("{why:#}"))?)
+                (Awaited::TokenResult, tokens.message().map_err(|why| format!("{why:#}"))?)
             }
         };
         Ok((Exchange(awaited), message))
@@ -64,19 +64,29 @@ pub(crate) struct ScramUser {
     hash: Hash,
     user: String,
     password: Secret,
-    /// The salt and the iterations of the last login, and their result.
-    last: Mutex<Option<(Vec<u8>, u32, Secret)>>,
+    /// The salted password of the last login.
+    last: Mutex<Option<SaltedPassword>>,
+}
+
+/// A salted password, with the parameters from which it was computed.
+#[derive(Debug)]
+struct SaltedPassword {
+    salt: Vec<u8>,
+    iterations: u32,
+    salted: Secret,
 }
 
 impl ScramUser {
     fn salted(&self, salt: &[u8], iterations: u32) -> Secret {
         // The lock is held during the computation, so that other threads don't repeat it.
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
-        last.take_if(|(known, count, _)| known != salt || *count != iterations);
-        let (_, _, salted) = last.get_or_insert_with(|| {
-            (salt.to_vec(), iterations, self.hash.salted_password(&self.password, salt, iterations))
+        last.take_if(|last| last.salt != salt || last.iterations != iterations);
+        let last = last.get_or_insert_with(|| SaltedPassword {
+            salt: salt.to_vec(),
+            iterations,
+            salted: self.hash.salted_password(&self.password, salt, iterations),
         });
-        salted.clone()
+        last.salted.clone()
     }
 }
 
@@ -91,8 +101,8 @@ enum Awaited {
     Signature(ScramClient),
     /// Any response without an error code.
     Success,
-    /// No bytes if the token is good.
-    Verdict,
+    /// The server's answer to an OAUTHBEARER token, which is empty if the token is accepted.
+    TokenResult,
     /// The exchange can't succeed any more.
     Nothing,
 }
@@ -112,8 +122,8 @@ impl Exchange {
             }
             Awaited::Signature(client) => Ok(client.finish(from_server).map(|()| None)?),
             // The client confirms the refusal of its token, and then gets the error code.
-            Awaited::Verdict if !from_server.is_empty() => Ok(Some(vec![1])),
-            Awaited::Verdict | Awaited::Success => Ok(None),
+            Awaited::TokenResult if !from_server.is_empty() => Ok(Some(vec![1])),
+            Awaited::TokenResult | Awaited::Success => Ok(None),
             Awaited::Nothing => Err("the server goes on with a login that has ended".to_owned()),
         }
     }
@@ -128,7 +138,11 @@ mod tests {
     fn the_salted_password_is_computed_again_only_for_another_salt_or_count() {
         let (hash, password, kept) = (Hash::Sha256, Secret::new("pw"), Secret::new("kept"));
         let salted = |salt: &[u8], count| {
-            let last = Mutex::new(Some((b"a".to_vec(), 1, kept.clone())));
+            let last = Mutex::new(Some(SaltedPassword {
+                salt: b"a".to_vec(),
+                iterations: 1,
+                salted: kept.clone(),
+            }));
             let user = ScramUser { hash, user: "ann".into(), password: password.clone(), last };
             user.salted(salt, count)
         };

@@ -18,7 +18,7 @@ pub(super) const VARIABLE: &str = "HUTONG_COMMAND_CONFIG";
 #[derive(Clone)]
 pub struct PropertiesFile {
     path: PathBuf,
-    /// Its text, or why it can't be read.
+    /// The file's text, or the reason why it can't be read.
     text: Result<String, String>,
 }
 
@@ -34,12 +34,13 @@ impl PropertiesFile {
         Some(PropertiesFile::read(path.into()))
     }
 
-    /// Where it was read from.
+    /// The path from which the properties were read.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// The addresses of the cluster, if the file has any. `is_needed` says that nothing else does.
+    /// The addresses of the cluster, if the file has any. `is_needed` says that no option or
+    /// variable names a cluster either.
     ///
     /// # Errors
     /// A sentence, if the file tries to name a cluster and fails.
@@ -64,7 +65,7 @@ impl PropertiesFile {
     }
 }
 
-/// The text has secrets.
+/// Leaves out the file's text, because it contains passwords.
 impl fmt::Debug for PropertiesFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("PropertiesFile").field(&self.path).finish()

@@ -36,7 +36,7 @@ use token::{Source, Tokens};
 pub struct Login {
     tls: Option<ClientTls>,
     credentials: Option<Credentials>,
-    /// Brokers whose names aren't looked up, with their addresses.
+    /// Brokers whose host names aren't resolved by DNS, each with the IP address to use instead.
     resolved: Vec<(Endpoint, IpAddr)>,
 }
 
@@ -49,7 +49,7 @@ impl Login {
         properties::read(text).and_then(settings::Settings::into_login).map_err(usage)
     }
 
-    /// The same login, with another TLS client.
+    /// Returns this login with other TLS settings.
     pub fn with_tls(self, tls: ClientTls) -> Login {
         Login { tls: Some(tls), ..self }
     }
@@ -80,16 +80,17 @@ impl Login {
         Login { credentials: Some(credentials), ..Login::default() }
     }
 
-    /// A login by SCRAM for another user, if this is one by password.
+    /// Builds a SCRAM login for another user with the same TLS settings. Returns `None` unless this
+    /// login uses a password.
     pub(crate) fn for_user(&self, hash: Hash, user: &str, password: Secret) -> Option<Login> {
-        self.mechanism().filter(|it| *it != Mechanism::OauthBearer)?;
+        self.mechanism().filter(|mechanism| *mechanism != Mechanism::OauthBearer)?;
         Some(Login {
             credentials: Login::of(Mechanism::Scram(hash), user, password).credentials,
             ..self.clone()
         })
     }
 
-    /// The user, if it is a login by password.
+    /// The name of the user, if this login uses a password.
     pub(crate) fn user(&self) -> Option<&str> {
         self.credentials.as_ref()?.user()
     }
@@ -139,25 +140,28 @@ impl Login {
 
     /// Makes logged-in connections for the peer protocol.
     pub fn dialer(&self) -> Dialer {
-        // A node that doesn't serve clients yet answers a hello, but no request of Kafka.
+        // A node that doesn't serve clients yet answers the peer protocol, but no Kafka request. So
+        // a plaintext connection skips ApiVersions.
         if self.protocol() == Protocol::Plaintext {
             return Dialer::default();
         }
         let login = self.clone();
-        Dialer::new(move |host: &str, port: u16, patience: Duration| {
-            let (stream, _) = login.connect(&Endpoint { host: host.to_owned(), port }, patience)?;
-            stream.socket().set_read_timeout(Some(patience))?;
+        Dialer::new(move |host: &str, port: u16, timeout: Duration| {
+            let (stream, _) = login.connect(&Endpoint { host: host.to_owned(), port }, timeout)?;
+            stream.socket().set_read_timeout(Some(timeout))?;
             Ok(stream)
         })
     }
 
-    /// Replaces the error of a hello by its cause, if TLS or the login was forgotten.
+    /// Explains a failed greeting in the peer protocol: if the listener expects TLS or a login that
+    /// was left out, the error is replaced by one that says so.
     pub fn explain(&self, at: &Endpoint, error: anyhow::Error) -> anyhow::Error {
         Connection::find_forgotten(at, self).map_or(error, anyhow::Error::new)
     }
 }
 
-/// When a session of this lifetime is renewed. The rest is for requests that are on their way.
+/// How long after a login a SASL session of this lifetime is renewed. The remaining quarter is left
+/// for requests in flight.
 pub fn renew_after(lifetime: Duration) -> Duration {
     lifetime / 4 * 3
 }

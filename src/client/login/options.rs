@@ -1,7 +1,7 @@
 //! The options and environment variables of a login.
 //!
-//! Options count first, then the file of properties. clap doesn't read the variables, because it
-//! would let `HUTONG_USER` replace the user of a file that the command names.
+//! A command-line option wins over the file of properties. clap doesn't read the environment
+//! variables, because it would let `HUTONG_USER` replace the user of a file that the command names.
 
 use std::ffi::OsString;
 use std::io::IsTerminal;
@@ -114,7 +114,8 @@ impl LoginArgs {
     fn add_sasl(&self, settings: &mut Settings) -> Result<()> {
         if self.user.is_some() {
             let sasl = settings.sasl.get_or_insert_default();
-            // The file's password or token is that of somebody else.
+            // If `--user` names another user than the properties file, the file's password or token
+            // must not be used.
             sasl.password.take_if(|_| sasl.user.is_some() && sasl.user != self.user);
             sasl.mechanism.take_if(|mechanism| *mechanism == Mechanism::OauthBearer);
             sasl.user.clone_from(&self.user);
@@ -132,7 +133,10 @@ impl LoginArgs {
 
 fn ask_for_password(sasl: &mut SaslSettings) -> Result<()> {
     let is_needed = sasl.password.is_none() && sasl.mechanism != Some(Mechanism::OauthBearer);
-    if let Some(user) = sasl.user.as_ref().filter(|_| is_needed && std::io::stdin().is_terminal()) {
+    if is_needed
+        && std::io::stdin().is_terminal()
+        && let Some(user) = &sasl.user
+    {
         let typed = rpassword::prompt_password(format!("Password of {}: ", printable(user)));
         sasl.password = Some(Secret::new(typed.context("can't ask for the password")?));
     }

@@ -56,16 +56,24 @@ pub fn servers(text: &str, is_needed: bool) -> Result<Option<Vec<Endpoint>>> {
     }
 }
 
-/// One address. As in Kafka's clients, a protocol in front of it means nothing.
+/// Parses one address of `bootstrap.servers`. As in Kafka's clients, a protocol in front of it is
+/// ignored.
 fn server(item: &str) -> Result<Endpoint> {
     let is_word = |text: &str, more: &str| {
         text.chars().all(|letter| letter.is_ascii_alphanumeric() || more.contains(letter))
     };
-    let address = item.split_once("://").filter(|it| is_word(it.0, "_-")).map_or(item, |it| it.1);
+    let address = match item.split_once("://") {
+        Some((protocol, address)) if is_word(protocol, "_-") => address,
+        _ => item,
+    };
     let endpoint = address.parse().or_else(|_| format!("{address}:{DEFAULT_PORT}").parse());
-    endpoint.ok().filter(|it: &Endpoint| is_word(&it.host, "._-:%")).with_context(|| {
-        format!("bootstrap.servers has {item:?}: write HOST:PORT,... without quotes or comments")
-    })
+    endpoint.ok().filter(|endpoint: &Endpoint| is_word(&endpoint.host, "._-:%")).with_context(
+        || {
+            format!(
+                "bootstrap.servers has {item:?}: write HOST:PORT,... without quotes or comments"
+            )
+        },
+    )
 }
 
 /// The settings in the text of a file. The files that it names are read as well.
@@ -84,9 +92,10 @@ impl Properties {
     fn parse(text: &str) -> Result<Properties> {
         let lines = text.lines().map(|line| {
             let name = line.split('=').next().unwrap_or_default().trim();
-            match WITHOUT_ESCAPES.iter().any(|it| it.eq_ignore_ascii_case(name)) {
+            match WITHOUT_ESCAPES.iter().any(|known| known.eq_ignore_ascii_case(name)) {
                 true => line.replace('\\', "\\\\"),
-                // Nobody sees a space after the backslash that continues a line.
+                // Trailing spaces are removed, because an invisible space after a backslash would
+                // keep it from continuing the line.
                 false => line.trim_end().to_owned(),
             }
         });
@@ -114,7 +123,8 @@ impl Properties {
         match self.get("security.protocol") {
             Some(name) => Protocol::from_name(name)
                 .with_context(|| format!("security.protocol must be one of {all}, without quotes")),
-            // A guess could send a password in plain text.
+            // Without `security.protocol`, guessing the protocol could send a password in plain
+            // text.
             None if self.0.keys().any(is_for_security) => {
                 bail!("security.protocol is missing: set it to one of {all}")
             }
@@ -131,7 +141,7 @@ impl Properties {
             (None, None) => None,
         };
         let check = self.0.get("ssl.endpoint.identification.algorithm");
-        let skips_host_check = match check.map(|it| it.to_ascii_lowercase()).as_deref() {
+        let skips_host_check = match check.map(|check| check.to_ascii_lowercase()).as_deref() {
             None | Some("https") => false,
             Some("" | "none") => true,
             Some(_) => bail!("ssl.endpoint.identification.algorithm must be https, none or empty"),

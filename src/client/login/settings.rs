@@ -12,7 +12,7 @@ use hutong_protocol::security::scram::Hash;
 use hutong_protocol::security::secret::Secret;
 use hutong_tls::client::{ClientSettings, ClientTls};
 
-/// Both layers of a connection. `None` means that the layer isn't used.
+/// The TLS and SASL settings of a connection. `None` means that the layer isn't used.
 #[derive(Default)]
 pub struct Settings {
     pub tls: Option<ClientSettings>,

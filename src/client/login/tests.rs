@@ -79,7 +79,9 @@ fn mistakes_are_named_and_secrets_are_not() {
 fn servers_are_read_as_java_or_librdkafka_reads_them() {
     let read = |text: &str, is_needed| {
         let servers = properties::servers(text, is_needed).map_err(|error| error.to_string())?;
-        Ok::<_, String>(servers.iter().flatten().map(|it| format!("{it} ")).collect::<String>())
+        Ok::<_, String>(
+            servers.iter().flatten().map(|server| format!("{server} ")).collect::<String>(),
+        )
     };
     for (text, servers) in [
         ("bootstrap.servers = a:1, b:2,", "a:1 b:2 "),

@@ -27,17 +27,17 @@ const LIFETIME_ASSUMED: u64 = 10;
 #[derive(Debug)]
 pub struct Tokens {
     pub source: Source,
-    /// Each has the form `name=value`.
+    /// The SASL extensions that are sent with the token, each in the form `name=value`.
     pub extensions: Vec<String>,
 }
 
 /// Where tokens come from.
 #[derive(Debug)]
 pub enum Source {
-    /// It is read for each login, because another program may renew it.
+    /// A file with a token. It is read for each login, because another program may renew the token.
     File(PathBuf),
     Provider(Box<Provider>),
-    /// A visitor of the page has typed it.
+    /// A token that a visitor of the web UI has typed.
     Given(Secret),
 }
 
@@ -50,7 +50,8 @@ impl Tokens {
             Source::Provider(provider) => provider.token()?,
             Source::Given(token) => token.clone(),
         };
-        let extensions: String = self.extensions.iter().map(|it| format!("\x01{it}")).collect();
+        let extensions: String =
+            self.extensions.iter().map(|extension| format!("\x01{extension}")).collect();
         Ok([b"n,,\x01auth=Bearer ", token.expose(), extensions.as_bytes(), b"\x01\x01"].concat())
     }
 }
@@ -95,8 +96,9 @@ impl Provider {
 
     fn token(&self) -> Result<Secret> {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
-        // A session ends with its token, so a session that is renewed needs a new one.
-        let issued = match last.take().filter(|it| it.at.elapsed() < it.lifetime / 2) {
+        // A SASL session ends when its token expires, so a token is only reused in the first half
+        // of its lifetime.
+        let issued = match last.take().filter(|issued| issued.at.elapsed() < issued.lifetime / 2) {
             Some(issued) => issued,
             None => self.ask().with_context(|| {
                 let host = self.url.host().unwrap_or_default();

@@ -2,7 +2,8 @@
 
 use hutong_protocol::kafka::record_batch::NewHeader;
 
-/// The most that the numbers of a record, and those of a header, take in a batch.
+/// Upper bounds for the bytes that the lengths and other numbers of a record, and of a header, take
+/// in a batch.
 const RECORD_FRAME_BYTES: usize = 32;
 const HEADER_FRAME_BYTES: usize = 8;
 
@@ -21,7 +22,7 @@ pub struct Entry<O> {
 }
 
 impl<O> Entry<O> {
-    /// The most that it takes in a batch.
+    /// An upper bound for the bytes that the record takes in an uncompressed batch.
     pub fn bytes(&self) -> usize {
         let length = |field: &Option<Vec<u8>>| field.as_ref().map_or(0, Vec::len);
         let header = |(name, value): &NewHeader| HEADER_FRAME_BYTES + name.len() + length(value);

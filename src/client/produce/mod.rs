@@ -1,11 +1,11 @@
 //! An idempotent producer.
 //!
 //! - `entry`: a record that is to be sent
-//! - `lane`: the records that wait for one partition
+//! - `backlog`: the records that wait for one partition
 //! - `sender`: sends them to the leaders, and tells its caller of each acknowledgement
 
+mod backlog;
 mod entry;
-mod lane;
 mod sender;
 
 pub use entry::Entry;

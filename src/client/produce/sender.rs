@@ -8,8 +8,8 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest};
 
+use super::backlog::{BATCH_BYTES_MAX, Backlog};
 use super::entry::Entry;
-use super::lane::{BATCH_BYTES_MAX, Lane};
 use crate::cluster::{Cluster, topic};
 use crate::connection::{check, error_name};
 use crate::records::leaders::Leaders;
@@ -23,7 +23,8 @@ use hutong_protocol::kafka::record_batch::{BATCH_HEADER_BYTES, Producer};
 const PRODUCE_BY_NAME: i16 = 12;
 const ACKS_ALL: i16 = -1;
 
-/// Kafka calls a topic unknown while it makes it. So that answer is believed only after 5 seconds.
+/// How many times a new topic is looked up. Kafka reports a topic as unknown while it is creating
+/// it, so that answer is only believed after 5 seconds.
 const CREATION_TRIES: u32 = 50;
 const CREATION_PAUSE: Duration = Duration::from_millis(100);
 
@@ -37,9 +38,9 @@ pub struct SendOptions<'a> {
     pub codec: u8,
 }
 
-/// The caller's side of a [`Sender`].
+/// The callbacks through which a [`Sender`] reports acknowledged and refused records to its caller.
 pub trait Receipts {
-    /// Tells where a record came from.
+    /// The caller's note of where a record came from, such as a line number.
     type Origin;
 
     /// Names a record in an error.
@@ -58,9 +59,9 @@ pub struct Sender<'a, R: Receipts> {
     patience: Patience,
     leaders: Leaders,
     producer: Producer,
-    lanes: BTreeMap<i32, Lane<R::Origin>>,
+    backlogs: BTreeMap<i32, Backlog<R::Origin>>,
     /// Records without keys fill one batch after the other, so a short input keeps its order.
-    /// These say at which partition they began, and how much of them there was.
+    /// The two fields have the partition at which such records began, and their bytes so far.
     keyless_start: usize,
     keyless_bytes: usize,
     acknowledged: usize,
@@ -84,7 +85,7 @@ impl<'a, R: Receipts> Sender<'a, R> {
             patience,
             leaders,
             producer,
-            lanes: BTreeMap::new(),
+            backlogs: BTreeMap::new(),
             keyless_start: now_ms() as usize,
             keyless_bytes: 0,
             acknowledged: 0,
@@ -102,7 +103,7 @@ impl<'a, R: Receipts> Sender<'a, R> {
             self.refresh()?;
         }
         let placed = entries.into_iter().try_for_each(|entry| self.place(entry));
-        while self.lanes.values().any(|lane| lane.first().is_some()) {
+        while self.backlogs.values().any(|backlog| backlog.first().is_some()) {
             match self.send_round() {
                 Ok(()) => self.patience.reset(),
                 Err(error) => {
@@ -139,15 +140,17 @@ impl<'a, R: Receipts> Sender<'a, R> {
         self.leaders
             .check_partition(partition)
             .with_context(|| self.receipts.describe(&entry.origin))?;
-        self.lanes.entry(partition).or_insert_with(|| Lane::new(self.producer)).push(entry);
+        self.backlogs.entry(partition).or_insert_with(|| Backlog::new(self.producer)).push(entry);
         Ok(())
     }
 
     /// Sends one batch of each partition that has records waiting.
     fn send_round(&mut self) -> Result<()> {
         let mut by_leader: BTreeMap<i32, Vec<PartitionProduceData>> = BTreeMap::new();
-        for (&partition, lane) in self.lanes.iter_mut().filter(|(_, lane)| lane.first().is_some()) {
-            let batch = lane.batch(self.options.codec)?;
+        for (&partition, backlog) in
+            self.backlogs.iter_mut().filter(|(_, backlog)| backlog.first().is_some())
+        {
+            let batch = backlog.batch(self.options.codec)?;
             let data = PartitionProduceData::default().with_index(partition);
             let batches = by_leader.entry(self.leaders.of(partition)?).or_default();
             batches.push(data.with_records(Some(batch)));
@@ -165,7 +168,8 @@ impl<'a, R: Receipts> Sender<'a, R> {
         let answer = self.cluster.broker(leader)?.send_up_to(&request, PRODUCE_BY_NAME)?;
         let answers = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
         let answers: BTreeMap<_, _> = answers.map(|answer| (answer.index, answer)).collect();
-        // Each answer is taken, also behind an error, so that the count of records is right.
+        // The result of every partition is processed, even after an error, so that the count of
+        // acknowledged records is right.
         let errors = sent.iter().filter_map(|partition| {
             let answer = answers.get(partition).context("the answer leaves out a partition");
             answer.and_then(|answer| self.take_answer(answer)).err()
@@ -174,31 +178,33 @@ impl<'a, R: Receipts> Sender<'a, R> {
     }
 
     fn take_answer(&mut self, answer: &PartitionProduceResponse) -> Result<()> {
-        let lane = self.lanes.get_mut(&answer.index).context("the partition wasn't written to")?;
+        let backlog =
+            self.backlogs.get_mut(&answer.index).context("the partition wasn't written to")?;
         let code = ErrorCode(answer.error_code);
         match code {
             ErrorCode::NONE | ErrorCode::DUPLICATE_SEQUENCE_NUMBER => {
-                let origins = lane.acknowledge();
+                let origins = backlog.acknowledge();
                 self.acknowledged += origins.len();
                 self.receipts.acknowledged(&origins, answer.index, answer.base_offset);
                 Ok(())
             }
             // The broker has forgotten this producer, as it does after a long silence.
             ErrorCode::UNKNOWN_PRODUCER_ID | ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER => {
-                lane.restart(new_producer(self.cluster, &self.patience)?);
+                backlog.restart(new_producer(self.cluster, &self.patience)?);
                 bail!("partition {} answers {}", answer.index, error_name(code.0))
             }
-            // Halving finds the size that the topic takes, or else the record that it refuses.
+            // Halving the batch again and again finds a size that the topic accepts, or else the
+            // single record that it refuses.
             ErrorCode::MESSAGE_TOO_LARGE
             | ErrorCode::RECORD_LIST_TOO_LARGE
             | ErrorCode::INVALID_RECORD
             | ErrorCode::INVALID_TIMESTAMP
-                if lane.halve() =>
+                if backlog.halve() =>
             {
                 Ok(())
             }
             _ => {
-                let first = lane.first().context("no record was sent")?;
+                let first = backlog.first().context("no record was sent")?;
                 let refused = check(code.0, answer.error_message.as_ref());
                 let place = self.receipts.describe(&first.origin);
                 refused.with_context(|| blame(place, self.options.topic, first.bytes(), code))
@@ -227,7 +233,7 @@ fn find_or_create(cluster: &mut Cluster, topic: &str, patience: &Patience) -> Re
 }
 
 fn new_producer(cluster: &mut Cluster, patience: &Patience) -> Result<Producer> {
-    // This turns to another broker if the last one has failed.
+    // The metadata request switches to another broker if the last one has failed.
     cluster.metadata(Some(&[]))?;
     let request = InitProducerIdRequest::default().with_transactional_id(None);
     let answer = cluster.any().send(&request)?;

@@ -26,7 +26,7 @@ pub const SHARE: &str = "share";
 pub struct Queue {
     /// `None` if the group hasn't begun to read the partition, or its leader hasn't answered.
     pub start: Option<i64>,
-    /// What Hutong tells beyond that.
+    /// The counts of the queue's records by state. Only Hutong reports them.
     pub state: Option<QueueState>,
 }
 
@@ -53,8 +53,9 @@ pub fn share_group(cluster: &mut Cluster, id: &str) -> Result<Option<ConsumerGro
     check(group.error_code, group.error_message.as_ref())?;
     let members = group.members.into_iter().map(|member| {
         let topics = member.assignment.topic_partitions.iter();
-        let partitions =
-            topics.flat_map(|it| it.partitions.iter().map(|p| (it.topic_name.clone(), *p)));
+        let partitions = topics.flat_map(|topic| {
+            topic.partitions.iter().map(|number| (topic.topic_name.clone(), *number))
+        });
         Member {
             id: member.member_id.to_string(),
             instance: None,
@@ -91,17 +92,18 @@ pub(crate) fn queues_request(ids: &[&str]) -> DescribeShareGroupOffsetsRequest {
     DescribeShareGroupOffsetsRequest::default().with_groups(groups.collect())
 }
 
-/// The queues in its response.
+/// Extracts one group's queues from a DescribeShareGroupOffsets response.
 pub(crate) fn queues_of(
     group: &described::DescribeShareGroupOffsetsResponseGroup,
 ) -> Result<Queues> {
     check(group.error_code, group.error_message.as_ref())?;
     let all = group.topics.iter().flat_map(|topic| {
-        topic.partitions.iter().map(|it| {
-            let field = it.unknown_tagged_fields.get(&QUEUE_STATE_TAG);
+        topic.partitions.iter().map(|partition| {
+            let field = partition.unknown_tagged_fields.get(&QUEUE_STATE_TAG);
             let state = field.and_then(|bytes| QueueState::decode(&mut Reader::new(bytes)).ok());
-            let start = Some(it.start_offset).filter(|start| *start >= 0 && it.error_code == 0);
-            ((topic.topic_name.clone(), it.partition_index), Queue { start, state })
+            let start = Some(partition.start_offset)
+                .filter(|start| *start >= 0 && partition.error_code == 0);
+            ((topic.topic_name.clone(), partition.partition_index), Queue { start, state })
         })
     });
     Ok(all.collect())
@@ -126,7 +128,8 @@ pub fn alter_starts(cluster: &mut Cluster, id: &str, starts: &Committed) -> Resu
     send_starts(cluster, id, starts, AlterShareGroupOffsetsRequest::default())
 }
 
-/// The same with a request that has tagged fields.
+/// Like [`alter_starts`], but fills in and sends a request that the caller may have given tagged
+/// fields.
 pub(crate) fn send_starts(
     cluster: &mut Cluster,
     id: &str,
@@ -148,5 +151,6 @@ pub(crate) fn send_starts(
     let answer = Subject::Group(id).ask(cluster, &request.with_topics(topics.collect()), codes)?;
     check(answer.error_code, answer.error_message.as_ref())?;
     let mut partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
-    partitions.try_for_each(|it| check(it.error_code, it.error_message.as_ref()))
+    partitions
+        .try_for_each(|partition| check(partition.error_code, partition.error_message.as_ref()))
 }

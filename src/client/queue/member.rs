@@ -55,7 +55,7 @@ impl<'a> Member<'a> {
         self.next_beat = Instant::now() + RETRY_PAUSE;
         let answer = self.beat(cluster, self.epoch)?;
         match ErrorCode(answer.error_code) {
-            // Its locks stay, so it reads on while it joins again.
+            // The member's records stay locked, so it can read on while it joins again.
             ErrorCode::UNKNOWN_MEMBER_ID
             | ErrorCode::FENCED_MEMBER_EPOCH
             | ErrorCode::GROUP_ID_NOT_FOUND
@@ -67,8 +67,8 @@ impl<'a> Member<'a> {
             ErrorCode(code) => check(code, answer.error_message.as_ref())?,
         }
         let interval = u64::try_from(answer.heartbeat_interval_ms).unwrap_or(0);
-        (self.epoch, self.next_beat) =
-            (answer.member_epoch, Instant::now() + Duration::from_millis(interval));
+        self.epoch = answer.member_epoch;
+        self.next_beat = Instant::now() + Duration::from_millis(interval);
         if let Some(assignment) = answer.assignment {
             let own = assignment.topic_partitions.into_iter().next().unwrap_or_default();
             self.assigned = (TopicId(*own.topic_id.as_bytes()), own.partitions);

@@ -26,10 +26,16 @@ use hutong_protocol::kafka::share::{
 use hutong_protocol::kafka::unpack::{Record, Unpacked};
 use hutong_protocol::model::ids::TopicId;
 
-/// A verdict on the offsets of a partition from a first to a last one.
-pub type Acknowledgement = (i32, i64, i64, Verdict);
+/// A consumer's verdict, such as accept or release, on a range of offsets in one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Acknowledgement {
+    pub partition: i32,
+    pub first_offset: i64,
+    pub last_offset: i64,
+    pub verdict: Verdict,
+}
 
-/// A session, which may not be open yet.
+/// A share session with one broker, which may not be open yet.
 pub struct Session {
     connection: Connection,
     group: String,
@@ -38,12 +44,12 @@ pub struct Session {
     epoch: i32,
     /// The topic, and the partitions that the broker has in the session.
     partitions: (TopicId, Vec<i32>),
-    /// How long the last records are locked.
+    /// How long the broker keeps the records of the last fetch locked for this member.
     pub lock: Duration,
-    /// Whether a queue that hasn't begun should begin at the first record, unless the group says
-    /// where. Kafka ignores that.
+    /// Whether a share group that hasn't read a partition yet should begin at its first record,
+    /// unless the group's settings say where. Kafka ignores this.
     pub from_start: bool,
-    /// Whether the broker has answered a renewal on this connection.
+    /// Whether the broker has answered a request to renew locks on this connection.
     pub has_renewed: bool,
 }
 
@@ -58,10 +64,16 @@ pub struct Acquired {
 impl Session {
     /// A session that the first fetch will open.
     pub fn new(connection: Connection, group: &str, member: &str) -> Session {
-        let (group, partitions) = (group.to_owned(), (TopicId([0; 16]), Vec::new()));
-        let (member, lock) = (member.to_owned(), Duration::ZERO);
-        let (epoch, from_start, has_renewed) = (OPENING_EPOCH, false, false);
-        Session { connection, group, member, epoch, partitions, lock, from_start, has_renewed }
+        Session {
+            connection,
+            group: group.to_owned(),
+            member: member.to_owned(),
+            epoch: OPENING_EPOCH,
+            partitions: (TopicId([0; 16]), Vec::new()),
+            lock: Duration::ZERO,
+            from_start: false,
+            has_renewed: false,
+        }
     }
 
     /// Whether the broker has taken the last request. If not, the next fetch opens the session.
@@ -69,7 +81,7 @@ impl Session {
         self.epoch != OPENING_EPOCH
     }
 
-    /// Whether it is open, and has just these partitions.
+    /// Whether the session is open, and has exactly these partitions.
     pub fn is_open_for(&self, partitions: &(TopicId, Vec<i32>)) -> bool {
         self.is_open() && self.partitions == *partitions
     }
@@ -79,7 +91,8 @@ impl Session {
         self.connection.broken_at().is_some()
     }
 
-    /// Acquires up to `records` records of these partitions, and waits for the first one.
+    /// Acquires records of these partitions, and waits up to `wait` for the first one. `size` has
+    /// the most records and the most bytes.
     pub fn fetch(
         &mut self,
         partitions: (TopicId, Vec<i32>),
@@ -89,8 +102,8 @@ impl Session {
         self.acknowledge_and_fetch(&[], partitions, size, wait)
     }
 
-    /// The same in one request with verdicts, which are stored if it succeeds. The partitions must
-    /// be those of the last fetch.
+    /// Acknowledges records and acquires new ones in one ShareFetch request. The acknowledgements
+    /// are stored if it succeeds. The partitions must be those of the last fetch.
     pub fn acknowledge_and_fetch(
         &mut self,
         verdicts: &[Acknowledgement],
@@ -106,26 +119,34 @@ impl Session {
             .with_max_bytes(bytes)
             .with_max_records(records)
             .with_batch_size(records);
-        let topic = FetchTopic::default().with_topic_id(uuid::Uuid::from_bytes(partitions.0.0));
+        let (TopicId(topic_id), numbers) = &partitions;
+        let topic = FetchTopic::default().with_topic_id(uuid::Uuid::from_bytes(*topic_id));
         let partition = |number: i32| FetchPartition::default().with_partition_index(number);
-        let mut named = Vec::from_iter(verdicts.chunk_by(|a, b| a.0 == b.0).map(|own| {
-            let batches = own.iter().map(|(_, first, last, verdict)| {
-                let batch = AcknowledgementBatch::default().with_first_offset(*first);
-                batch.with_last_offset(*last).with_acknowledge_types(vec![*verdict as i8])
+        let by_partition = verdicts.chunk_by(|left, right| left.partition == right.partition);
+        let mut named = Vec::from_iter(by_partition.map(|own| {
+            let batches = own.iter().map(|range| {
+                let batch = AcknowledgementBatch::default().with_first_offset(range.first_offset);
+                batch
+                    .with_last_offset(range.last_offset)
+                    .with_acknowledge_types(vec![range.verdict as i8])
             });
-            partition(own[0].0).with_acknowledgement_batches(batches.collect())
+            partition(own[0].partition).with_acknowledgement_batches(batches.collect())
         }));
         // A session that is opened again has just the partitions that its request names.
         if !self.is_open_for(&partitions) {
-            named.extend(partitions.1.iter().copied().map(partition));
-            (self.epoch, self.partitions) = (OPENING_EPOCH, partitions);
+            named.extend(numbers.iter().copied().map(partition));
+            self.epoch = OPENING_EPOCH;
+            self.partitions = partitions;
         }
-        request.topics.extend((!named.is_empty()).then(|| topic.with_partitions(named)));
+        if !named.is_empty() {
+            request.topics.push(topic.with_partitions(named));
+        }
         request.share_session_epoch = self.take_epoch();
-        request
-            .unknown_tagged_fields
-            .extend(self.from_start.then_some((FROM_START_TAG, Bytes::new())));
-        // Without this mode, Kafka would lock the whole batch of a single record.
+        if self.from_start {
+            request.unknown_tagged_fields.insert(FROM_START_TAG, Bytes::new());
+        }
+        // Acquire mode 1 makes the record limit strict. Without it, Kafka would lock a whole batch
+        // even if a single record is asked for.
         let strict = |body: &mut _| {
             Ok(add_flags(FETCH_KEY, body, Flags { acquire_mode: 1, is_renewal: false })?)
         };
@@ -136,20 +157,21 @@ impl Session {
         self.epoch = next_session_epoch(request.share_session_epoch);
         self.lock = Duration::from_millis(answer.acquisition_lock_timeout_ms.max(0) as u64);
         let (mut acquired, mut refusal) = (Vec::new(), Ok(()));
-        for it in answer.responses.into_iter().flat_map(|topic| topic.partitions) {
-            check(it.acknowledge_error_code, it.acknowledge_error_message.as_ref())?;
-            let (partition, ranges) = (it.partition_index, it.acquired_records);
-            let checked = check(it.error_code, it.error_message.as_ref());
+        for told in answer.responses.into_iter().flat_map(|topic| topic.partitions) {
+            check(told.acknowledge_error_code, told.acknowledge_error_message.as_ref())?;
+            let (partition, ranges) = (told.partition_index, told.acquired_records);
+            let checked = check(told.error_code, told.error_message.as_ref());
             refusal = refusal.and(checked.with_context(|| format!("partition {partition}")));
-            if it.error_code == 0 && !ranges.is_empty() {
+            if told.error_code == 0 && !ranges.is_empty() {
                 acquired.push(Acquired {
                     partition,
-                    batches: it.records.unwrap_or_default(),
+                    batches: told.records.unwrap_or_default(),
                     ranges,
                 });
             }
         }
-        // A partition that fails will do so again when the others have nothing.
+        // A partition's error is only returned if no records were acquired. Otherwise it will come
+        // up again in a later fetch.
         if acquired.is_empty() { refusal.map(|()| acquired) } else { Ok(acquired) }
     }
 
@@ -159,7 +181,8 @@ impl Session {
         self.acknowledge_each(verdicts)?.into_values().next().map_or(Ok(()), Err)
     }
 
-    /// The same, but returns the error of each partition that has one.
+    /// Acknowledges records like [`Session::acknowledge`], but returns the error of each partition
+    /// that has one.
     pub fn acknowledge_each(
         &mut self,
         verdicts: &[Acknowledgement],
@@ -168,10 +191,14 @@ impl Session {
         let answer = self.send(epoch, verdicts)?;
         check(answer.error_code, answer.error_message.as_ref())?;
         self.epoch = next_session_epoch(epoch);
-        self.has_renewed |= verdicts.iter().any(|(.., verdict)| *verdict == Verdict::Renew);
-        let errors = answer.responses.iter().flat_map(|topic| &topic.partitions).filter_map(|it| {
-            Some((it.partition_index, check(it.error_code, it.error_message.as_ref()).err()?))
-        });
+        self.has_renewed |= verdicts.iter().any(|range| range.verdict == Verdict::Renew);
+        let errors =
+            answer.responses.iter().flat_map(|topic| &topic.partitions).filter_map(|told| {
+                Some((
+                    told.partition_index,
+                    check(told.error_code, told.error_message.as_ref()).err()?,
+                ))
+            });
         Ok(errors.collect())
     }
 
@@ -190,25 +217,30 @@ impl Session {
         epoch: i32,
         verdicts: &[Acknowledgement],
     ) -> Result<ShareAcknowledgeResponse> {
-        let partitions = verdicts.chunk_by(|a, b| a.0 == b.0).map(|own| {
-            let batches = own.iter().map(|(_, first, last, verdict)| {
-                let batch = acknowledge::AcknowledgementBatch::default().with_first_offset(*first);
-                batch.with_last_offset(*last).with_acknowledge_types(vec![*verdict as i8])
+        let partitions =
+            verdicts.chunk_by(|left, right| left.partition == right.partition).map(|own| {
+                let batches = own.iter().map(|range| {
+                    let batch = acknowledge::AcknowledgementBatch::default()
+                        .with_first_offset(range.first_offset);
+                    batch
+                        .with_last_offset(range.last_offset)
+                        .with_acknowledge_types(vec![range.verdict as i8])
+                });
+                let partition = acknowledge::AcknowledgePartition::default()
+                    .with_partition_index(own[0].partition);
+                partition.with_acknowledgement_batches(batches.collect())
             });
-            let partition =
-                acknowledge::AcknowledgePartition::default().with_partition_index(own[0].0);
-            partition.with_acknowledgement_batches(batches.collect())
-        });
+        let (TopicId(topic_id), _) = self.partitions;
         let topic = acknowledge::AcknowledgeTopic::default()
-            .with_topic_id(uuid::Uuid::from_bytes(self.partitions.0.0))
+            .with_topic_id(uuid::Uuid::from_bytes(topic_id))
             .with_partitions(partitions.collect());
         let request = ShareAcknowledgeRequest::default()
             .with_group_id(Some(group_id(&self.group)))
             .with_member_id(Some(text(&self.member)))
             .with_share_session_epoch(epoch)
             .with_topics(Vec::from_iter((!verdicts.is_empty()).then_some(topic)));
-        let flags =
-            Flags { acquire_mode: 0, is_renewal: verdicts.iter().any(|it| it.3 == Verdict::Renew) };
+        let is_renewal = verdicts.iter().any(|range| range.verdict == Verdict::Renew);
+        let flags = Flags { acquire_mode: 0, is_renewal };
         let raise = |body: &mut _| Ok(add_flags(ACKNOWLEDGE_KEY, body, flags)?);
         Ok(self
             .connection
@@ -217,13 +249,18 @@ impl Session {
 }
 
 impl Acquired {
-    /// One verdict on all its offsets.
+    /// Builds acknowledgements that give the same verdict to all acquired offsets.
     pub fn all(&self, verdict: Verdict) -> Vec<Acknowledgement> {
-        let ranges = self.ranges.iter();
-        ranges.map(|it| (self.partition, it.first_offset, it.last_offset, verdict)).collect()
+        let acknowledge = |range: &AcquiredRecords| Acknowledgement {
+            partition: self.partition,
+            first_offset: range.first_offset,
+            last_offset: range.last_offset,
+            verdict,
+        };
+        self.ranges.iter().map(acknowledge).collect()
     }
 
-    /// Each offset by itself. They share the batches.
+    /// Splits the acquired records into one `Acquired` for each offset. The batches aren't copied.
     pub fn singles(&self) -> impl Iterator<Item = Acquired> {
         self.ranges.iter().flat_map(move |range| {
             (range.first_offset..=range.last_offset).map(move |offset| Acquired {
@@ -234,24 +271,31 @@ impl Acquired {
         })
     }
 
-    /// Calls `each` with every acquired record and the number of its delivery. Returns its
-    /// verdicts, with gaps for the offsets that have no record. What is decompressed counts
-    /// `bytes_left` down.
+    /// Calls `each` with every acquired record and its delivery count, and returns the verdicts as
+    /// acknowledgements. Offsets without a record are acknowledged as gaps. Decompressed bytes are
+    /// subtracted from `bytes_left`.
     pub fn judge(
         &self,
         bytes_left: &mut u64,
         mut each: impl FnMut(&Record<'_>, i16) -> Result<Verdict>,
     ) -> Result<Vec<Acknowledgement>> {
         let mut verdicts: Vec<Acknowledgement> = Vec::new();
-        let mut note = |first: i64, last: i64, verdict| match verdicts.last_mut() {
-            _ if first > last => {}
-            Some(run) if run.2 + 1 == first && run.3 == verdict => run.2 = last,
-            _ => verdicts.push((self.partition, first, last, verdict)),
+        let mut note = |first_offset: i64, last_offset: i64, verdict| match verdicts.last_mut() {
+            _ if first_offset > last_offset => {}
+            Some(run) if run.last_offset + 1 == first_offset && run.verdict == verdict => {
+                run.last_offset = last_offset
+            }
+            _ => verdicts.push(Acknowledgement {
+                partition: self.partition,
+                first_offset,
+                last_offset,
+                verdict,
+            }),
         };
         let mut ranges = self.ranges.iter().cloned().peekable();
-        for (place, header) in batches(&self.batches).filter(|(_, header)| !header.is_control()) {
-            if self.ranges.first().is_some_and(|it| header.last_offset() < it.first_offset)
-                || self.ranges.last().is_some_and(|it| header.base_offset > it.last_offset)
+        for (bytes, header) in batches(&self.batches).filter(|(_, header)| !header.is_control()) {
+            if self.ranges.first().is_some_and(|range| header.last_offset() < range.first_offset)
+                || self.ranges.last().is_some_and(|range| header.base_offset > range.last_offset)
             {
                 continue;
             }
@@ -261,13 +305,14 @@ impl Acquired {
                     header.base_offset, self.partition
                 )
             };
-            let batch = Unpacked::new(&self.batches[place], bytes_left).with_context(which)?;
+            let batch = Unpacked::new(&self.batches[bytes], bytes_left).with_context(which)?;
             for record in batch.records() {
                 let record = record.with_context(which)?;
-                while let Some(passed) = ranges.next_if(|it| it.last_offset < record.offset) {
+                while let Some(passed) = ranges.next_if(|range| range.last_offset < record.offset) {
                     note(passed.first_offset, passed.last_offset, Verdict::Gap);
                 }
-                if let Some(range) = ranges.peek_mut().filter(|it| it.first_offset <= record.offset)
+                if let Some(range) =
+                    ranges.peek_mut().filter(|range| range.first_offset <= record.offset)
                 {
                     note(range.first_offset, record.offset - 1, Verdict::Gap);
                     note(record.offset, record.offset, each(&record, range.delivery_count)?);

@@ -18,10 +18,12 @@ pub const REFRESH: Duration = Duration::from_secs(5);
 /// The ids of the topics that have one.
 pub type TopicIds = BTreeMap<TopicName, TopicId>;
 
-/// What the cluster has said about a topic. It has at least one partition.
+/// The leaders of a topic's partitions, as the metadata has named them. The topic has at least one
+/// partition.
 #[derive(Debug)]
 pub struct Leaders {
-    /// It tells the topic from others that have had its name. Old brokers give none.
+    /// The topic's id, which tells it from earlier topics of the same name. Old brokers report
+    /// none.
     pub id: Option<TopicId>,
     brokers: Vec<i32>,
     asked: Instant,
@@ -82,7 +84,7 @@ impl Leaders {
         Ok(())
     }
 
-    /// Whether it is time to ask again.
+    /// Whether the leaders are old enough that the metadata should be requested again.
     pub fn is_old(&self) -> bool {
         self.asked.elapsed() >= REFRESH
     }

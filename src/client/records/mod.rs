@@ -38,11 +38,12 @@ pub struct FetchOptions {
     pub bytes: i32,
     /// Whether to leave out the records of open and aborted transactions.
     pub committed_only: bool,
-    /// Whether a topic's delay holds, as it does for consumers.
+    /// Whether records are held back until the topic's delay (`hutong.delay.ms`) has passed, as
+    /// they are for consumers.
     pub is_delayed: bool,
 }
 
-/// What a broker has sent of one partition.
+/// One partition's data from a Fetch response.
 #[derive(Debug)]
 pub struct Fetched {
     pub topic: TopicName,
@@ -55,11 +56,26 @@ pub struct Fetched {
     /// The offset that was asked for. The first batch may begin before it.
     pub from: i64,
     batches: Bytes,
-    /// The first offset and the producer of each aborted transaction, by offset.
-    aborted: Vec<(i64, i64)>,
+    /// The aborted transactions among the batches, sorted by their first offsets.
+    aborted: Vec<Aborted>,
 }
 
-/// The present as the timestamp of a record.
+/// A complete batch from a Fetch response.
+pub(crate) struct FetchedBatch<'a> {
+    pub bytes: &'a [u8],
+    pub header: BatchHeader,
+    /// False for a transaction marker or an aborted batch, which consumers don't get to see.
+    pub is_visible: bool,
+}
+
+/// A transaction that a Fetch response lists as aborted.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Aborted {
+    first_offset: i64,
+    producer_id: i64,
+}
+
+/// The current time in milliseconds since 1970, as in a record's timestamp.
 pub fn now_ms() -> i64 {
     (time::OffsetDateTime::now_utc().unix_timestamp_nanos() / 1_000_000) as i64
 }
@@ -76,7 +92,8 @@ pub fn fetch(
     fetch_all(leader, &Vec::from_iter(from), options)
 }
 
-/// The same for partitions of any topics. The broker fills its response in their order.
+/// Fetches partitions of any topics from their leader. The broker fills its response in the order
+/// of `from`.
 pub fn fetch_all(
     leader: &mut Connection,
     from: &[(Key, i64)],
@@ -94,7 +111,8 @@ pub fn fetch_by_id(
     options: FetchOptions,
 ) -> anyhow::Result<Vec<Fetched>> {
     let uuid = |name: &TopicName| ids.get(name).map(|id| uuid::Uuid::from_bytes(id.0));
-    let topics = from.chunk_by(|(a, _), (b, _)| a.0 == b.0).map(|own| {
+    let topics = from.chunk_by(|((left, _), _), ((right, _), _)| left == right).map(|own| {
+        let ((name, _), _) = &own[0];
         let partitions = own.iter().map(|((_, partition), offset)| {
             FetchPartition::default()
                 .with_partition(*partition)
@@ -102,8 +120,8 @@ pub fn fetch_by_id(
                 .with_partition_max_bytes(options.bytes)
         });
         FetchTopic::default()
-            .with_topic(own[0].0.0.clone())
-            .with_topic_id(uuid(&own[0].0.0).unwrap_or_default())
+            .with_topic(name.clone())
+            .with_topic_id(uuid(name).unwrap_or_default())
             .with_partitions(partitions.collect())
     });
     let request = FetchRequest::default()
@@ -115,13 +133,15 @@ pub fn fetch_by_id(
     let request = if options.is_delayed { request } else { undelayed(request) };
     let names = request.topics.iter().map(|topic| (topic.topic_id, &topic.topic));
     let names = BTreeMap::from_iter(names);
-    // The next version has ids in the place of names.
+    // The version of Fetch after `FETCH_BY_NAME` has topic ids instead of names.
     let has_ids = !ids.is_empty() && !names.contains_key(&uuid::Uuid::nil());
     let answer = leader.send_up_to(&request, FETCH_BY_NAME + i16::from(has_ids))?;
     check(answer.error_code, None)?;
     let (asked, mut all) = (BTreeMap::from_iter(from.iter().cloned()), Vec::new());
     for mut told in answer.responses {
-        if let Some(name) = names.get(&told.topic_id).filter(|_| told.topic.is_empty()) {
+        if told.topic.is_empty()
+            && let Some(name) = names.get(&told.topic_id)
+        {
             told.topic = (*name).clone();
         }
         all.extend(told.partitions.into_iter().filter_map(|data| {
@@ -143,7 +163,11 @@ pub(crate) fn undelayed(request: FetchRequest) -> FetchRequest {
 impl Fetched {
     pub(crate) fn new(data: PartitionData, from: i64, committed_only: bool) -> Fetched {
         let aborted = data.aborted_transactions.iter().flatten();
-        let mut aborted: Vec<_> = aborted.map(|it| (it.first_offset, *it.producer_id)).collect();
+        let aborted = aborted.map(|transaction| Aborted {
+            first_offset: transaction.first_offset,
+            producer_id: *transaction.producer_id,
+        });
+        let mut aborted = Vec::from_iter(aborted);
         aborted.sort_unstable();
         let stable = Some(data.last_stable_offset).filter(|end| committed_only && *end >= 0);
         Fetched {
@@ -163,34 +187,38 @@ impl Fetched {
         (self.topic.clone(), self.partition)
     }
 
-    /// Whether it has no batch.
+    /// Whether the response has no batch for this partition.
     pub fn is_empty(&self) -> bool {
         self.batches.is_empty()
     }
 
-    /// The bytes of its batches. The last one may be cut off.
+    /// The bytes of the fetched batches. The last batch may be cut off.
     pub(crate) fn bytes(&self) -> &[u8] {
         &self.batches
     }
 
-    /// Its whole batches. Each comes with its header, and whether it has records for a consumer.
-    pub(crate) fn batches(&self) -> impl Iterator<Item = (&[u8], BatchHeader, bool)> {
+    /// Returns the complete batches that were fetched, and leaves out one that is cut off.
+    pub(crate) fn batches(&self) -> impl Iterator<Item = FetchedBatch<'_>> {
         let (mut aborted, mut aborting) = (self.aborted.iter().peekable(), BTreeSet::new());
         batches(&self.batches).map(move |(range, header)| {
-            while let Some((_, producer)) = aborted.next_if(|it| it.0 <= header.last_offset()) {
-                aborting.insert(*producer);
+            while let Some(begun) =
+                aborted.next_if(|next| next.first_offset <= header.last_offset())
+            {
+                aborting.insert(begun.producer_id);
             }
             if header.is_control() {
                 // A producer has one transaction at a time, and this marker ends it.
                 aborting.remove(&header.producer_id);
             }
             let is_aborted = header.is_transactional() && aborting.contains(&header.producer_id);
-            (&self.batches[range], header, !header.is_control() && !is_aborted)
+            let is_visible = !header.is_control() && !is_aborted;
+            FetchedBatch { bytes: &self.batches[range], header, is_visible }
         })
     }
 
-    /// Calls `each` with the records until it breaks, and returns the offset to fetch next. The
-    /// record at which it breaks counts as read. What is decompressed counts `bytes_left` down.
+    /// Calls `each` with the records until it breaks, and returns the offset to fetch next, which
+    /// lies after the record at which it broke. Decompressed bytes are subtracted from
+    /// `bytes_left`.
     ///
     /// # Errors
     /// The first batch is damaged, or too large. Reading just ends before a later batch of that
@@ -206,7 +234,7 @@ impl Fetched {
             "offset {next} of partition {partition} has a format from before Kafka 0.11: begin at \
              a later offset"
         );
-        for (batch, header, is_visible) in self.batches() {
+        for FetchedBatch { bytes: batch, header, is_visible } in self.batches() {
             let after = header.last_offset().saturating_add(1);
             if is_visible {
                 match read_batch(batch, bytes_left, &mut next, &mut each) {

@@ -9,14 +9,14 @@ use kafka_protocol::ResponseError;
 
 use crate::connection::{ClientError, code_of};
 
-/// The pause before another try grows from the first of these to the second.
+/// The pause before another try grows from `PAUSE_MIN` to `PAUSE_MAX`.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
-/// How often a thread that waits looks whether it must stop, or whether work is due.
+/// How often a waiting thread checks whether it must stop, or whether work is due.
 pub const TICK: Duration = Duration::from_millis(50);
 
-/// Shorter trouble, such as an election, isn't worth a line.
+/// How long requests may fail before a warning is printed. So a leader election prints none.
 const SILENCE: Duration = Duration::from_secs(3);
 
 /// The user has asked to stop while the command was waiting.
@@ -24,11 +24,12 @@ const SILENCE: Duration = Duration::from_secs(3);
 #[error("interrupted")]
 pub struct Interrupted;
 
-/// Measures how long something has been failing.
+/// A timeout for retries: measures how long requests have been failing, pauses between attempts,
+/// and gives up at a limit.
 #[derive(Clone, Debug)]
 pub struct Patience {
     limit: Duration,
-    /// The option that sets the limit.
+    /// The name of the command-line option that sets the timeout, for the error message.
     option: Option<&'static str>,
     failing_since: Option<Instant>,
     has_warned: bool,
@@ -37,17 +38,18 @@ pub struct Patience {
 }
 
 impl Patience {
-    /// Waiting ends early once `stop` is set. `warn` gets a line about trouble that lasts.
+    /// Creates a timeout of `limit`. Waiting ends early once `stop` is set. `warn` is called with a
+    /// warning if the failures last.
     pub fn new(limit: Duration, stop: Arc<AtomicBool>, warn: fn(&str)) -> Patience {
         Patience { limit, option: None, failing_since: None, has_warned: false, stop, warn }
     }
 
-    /// Lets the last error name the option that sets the limit.
+    /// Names the command-line option that sets the timeout, so that the final error can mention it.
     pub fn set_by(self, option: &'static str) -> Patience {
         Patience { option: Some(option), ..self }
     }
 
-    /// Tells the user of trouble that doesn't end the work.
+    /// Prints a warning about a failure that doesn't end the command.
     pub(crate) fn warn(&self, line: &str) {
         (self.warn)(line);
     }
@@ -57,9 +59,10 @@ impl Patience {
         if self.stop.load(Ordering::Relaxed) { Err(Interrupted.into()) } else { Ok(()) }
     }
 
-    /// Notes that the trouble is over.
+    /// Restarts the timeout after an attempt has succeeded.
     pub fn reset(&mut self) {
-        (self.failing_since, self.has_warned) = (None, false);
+        self.failing_since = None;
+        self.has_warned = false;
     }
 
     /// Pauses before the next try. Returns the error if it is final or has lasted too long.
@@ -82,7 +85,8 @@ impl Patience {
         Ok(())
     }
 
-    /// Calls `attempt` until it succeeds. Its failures are timed apart from any others.
+    /// Calls `attempt` until it succeeds or the timeout passes. The timeout starts anew for each
+    /// call of this method.
     pub fn retry<T>(&self, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
         let mut patience = self.clone();
         patience.reset();

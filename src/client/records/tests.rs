@@ -24,7 +24,10 @@ fn batch(offset: i64, id: i64, codec: u8, change: impl Fn(&mut [u8])) -> Vec<u8>
 
 /// The offsets of the records and the next offset, with room for one compressed batch.
 fn read(batches: &[u8], from: i64, aborted: &[(i64, i64)]) -> anyhow::Result<(Vec<i64>, i64)> {
-    let (batches, aborted) = (Bytes::copy_from_slice(batches), aborted.to_vec());
+    let batches = Bytes::copy_from_slice(batches);
+    let aborted =
+        aborted.iter().map(|&(first_offset, producer_id)| Aborted { first_offset, producer_id });
+    let aborted = Vec::from_iter(aborted);
     let (topic, code) = Default::default();
     let fetched =
         Fetched { topic, partition: 0, code, end: 99, high_watermark: 99, from, batches, aborted };
@@ -39,14 +42,14 @@ fn read(batches: &[u8], from: i64, aborted: &[(i64, i64)]) -> anyhow::Result<(Ve
 #[test]
 fn markers_and_aborted_records_are_left_out() {
     let log = [(0, 1, TRANSACTIONAL), (2, 2, TRANSACTIONAL), (4, 1, MARKER), (6, 1, TRANSACTIONAL)];
-    let log = log.map(|(offset, id, kind)| batch(offset, id, 0, |it| it[22] = kind)).concat();
+    let log = log.map(|(offset, id, kind)| batch(offset, id, 0, |bytes| bytes[22] = kind)).concat();
     assert_eq!(read(&log, 0, &[(0, 1)]).unwrap(), (vec![2, 3, 6, 7], 8));
     assert_eq!(read(&log, 1, &[(6, 1)]).unwrap(), (vec![1, 2, 3], 8));
 }
 
 #[test]
 fn reading_goes_on_behind_a_gap_and_before_a_batch_that_is_cut_off() {
-    let log = [batch(0, -1, 0, |it| it[26] = 9), batch(20, -1, 0, |_| ())].concat();
+    let log = [batch(0, -1, 0, |bytes| bytes[26] = 9), batch(20, -1, 0, |_| ())].concat();
     assert_eq!(read(&log[..log.len() - 1], 2, &[]).unwrap(), (vec![], 10));
     assert_eq!(read(&log, 2, &[]).unwrap(), (vec![20, 21], 22));
 }
@@ -65,7 +68,7 @@ fn damage_is_an_error_and_no_panic() {
     assert!(read(&flipped, 0, &[]).unwrap_err().to_string().contains("is damaged"));
     for (codec, at) in (0..=CODEC_ZSTD).flat_map(|codec| (0..80).map(move |at| (codec, at))) {
         for byte in [0, 0x7f, 0xff] {
-            let _ = read(&batch(0, -1, codec, |it| it[at] = byte), 0, &[]);
+            let _ = read(&batch(0, -1, codec, |bytes| bytes[at] = byte), 0, &[]);
         }
     }
 }

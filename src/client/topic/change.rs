@@ -84,7 +84,8 @@ pub fn add_partitions(cluster: &mut Cluster, name: &str, count: i32) -> Result<(
     ask_for_partitions(cluster, name, count, false)
 }
 
-/// The same, or it only fails if the cluster would refuse.
+/// Asks the controller to give a topic `count` partitions. With `validate_only`, it only checks
+/// whether it could.
 pub fn ask_for_partitions(
     cluster: &mut Cluster,
     name: &str,
@@ -109,8 +110,8 @@ pub fn ask_for_partitions(
 
 /// Deletes the records before these offsets, partition by partition.
 pub fn trim(cluster: &mut Cluster, name: &str, starts: &BTreeMap<i32, i64>) -> Result<()> {
-    let (leaders, mut by_leader) =
-        (Leaders::ask(cluster, name, false)?, BTreeMap::<_, Vec<_>>::new());
+    let leaders = Leaders::ask(cluster, name, false)?;
+    let mut by_leader = BTreeMap::<_, Vec<_>>::new();
     for (&number, &start) in starts {
         let partition = DeleteRecordsPartition::default().with_partition_index(number);
         by_leader.entry(leaders.of(number)?).or_default().push(partition.with_offset(start));
@@ -122,9 +123,10 @@ pub fn trim(cluster: &mut Cluster, name: &str, starts: &BTreeMap<i32, i64>) -> R
         let request = DeleteRecordsRequest::default().with_timeout_ms(cluster.timeout_ms());
         let answer = cluster.broker(leader)?.send(&request.with_topics(vec![asked]))?;
         let mut told = answer.topics.iter().flat_map(|topic| &topic.partitions);
-        done += told.clone().filter(|it| it.error_code == 0).count();
-        told.try_for_each(|it| {
-            check(it.error_code, None).with_context(|| format!("partition {}", it.partition_index))
+        done += told.clone().filter(|partition| partition.error_code == 0).count();
+        told.try_for_each(|partition| {
+            check(partition.error_code, None)
+                .with_context(|| format!("partition {}", partition.partition_index))
         })
     });
     match done {
@@ -147,8 +149,11 @@ pub fn delete(cluster: &mut Cluster, names: &[String]) -> Result<Vec<(String, Re
     let answer = cluster.ask_controller(&request, |answer| {
         answer.responses.iter().map(|topic| topic.error_code).collect()
     })?;
-    let outcomes = answer.responses.into_iter().map(|it| {
-        (it.name.unwrap_or_default().to_string(), check(it.error_code, it.error_message.as_ref()))
+    let outcomes = answer.responses.into_iter().map(|topic| {
+        (
+            topic.name.unwrap_or_default().to_string(),
+            check(topic.error_code, topic.error_message.as_ref()),
+        )
     });
     Ok(outcomes.collect())
 }

@@ -11,5 +11,5 @@ pub fn name(topic: &MetadataResponseTopic) -> String {
 
 /// The largest number of replicas that a partition has.
 pub fn replicas(topic: &MetadataResponseTopic) -> usize {
-    topic.partitions.iter().map(|p| p.replica_nodes.len()).max().unwrap_or(0)
+    topic.partitions.iter().map(|partition| partition.replica_nodes.len()).max().unwrap_or(0)
 }

@@ -13,7 +13,7 @@ use hutong_protocol::kafka::records_end;
 
 /// The timestamp that stands for the end of a partition.
 pub const LATEST: i64 = -1;
-/// The timestamp that stands for its beginning.
+/// The timestamp by which ListOffsets asks for the start of a partition.
 pub const EARLIEST: i64 = -2;
 
 /// The replica id that clients send.
@@ -29,7 +29,8 @@ pub struct Ends {
     pub earliest: i64,
     /// The offset after the last one that can be read.
     pub latest: i64,
-    /// The same without the markers of transactions at the end, if the broker tells that.
+    /// The offset after the last record, not counting transaction markers at the end. It equals
+    /// `latest` if the broker doesn't report it.
     pub records_end: i64,
 }
 
@@ -66,15 +67,16 @@ pub fn at_time(
     for (leader, partitions) in by_leader(topics) {
         let answers = ask(cluster, leader, &partitions, time);
         for key in partitions {
-            let offset = end(&answers, &key).map(|it| (it.offset >= 0).then_some(it.offset));
+            let offset =
+                end(&answers, &key).map(|answer| (answer.offset >= 0).then_some(answer.offset));
             found.insert(key, offset);
         }
     }
     found
 }
 
-/// Where an open transaction holds consumers of committed records back, for each partition in which
-/// that is before its end. `ends` must have been asked for earlier, since partitions grow.
+/// Returns the last stable offset of each partition in which an open transaction keeps it below the
+/// end offset. `ends` must have been requested earlier, since partitions grow.
 pub fn held_back(
     cluster: &mut Cluster,
     topics: &[MetadataResponseTopic],
@@ -88,9 +90,9 @@ pub fn held_back(
             continue;
         }
         let stable = list_offsets(cluster, leader, &partitions, LATEST, true).unwrap_or_default();
-        for (key, it) in stable {
-            if it.error_code == 0 && latest(&key).is_some_and(|latest| it.offset < latest) {
-                found.insert(key, it.offset);
+        for (key, answer) in stable {
+            if answer.error_code == 0 && latest(&key).is_some_and(|latest| answer.offset < latest) {
+                found.insert(key, answer.offset);
             }
         }
     }
@@ -105,7 +107,7 @@ pub fn by_leader(topics: &[MetadataResponseTopic]) -> BTreeMap<i32, Keys> {
     let mut leaders: BTreeMap<i32, Keys> = BTreeMap::new();
     for topic in topics {
         let Some(name) = &topic.name else { continue };
-        for partition in topic.partitions.iter().filter(|p| *p.leader_id >= 0) {
+        for partition in topic.partitions.iter().filter(|partition| *partition.leader_id >= 0) {
             let key = (name.clone(), partition.partition_index);
             leaders.entry(*partition.leader_id).or_default().push(key);
         }
@@ -145,7 +147,10 @@ pub fn list_offsets(
     let answer = cluster.broker(leader)?.send(&request)?;
     let answers = answer.topics.into_iter().flat_map(|topic| {
         let name = topic.name;
-        topic.partitions.into_iter().map(move |p| ((name.clone(), p.partition_index), p))
+        topic
+            .partitions
+            .into_iter()
+            .map(move |partition| ((name.clone(), partition.partition_index), partition))
     });
     Ok(answers.collect())
 }

@@ -17,7 +17,9 @@ pub type Settings = BTreeMap<String, Option<Vec<Described>>>;
 /// The settings of those of these topics that exist.
 pub fn settings(cluster: &mut Cluster, names: &[String]) -> Result<Settings> {
     let mut found = Settings::new();
-    for (name, told) in describe(cluster, &Vec::from_iter(names.iter().map(|it| Of::Topic(it))))? {
+    for (name, told) in
+        describe(cluster, &Vec::from_iter(names.iter().map(|name| Of::Topic(name))))?
+    {
         let topic = printable(&name);
         match told.as_ref().err().and_then(code_of) {
             Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => None,

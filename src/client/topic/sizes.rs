@@ -11,14 +11,15 @@ use super::super::cluster::Cluster;
 use super::offsets::{Offsets, by_leader};
 use hutong_protocol::kafka::bucket_fields::TieredSize;
 
-/// How many bytes the leaders keep of their partitions, as far as they have told.
+/// The sizes of partitions, as far as their leaders have reported them.
 #[derive(Debug)]
 pub struct Sizes(BTreeMap<(TopicName, i32), Size>);
 
-/// The size of one replica of some partitions. Records may be on the disk and in the bucket.
+/// The size of one replica of some partitions. With tiered storage, records may be both on the disk
+/// and in the bucket.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Size {
-    /// Each record counts once, wherever it lies.
+    /// The size of all records. A record that is both on the disk and in the bucket counts once.
     pub bytes: u64,
     pub disk_bytes: u64,
     pub bucket_bytes: u64,
@@ -45,9 +46,9 @@ impl Size {
 }
 
 impl Sizes {
-    /// Asks each leader that has told any `offsets`, so a dead one isn't waited for again. A
-    /// refusal is no error: it takes a right on the cluster that most users lack, and some services
-    /// don't offer the request.
+    /// Requests the sizes from each leader that has answered with any `offsets`, so that a dead
+    /// leader isn't waited for again. A refusal is no error: the request needs a right on the
+    /// cluster that most users lack, and some services don't offer it.
     pub fn ask(
         cluster: &mut Cluster,
         topics: &[MetadataResponseTopic],
@@ -56,7 +57,7 @@ impl Sizes {
         Sizes::ask_if(cluster, topics, |key| offsets.get(key).is_some_and(Result::is_ok))
     }
 
-    /// Asks every leader.
+    /// Requests the sizes of these topics' partitions from all their leaders.
     pub fn of_all(cluster: &mut Cluster, topics: &[MetadataResponseTopic]) -> Sizes {
         Sizes::ask_if(cluster, topics, |_| true)
     }
@@ -71,17 +72,20 @@ impl Sizes {
             if !keys.iter().any(&answers) {
                 continue;
             }
-            let asked = keys.chunk_by(|a, b| a.0 == b.0).map(|of_topic| {
+            let asked = keys.chunk_by(|(left, _), (right, _)| left == right).map(|of_topic| {
+                let (name, _) = &of_topic[0];
                 DescribableLogDirTopic::default()
-                    .with_topic(of_topic[0].0.clone())
-                    .with_partitions(of_topic.iter().map(|key| key.1).collect())
+                    .with_topic(name.clone())
+                    .with_partitions(of_topic.iter().map(|(_, number)| *number).collect())
             });
             let request = DescribeLogDirsRequest::default().with_topics(Some(asked.collect()));
             let Ok(connection) = cluster.broker(leader) else { continue };
             let Ok(answer) = connection.send(&request) else { continue };
             for topic in answer.results.iter().flat_map(|directory| &directory.topics) {
                 // Kafka also lists copies that are on their way to another of its directories.
-                for partition in topic.partitions.iter().filter(|it| !it.is_future_key) {
+                for partition in
+                    topic.partitions.iter().filter(|partition| !partition.is_future_key)
+                {
                     let key = (topic.name.clone(), partition.partition_index);
                     sizes.extend(Size::of(partition).map(|size| (key, size)));
                 }

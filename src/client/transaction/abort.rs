@@ -17,8 +17,8 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 /// notice the abort, and could commit the rest of its transaction.
 const FENCES_FROM: i16 = 5;
 
-/// Ends the transaction in its producer's name. InitProducerId would abort it too, but would also
-/// create an id that doesn't exist.
+/// Aborts the transaction of a transactional id by sending EndTxn in its producer's name.
+/// InitProducerId would abort it too, but would also create an id that doesn't exist.
 pub fn by_id(cluster: &mut Cluster, id: &str) -> Result<()> {
     let (subject, found) = (Subject::Transaction(id), ids::describe(cluster, id)?);
     let state = found.transaction_state.as_str();
@@ -39,7 +39,7 @@ pub fn by_id(cluster: &mut Cluster, id: &str) -> Result<()> {
 /// Aborts the transaction that begins at an offset of a partition.
 pub fn by_place(cluster: &mut Cluster, name: &str, partition: i32, start: i64) -> Result<()> {
     let open = open_in(cluster, name, &[partition])?;
-    let found = open.iter().find(|it| it.producer.current_txn_start_offset == start);
+    let found = open.iter().find(|open| open.producer.current_txn_start_offset == start);
     let Some(Open { leader, producer, .. }) = found else {
         bail!(
             "no open transaction begins there; 'hutong transaction describe --topic {name}' shows \
@@ -53,12 +53,13 @@ pub fn by_place(cluster: &mut Cluster, name: &str, partition: i32, start: i64) -
         .with_producer_id(producer.producer_id)
         .with_producer_epoch(i16::try_from(producer.producer_epoch)?)
         .with_transaction_result(false)
-        // It is -1 until the producer has a marker in the partition.
+        // The coordinator epoch is -1 until the producer has a marker in the partition.
         .with_coordinator_epoch(producer.coordinator_epoch.max(0))
         .with_topics(vec![place]);
     let request = WriteTxnMarkersRequest::default().with_markers(vec![marker]);
     let answer = cluster.broker(*leader)?.send(&request)?;
-    let mut results = answer.markers.iter().flat_map(|it| &it.topics).flat_map(|it| &it.partitions);
+    let mut results =
+        answer.markers.iter().flat_map(|marker| &marker.topics).flat_map(|topic| &topic.partitions);
     check_abort(results.next().context("the answer leaves it out")?.error_code)
 }
 

@@ -11,7 +11,7 @@ use kafka_protocol::messages::{
 
 use crate::cluster::{Cluster, text};
 use crate::connection::check;
-use crate::group::coordinator::{Subject, patiently};
+use crate::group::coordinator::{Subject, retry_while};
 use crate::records::now_ms;
 use hutong_protocol::kafka::error_code::ErrorCode;
 
@@ -19,7 +19,7 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 pub const ONGOING: &str = "Ongoing";
 /// The states in which a transaction may hold consumers back.
 pub const OPEN_STATES: [&str; 4] = [ONGOING, "PrepareCommit", "PrepareAbort", "PrepareEpochFence"];
-/// The number of ids in one request. They fit even if each has the greatest length.
+/// The most transactional ids in one request. So many fit even if each has the greatest length.
 const IDS_PER_REQUEST: usize = 500;
 
 /// A transactional id in a broker's list.
@@ -38,16 +38,16 @@ pub fn list(
     for broker in cluster.metadata(Some(&[]))?.brokers {
         let coordinator = *broker.node_id;
         let connection = cluster.broker(coordinator)?;
-        let answer = patiently(
+        let answer = retry_while(
             || Ok(connection.send(request)?),
-            |it| ErrorCode(it.error_code) == ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
+            |answer| ErrorCode(answer.error_code) == ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
         )?;
         check(answer.error_code, None)
             .with_context(|| format!("broker {coordinator} can't list its transactions"))?;
-        for it in answer.transaction_states {
-            let state = it.transaction_state.to_string();
-            let listed = Listed { coordinator, state, producer_id: *it.producer_id };
-            found.insert(it.transactional_id.to_string(), listed);
+        for told in answer.transaction_states {
+            let state = told.transaction_state.to_string();
+            let listed = Listed { coordinator, state, producer_id: *told.producer_id };
+            found.insert(told.transactional_id.to_string(), listed);
         }
     }
     Ok(found)
@@ -62,7 +62,7 @@ fn describe_request(ids: &[&str]) -> DescribeTransactionsRequest {
 /// Asks an id's coordinator about it. An unknown id is an error.
 pub fn describe(cluster: &mut Cluster, id: &str) -> Result<TransactionState> {
     let mut answer = Subject::Transaction(id).ask(cluster, &describe_request(&[id]), |answer| {
-        answer.transaction_states.iter().map(|it| it.error_code).collect()
+        answer.transaction_states.iter().map(|told| told.error_code).collect()
     })?;
     let found = answer.transaction_states.pop().context("the answer leaves it out")?;
     ensure!(
@@ -84,14 +84,16 @@ pub fn open_for(found: &TransactionState) -> Option<Duration> {
     began(found).map(|began| Duration::from_millis((now_ms() - began).max(0) as u64))
 }
 
-/// What a list doesn't tell of its open transactions, such as their ages.
+/// Requests the details that ListTransactions lacks for its open transactions, such as their ages.
 pub fn describe_open(
     cluster: &mut Cluster,
     listed: &BTreeMap<String, Listed>,
 ) -> Result<BTreeMap<String, TransactionState>> {
     let mut open: BTreeMap<i32, Vec<&str>> = BTreeMap::new();
-    for (id, it) in listed.iter().filter(|(_, it)| OPEN_STATES.contains(&it.state.as_str())) {
-        open.entry(it.coordinator).or_default().push(id);
+    for (id, transaction) in
+        listed.iter().filter(|(_, transaction)| OPEN_STATES.contains(&transaction.state.as_str()))
+    {
+        open.entry(transaction.coordinator).or_default().push(id);
     }
     let mut described = BTreeMap::new();
     for (broker, open) in open {

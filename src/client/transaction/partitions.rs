@@ -10,11 +10,12 @@ use kafka_protocol::messages::{DescribeProducersRequest, ListTransactionsRequest
 use super::ids::{self, OPEN_STATES};
 use crate::cluster::{Cluster, Key, text, topic};
 use crate::connection::{check, code_of};
-use crate::group::coordinator::patiently;
+use crate::group::coordinator::retry_while;
 use crate::records::leaders::Leaders;
 use hutong_protocol::kafka::error_code::ErrorCode;
 
-/// An answer has all producers of each partition, so a request names only so many.
+/// The most partitions in one DescribeProducers request, whose response lists all producers of
+/// each.
 const PARTITIONS_PER_REQUEST: usize = 100;
 
 /// A producer's open transaction in one partition.
@@ -30,7 +31,7 @@ pub fn open_in(cluster: &mut Cluster, name: &str, partitions: &[i32]) -> Result<
     let has_moved = |asked: &Result<_>| {
         asked.as_ref().err().and_then(code_of) == Some(ErrorCode::NOT_LEADER_OR_FOLLOWER)
     };
-    patiently(|| Ok(ask_leaders(cluster, name, partitions)), has_moved)?
+    retry_while(|| Ok(ask_leaders(cluster, name, partitions)), has_moved)?
 }
 
 fn ask_leaders(cluster: &mut Cluster, name: &str, partitions: &[i32]) -> Result<Vec<Open>> {
@@ -48,7 +49,7 @@ fn ask_leaders(cluster: &mut Cluster, name: &str, partitions: &[i32]) -> Result<
             found.extend(ask_leader(cluster, leader, name, some)?);
         }
     }
-    found.sort_by_key(|it| (it.partition, it.producer.current_txn_start_offset));
+    found.sort_by_key(|open| (open.partition, open.producer.current_txn_start_offset));
     Ok(found)
 }
 
@@ -61,7 +62,10 @@ fn ask_leader(cluster: &mut Cluster, leader: i32, name: &str, led: &[i32]) -> Re
         let partition = told.partition_index;
         check(told.error_code, told.error_message.as_ref())
             .with_context(|| format!("partition {partition}"))?;
-        let open = told.active_producers.into_iter().filter(|it| it.current_txn_start_offset >= 0);
+        let open = told
+            .active_producers
+            .into_iter()
+            .filter(|producer| producer.current_txn_start_offset >= 0);
         found.extend(open.map(|producer| Open { partition, leader, producer }));
     }
     Ok(found)
@@ -86,6 +90,11 @@ pub fn holders<'a>(
     let request =
         ListTransactionsRequest::default().with_state_filters(OPEN_STATES.map(text).into());
     let listed = ids::list(cluster, &request).unwrap_or_default();
-    let named = BTreeMap::from_iter(listed.into_iter().map(|(id, it)| (it.producer_id, id)));
-    producers.into_iter().filter_map(|(key, it)| Some((key, named.get(&*it)?.clone()))).collect()
+    let named = BTreeMap::from_iter(
+        listed.into_iter().map(|(id, transaction)| (transaction.producer_id, id)),
+    );
+    producers
+        .into_iter()
+        .filter_map(|(key, producer)| Some((key, named.get(&*producer)?.clone())))
+        .collect()
 }

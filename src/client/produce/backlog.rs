@@ -9,11 +9,12 @@ use super::entry::Entry;
 use crate::records::now_ms;
 use hutong_protocol::kafka::record_batch::{NewRecord, Producer, build_full_batch};
 
-/// The size of a batch before compression. Kafka's default limit is a little higher.
+/// The most bytes of a batch before compression. Kafka's default limit is a little higher.
 pub(super) const BATCH_BYTES_MAX: usize = 1_000_000;
 
-/// One batch of a partition is under way at a time, so retries can't change the order.
-pub(super) struct Lane<O> {
+/// The records that wait to be sent to one partition. Only one batch of a partition is in flight at
+/// a time, so retries can't change the order.
+pub(super) struct Backlog<O> {
     waiting: VecDeque<Entry<O>>,
     producer: Producer,
     batch_bytes_max: usize,
@@ -28,11 +29,11 @@ struct Sealed {
     bytes: usize,
 }
 
-impl<O> Lane<O> {
+impl<O> Backlog<O> {
     /// A partition to which `producer` hasn't written yet.
-    pub fn new(producer: Producer) -> Lane<O> {
+    pub fn new(producer: Producer) -> Backlog<O> {
         let batch_bytes_max = BATCH_BYTES_MAX;
-        Lane { waiting: VecDeque::new(), producer, batch_bytes_max, sealed: None }
+        Backlog { waiting: VecDeque::new(), producer, batch_bytes_max, sealed: None }
     }
 
     /// Adds a record behind the others.
@@ -55,7 +56,8 @@ impl<O> Lane<O> {
             if records > 0 && bytes + size > self.batch_bytes_max {
                 break;
             }
-            (records, bytes) = (records + 1, bytes + size);
+            records += 1;
+            bytes += size;
         }
         let now = now_ms();
         let base = self.first().and_then(|first| first.timestamp).unwrap_or(now);
@@ -79,21 +81,24 @@ impl<O> Lane<O> {
         }
         let origins = self.waiting.drain(..records).map(|entry| entry.origin).collect();
         if self.waiting.is_empty() {
-            // Otherwise each of many partitions would keep the room of its busiest moment.
+            // The empty queue's memory is freed, or each of many partitions would keep as much as
+            // it once needed.
             self.waiting.shrink_to_fit();
         }
         origins
     }
 
-    /// Makes batches half as large as the one that was refused. False if that had only one record.
+    /// Limits further batches to half the size of the one that the broker has refused. Returns
+    /// false if that batch had only one record.
     pub fn halve(&mut self) -> bool {
         let Some(refused) = self.sealed.take_if(|sealed| sealed.records > 1) else { return false };
         self.batch_bytes_max = refused.bytes / 2;
         true
     }
 
-    /// Goes on as another producer, after the broker has refused the old one.
+    /// Continues with a new producer id, after the broker has refused the old one.
     pub fn restart(&mut self, producer: Producer) {
-        (self.producer, self.sealed) = (producer, None);
+        self.producer = producer;
+        self.sealed = None;
     }
 }
