@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::brokers::of_brokers;
 use super::choice::Choice;
-use super::compare::{LOW_LEVEL, audit_patiently};
+use super::compare::{LOW_LEVEL, audit_with_retries};
 use super::status::{Row, rows};
 use crate::cli::FoundBad;
 use crate::cli::output::{human_bytes, human_count, or_dash, plural, print_as, table};
@@ -39,35 +39,44 @@ pub struct CheckArgs {
     json: bool,
 }
 
-/// Looks at both clusters, and prints what it has found.
+/// Runs `hutong mirror check`: compares both clusters without changing them, and prints what a
+/// mirror would copy and what it can't.
 pub fn run(pair: &mut Pair, args: &CheckArgs) -> Result<()> {
     let topics = pair.survey(&|name| args.choice.has(name))?;
-    let unmatched = args.choice.unmatched(topics.iter().map(|it| it.name.as_str())).join(", ");
+    let unmatched =
+        args.choice.unmatched(topics.iter().map(|topic| topic.name.as_str())).join(", ");
     ensure!(unmatched.is_empty(), "the source has no topic {unmatched} that this user may see");
-    let new = Vec::from_iter(topics.iter().filter(|it| it.state == State::New));
+    let new = Vec::from_iter(topics.iter().filter(|topic| topic.state == State::New));
     let tried = settings::follow(pair, &new, "", true)?;
     let rows = audited(pair, &topics, &tried.failed);
     let sizes = sizes(&mut pair.source, &args.choice)?;
     let size = |row: &Row<'_>| sizes.get(row.topic.name.as_str()).copied();
-    let good = || rows.iter().filter(|it| it.troubles.is_empty());
-    let bytes = good().try_fold(0u64, |sum, it| sum.checked_add(size(it)?));
+    let good = || rows.iter().filter(|row| row.troubles.is_empty());
+    let bytes = good().try_fold(0u64, |sum, row| sum.checked_add(size(row)?));
     let mut notes = tried.notes;
     let others =
         [of_groups(pair, &topics), copy_acls(pair, &topics, true), copy_quotas(pair, true)];
-    let [groups, acls, quotas] = others.map(|copied| {
-        let (count, own) = copied.unwrap_or_else(|why| (0, vec![format!("{why:#}")]));
-        notes.extend(own);
-        count
+    let [groups, acls, quotas] = others.map(|copied| match copied {
+        Ok(Copied { count, left_behind }) => {
+            notes.extend(left_behind);
+            count
+        }
+        Err(why) => {
+            notes.push(format!("{why:#}"));
+            0
+        }
     });
     for found in [of_users(pair), of_brokers(pair)] {
         notes.extend(found.unwrap_or_else(|why| vec![format!("{why:#}")]));
     }
-    notes.extend((!remembers(&mut pair.target)?).then(|| LOW_LEVEL.into()));
+    if !remembers(&mut pair.target)? {
+        notes.push(LOW_LEVEL.into());
+    }
     let json = || {
-        let topics = rows.iter().map(|it| {
+        let topics = rows.iter().map(|row| {
             json!({
-                "topic": it.topic.name.as_str(), "partitions": it.topic.partitions,
-                "records": it.lag, "bytes": size(it), "troubles": it.troubles,
+                "topic": row.topic.name.as_str(), "partitions": row.topic.partitions,
+                "records": row.lag, "bytes": size(row), "troubles": row.troubles,
             })
         });
         json!({
@@ -77,15 +86,15 @@ pub fn run(pair: &mut Pair, args: &CheckArgs) -> Result<()> {
     };
     let troubles = String::from_iter(rows.iter().map(Row::trouble_lines));
     print_as(args.json, json, || {
-        let cells = good().map(|it| {
-            let records = or_dash(it.lag.map(|lag| human_count(lag as u64)));
-            let size = or_dash(size(it).map(human_bytes));
-            [printable(&it.topic.name), it.topic.partitions.to_string(), records, size]
+        let cells = good().map(|row| {
+            let records = or_dash(row.lag.map(|lag| human_count(lag as u64)));
+            let size = or_dash(size(row).map(human_bytes));
+            [printable(&row.topic.name), row.topic.partitions.to_string(), records, size]
         });
         let bytes = bytes.map_or("unknown size".into(), human_bytes);
         let counts = [(groups, "group"), (acls, "ACL"), (quotas, "quota")];
         let counts = counts.map(|(count, noun)| plural(count, noun)).join(", ");
-        let notes = String::from_iter(notes.iter().map(|it| printable(it) + "\n"));
+        let notes = String::from_iter(notes.iter().map(|note| printable(note) + "\n"));
         table(0, &["TOPIC", "PARTITIONS", "RECORDS", "SIZE"], cells)
             + &format!("\nto copy: {} of {bytes}, {counts}\n", plural(good().count(), "topic"))
             + &section("doesn't come along", &notes)
@@ -95,15 +104,17 @@ pub fn run(pair: &mut Pair, args: &CheckArgs) -> Result<()> {
     Ok(())
 }
 
-/// The rows of all topics. The target has `refused` to create some.
+/// Audits the partitions, and returns a table row for each topic. `refused` has the reasons why the
+/// target wouldn't create some of the topics, by topic name.
 fn audited<'a>(
     pair: &mut Pair,
     topics: &'a [Topic],
     refused: &BTreeMap<String, String>,
 ) -> Vec<Row<'a>> {
     let states = [State::New, State::Mirrored];
-    let parts = topics.iter().filter(|it| states.contains(&it.state)).flat_map(|it| &it.parts);
-    let mut rows = rows(topics, &states, audit_patiently(pair, &Vec::from_iter(parts), false));
+    let parts =
+        topics.iter().filter(|topic| states.contains(&topic.state)).flat_map(|topic| &topic.parts);
+    let mut rows = rows(topics, &states, audit_with_retries(pair, &Vec::from_iter(parts), false));
     let taken = "the target has it already, and not as a copy: delete it there, or --exclude it";
     for Row { topic, troubles, .. } in &mut rows {
         let name = topic.name.as_str();
@@ -124,9 +135,9 @@ fn section(heading: &str, lines: &str) -> String {
 
 fn sizes(source: &mut Cluster, choice: &Choice) -> Result<BTreeMap<String, u64>> {
     let mut topics = source.metadata(None)?.topics;
-    topics.retain(|it| it.name.as_ref().is_some_and(|name| choice.has(name)));
+    topics.retain(|topic| topic.name.as_ref().is_some_and(|name| choice.has(name)));
     let sizes = Sizes::of_all(source, &topics);
-    let known = topics.iter().filter_map(|it| it.name.as_ref().zip(sizes.of_topic(it)));
+    let known = topics.iter().filter_map(|topic| topic.name.as_ref().zip(sizes.of_topic(topic)));
     Ok(known.map(|(name, size)| (name.to_string(), size.bytes)).collect())
 }
 
@@ -134,8 +145,8 @@ fn of_groups(pair: &mut Pair, topics: &[Topic]) -> Result<Copied> {
     let mut all = groups::read(&mut pair.source, &|_| true).context("groups are left behind")?;
     let takes_queues = remembers(&mut pair.target)?;
     let hidden = groups::hidden(&all);
-    let names = BTreeSet::from_iter(topics.iter().map(|it| &it.name));
-    all.retain(|_, it| it.topics.iter().any(|topic| names.contains(topic)));
+    let names = BTreeSet::from_iter(topics.iter().map(|topic| &topic.name));
+    all.retain(|_, group| group.topics.iter().any(|topic| names.contains(topic)));
     let notes = all.iter().filter_map(|(id, group)| match group.kind.as_str() {
         "streams" => Some(format!(
             "group {id} is a streams group: its offsets are copied, but its program needs \
@@ -147,7 +158,7 @@ fn of_groups(pair: &mut Pair, topics: &[Topic]) -> Result<Copied> {
         )),
         _ => None,
     });
-    Ok((all.len(), notes.chain(hidden).collect()))
+    Ok(Copied { count: all.len(), left_behind: notes.chain(hidden).collect() })
 }
 
 fn of_users(pair: &mut Pair) -> Result<Vec<String>> {

@@ -1,4 +1,5 @@
-//! The options that choose what is copied and compared.
+//! The command-line options that choose which topics, groups, ACLs and quotas a mirror copies and
+//! compares.
 
 use clap::Args;
 use regex::RegexSet;
@@ -6,7 +7,8 @@ use serde_json::{Value, json};
 
 use crate::cli::patterns::whole_names;
 
-// This is no doc comment, because clap would show it instead of the command's own description.
+// The options that choose topics. This is no doc comment, because clap would show it instead of the
+// command's own description.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Choice {
     /// Names of topics, or patterns for whole names such as 'shop[.].*' [default: all that don't
@@ -18,7 +20,8 @@ pub struct Choice {
     exclude: Vec<RegexSet>,
 }
 
-// This is no doc comment either.
+// The options that choose topics, groups, ACLs and quotas. This is no doc comment, because clap
+// would show it instead of the command's own description.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Scope {
     #[command(flatten)]
@@ -38,31 +41,38 @@ pub struct Scope {
 }
 
 impl Scope {
-    /// Whether a group is chosen.
+    /// Whether the group with this id is mirrored, which it is unless `--exclude-groups` matches.
     pub fn has_group(&self, id: &str) -> bool {
         !is_in(&self.exclude_groups, id)
     }
 
-    /// What a new copy notes, so that later commands know what was left out on purpose.
+    /// Encodes the options as JSON. A mirror stores this note in each topic that it creates, so
+    /// that later commands know what was left out on purpose.
     pub fn to_note(&self) -> String {
         let Choice { topics, exclude } = &self.choice;
         let lists =
             [("topics", topics), ("exclude", exclude), ("exclude-groups", &self.exclude_groups)];
         let mut all = Value::Null;
         for (name, sets) in lists.into_iter().filter(|(_, sets)| !sets.is_empty()) {
-            all[name] = sets.iter().flat_map(RegexSet::patterns).map(|it| bare(it)).collect();
+            all[name] =
+                sets.iter().flat_map(RegexSet::patterns).map(|pattern| bare(pattern)).collect();
         }
         let flags = [("no-acls", self.no_acls), ("no-quotas", self.no_quotas)];
-        flags.into_iter().filter(|it| it.1).for_each(|(name, _)| all[name] = json!(true));
+        for (name, is_given) in flags {
+            if is_given {
+                all[name] = json!(true);
+            }
+        }
         if all.is_null() { String::new() } else { all.to_string().replace('@', "\\u0040") }
     }
 
-    /// Reads such a note. What can't be read leaves nothing out.
+    /// Decodes the options that [`Scope::to_note`] has encoded. An option that can't be decoded is
+    /// ignored, so it excludes nothing.
     pub fn of_note(note: &str) -> Scope {
         let all: Value = serde_json::from_str(note).unwrap_or_default();
         let sets = |name: &str| {
             let patterns = serde_json::from_value::<Vec<String>>(all[name].clone()).ok();
-            Vec::from_iter(patterns.and_then(|it| whole_names(it.into_iter()).ok()))
+            Vec::from_iter(patterns.and_then(|patterns| whole_names(patterns.into_iter()).ok()))
         };
         Scope {
             choice: Choice { topics: sets("topics"), exclude: sets("exclude") },
@@ -84,17 +94,18 @@ fn bare(pattern: &str) -> &str {
 }
 
 impl Choice {
-    /// Whether a topic is chosen.
+    /// Whether a topic is mirrored. Topics that begin with two underscores are only mirrored if
+    /// `--topics` names them.
     pub fn has(&self, name: &str) -> bool {
         self.allows(name) && (self.has_names() || !name.starts_with("__"))
     }
 
-    /// Whether no option leaves a topic out.
+    /// Whether a topic passes both `--topics` and `--exclude`.
     pub fn allows(&self, name: &str) -> bool {
         self.includes(name) && !is_in(&self.exclude, name)
     }
 
-    /// Whether `--topics` doesn't leave a topic out.
+    /// Whether `--topics` matches a topic, or isn't given.
     pub fn includes(&self, name: &str) -> bool {
         !self.has_names() || is_in(&self.topics, name)
     }
@@ -104,14 +115,14 @@ impl Choice {
         !self.topics.is_empty()
     }
 
-    /// The names and patterns that none of these topics has.
+    /// Returns the names and patterns of `--topics` that match none of the given topic names.
     pub fn unmatched<'a>(&self, names: impl Iterator<Item = &'a str> + Clone) -> Vec<String> {
         let of_set = self.topics.iter().flat_map(|set| {
             let mut left = Vec::from_iter(set.patterns().iter().map(Some));
             names.clone().flat_map(|name| set.matches(name)).for_each(|at| left[at] = None);
             left.into_iter().flatten()
         });
-        of_set.map(|it| bare(it).replace("\\.", ".")).collect()
+        of_set.map(|pattern| bare(pattern).replace("\\.", ".")).collect()
     }
 }
 
@@ -122,9 +133,12 @@ fn names_or_patterns(list: &str) -> Result<RegexSet, String> {
         in_braces = letter == '{' || in_braces && letter != '}';
         letter == ',' && !in_braces
     });
-    let is_name = |it: &str| it.chars().all(|it| it.is_ascii_alphanumeric() || "._-".contains(it));
-    let patterns = items.map(str::trim).filter(|it| !it.is_empty());
-    let patterns = patterns.map(|it| if is_name(it) { it.replace('.', "\\.") } else { it.into() });
+    let is_name = |item: &str| {
+        item.chars().all(|letter| letter.is_ascii_alphanumeric() || "._-".contains(letter))
+    };
+    let patterns = items.map(str::trim).filter(|item| !item.is_empty());
+    let patterns =
+        patterns.map(|item| if is_name(item) { item.replace('.', "\\.") } else { item.into() });
     let set = whole_names(patterns).map_err(|why| why.0)?;
     if set.is_empty() { Err("it names nothing".into()) } else { Ok(set) }
 }
@@ -138,7 +152,7 @@ mod tests {
         let sets = |list| vec![names_or_patterns(list).unwrap()];
         let choice = Choice { topics: sets("a.b, x{1,2},log-.*,"), exclude: sets("log-old") };
         let all = ["a.b", "a-b", "xx", "xxx", "log-new", "log-old", "my-log-1"];
-        let chosen = Vec::from_iter(all.into_iter().filter(|it| choice.has(it)));
+        let chosen = Vec::from_iter(all.into_iter().filter(|name| choice.has(name)));
         assert_eq!(chosen, ["a.b", "xx", "log-new"]);
         assert_eq!(choice.unmatched(["xx"].into_iter()), ["a.b", "log-.*"]);
         assert!(names_or_patterns("*").is_err() && names_or_patterns(" ").is_err());

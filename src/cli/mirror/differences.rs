@@ -1,23 +1,24 @@
-//! The ways in which a target differs from its source, and what each means for a move.
+//! The differences between a mirror's source and target cluster, and how each one affects a *move*:
+//! the promotion of topics, or `hutong mirror move-group`.
 
 use anyhow::{Result, bail};
 
 use super::wait::Hopeless;
 use crate::cli::complain;
 
-/// How many differences an error names.
+/// How many differences one error message lists at most.
 const NAMED: usize = 5;
 
-/// What a move does about a difference.
+/// How a difference between the two clusters affects `promote` and `move-group`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Effect {
-    /// An operator must act.
+    /// The command fails at once, because only an operator can remove the difference.
     Blocks,
-    /// It may pass by itself.
+    /// The command waits, because the difference may go away by itself.
     Waits,
-    /// It stays, and the operator is told.
+    /// The command goes on, and warns the operator that the difference stays.
     Note,
-    /// The move copies what is missing.
+    /// The command removes the difference itself, by copying what the target lacks.
     Pending,
 }
 
@@ -30,24 +31,29 @@ impl Effect {
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Difference {
     pub effect: Effect,
-    /// `None` if it is about all copies.
+    /// The topic that differs, or `None` if the difference concerns all mirrored topics.
     pub topic: Option<String>,
     pub text: String,
 }
 
 #[derive(Debug, Default)]
-pub struct Differences(pub Vec<Difference>);
+pub struct Differences {
+    pub all: Vec<Difference>,
+}
 
 impl Differences {
     pub fn add(&mut self, effect: Effect, topic: Option<&str>, text: String) {
-        self.0.push(Difference { effect, topic: topic.map(str::to_owned), text });
+        self.all.push(Difference { effect, topic: topic.map(str::to_owned), text });
     }
 
     fn texts(&self, effect: Effect) -> impl Iterator<Item = &str> {
-        self.0.iter().filter(move |it| it.effect == effect).map(|it| it.text.as_str())
+        self.all
+            .iter()
+            .filter(move |difference| difference.effect == effect)
+            .map(|difference| difference.text.as_str())
     }
 
-    /// Fails with the differences that have this effect.
+    /// Returns an error that lists the differences with this effect, if there are any.
     pub fn refuse(&self, effect: Effect) -> Result<()> {
         let mut text = Vec::from_iter(self.texts(effect).take(NAMED)).join("; ");
         if let more @ 1.. = self.texts(effect).skip(NAMED).count() {
@@ -60,7 +66,8 @@ impl Differences {
         }
     }
 
-    /// Prints those that stay.
+    /// Prints a warning for each difference that stays after the command, which is each
+    /// [`Effect::Note`].
     pub fn tell_notes(&self) {
         self.texts(Effect::Note).for_each(complain);
     }

@@ -13,19 +13,37 @@ use hutong_client::records::now_ms;
 use hutong_node::http::{self, Answer, Request, Response, Site};
 use hutong_node::metrics::text::{CONTENT_TYPE, escape_label};
 
-/// The name, the help and the value of a gauge that each topic has.
-type Gauge = (&'static str, &'static str, fn(&Progress) -> f64);
+/// A gauge that is reported for each mirrored topic.
+struct Gauge {
+    name: &'static str,
+    help: &'static str,
+    value: fn(&Progress) -> f64,
+}
 
 const OF_TOPICS: [Gauge; 4] = [
-    ("lag_records", "Offsets that are left to copy.", |it| it.lag as f64),
-    ("lag_seconds", "The copy has all that the source had so long ago.", |it| {
-        age(it.complete_at_ms)
-    }),
-    ("waiting_partitions", "Partitions that wait for a broker.", |it| it.waiting as f64),
-    ("stopped_partitions", "Partitions that wait for an operator.", |it| it.stopped as f64),
+    Gauge {
+        name: "lag_records",
+        help: "Offsets that are left to copy.",
+        value: |topic| topic.lag as f64,
+    },
+    Gauge {
+        name: "lag_seconds",
+        help: "The copy has all that the source had so long ago.",
+        value: |topic| age(topic.complete_at_ms),
+    },
+    Gauge {
+        name: "waiting_partitions",
+        help: "Partitions that wait for a broker.",
+        value: |topic| topic.waiting as f64,
+    },
+    Gauge {
+        name: "stopped_partitions",
+        help: "Partitions that wait for an operator.",
+        value: |topic| topic.stopped as f64,
+    },
 ];
 
-/// The figures that the server's thread reports.
+/// The metrics of a mirror, shared between its main loop and the thread of the HTTP server.
 #[derive(Clone, Default)]
 pub struct Metrics(Arc<Mutex<Figures>>);
 
@@ -42,7 +60,7 @@ fn age(at_ms: i64) -> f64 {
 }
 
 impl Metrics {
-    /// Starts the server.
+    /// Starts an HTTP server that answers `GET /metrics` at this address.
     pub fn serve(at: &Endpoint) -> Result<Metrics> {
         let metrics = Metrics::default();
         TcpListener::bind((at.host.as_str(), at.port))
@@ -51,7 +69,7 @@ impl Metrics {
         Ok(metrics)
     }
 
-    /// Takes the figures after a step.
+    /// Copies the mirror's current figures, so that the next scrape reports them.
     pub fn update(&self, mirror: &Mirror, has_worked: bool, has_groups: bool) {
         let mut figures = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         figures.written_bytes = mirror.written_bytes();
@@ -67,11 +85,14 @@ impl Metrics {
         let mut family = |name: &str, kind: &str, help: &str, samples: Vec<(String, f64)>| {
             let name = format!("hutong_mirror_{name}");
             let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}");
-            samples.iter().for_each(|(labels, value)| _ = writeln!(text, "{name}{labels} {value}"));
+            for (labels, value) in samples {
+                let _ = writeln!(text, "{name}{labels} {value}");
+            }
         };
-        for (name, help, value) in OF_TOPICS {
-            let labels = |it: &Progress| format!("{{topic=\"{}\"}}", escape_label(&it.topic));
-            let samples = figures.topics.iter().map(|it| (labels(it), value(it)));
+        for Gauge { name, help, value } in OF_TOPICS {
+            let labels =
+                |progress: &Progress| format!("{{topic=\"{}\"}}", escape_label(&progress.topic));
+            let samples = figures.topics.iter().map(|progress| (labels(progress), value(progress)));
             family(name, "gauge", help, samples.collect());
         }
         let ages = Vec::from_iter(figures.groups_at_ms.map(|at| (String::new(), age(at))));

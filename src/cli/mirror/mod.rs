@@ -79,7 +79,8 @@ pub fn run(args: &MirrorArgs) -> Result<()> {
 }
 
 impl MirrorArgs {
-    /// Only its own file has the source's login, so the target's password never goes there.
+    /// Connects to the source cluster. Its login comes only from the file of `--from-config`, so
+    /// the target's password is never sent to the source.
     fn source(&self) -> Result<Cluster> {
         let file = self.from_config.clone().map(PropertiesFile::read);
         let login = file.as_ref().map(PropertiesFile::login).transpose();
@@ -93,16 +94,19 @@ impl MirrorArgs {
                        that has bootstrap.servers";
         let servers = servers.ok_or_else(|| UsageError(unnamed.into()))?;
         let connected = Cluster::connect_as(&servers, self.connect.timeout(), &login);
-        // A forgotten login only shows at the first request.
-        let asked = connected.and_then(|mut it| it.metadata(Some(&[])).map(|_| it));
+        // A listener that expects a login only refuses the first request, so one is sent at once.
+        let asked = connected.and_then(|mut cluster| cluster.metadata(Some(&[])).map(|_| cluster));
         asked.map_err(|error| match error.downcast_ref() {
-            Some(it @ ClientError::Refused { .. }) => anyhow::anyhow!(for_source(&it.to_string())),
+            Some(refusal @ ClientError::Refused { .. }) => {
+                anyhow::anyhow!(for_source(&refusal.to_string()))
+            }
             _ => error.context("can't connect to the source"),
         })
     }
 }
 
-/// Replaces a cure that names the options of the target's login.
+/// Rewrites the message of a failed login at the source. The usual advice names options that apply
+/// to the target, so it is replaced by advice on `--from-config`.
 fn for_source(message: &str) -> String {
     let option = message.find(" --").and_then(|at| message[..at].rfind([';', ':']));
     let cause = &message[..option.unwrap_or(message.len())];

@@ -31,9 +31,10 @@ pub struct MoveGroupArgs {
     wait: WaitArgs,
 }
 
-/// Copies the offsets once they stand still.
+/// Runs `hutong mirror move-group`: waits until the groups have no members at the source and their
+/// records are copied, and then copies their offsets.
 pub fn run(pair: &mut Pair, args: &MoveGroupArgs) -> Result<()> {
-    let is_named = |id: &str| args.groups.iter().any(|it| it == id);
+    let is_named = |id: &str| args.groups.iter().any(|named| named == id);
     let (all, ends, found) = args.wait.until(|| {
         let (sides, mut found) = (Sides::read(pair, &is_named)?, Differences::default());
         for id in &args.groups {
@@ -51,7 +52,7 @@ pub fn run(pair: &mut Pair, args: &MoveGroupArgs) -> Result<()> {
     for (id, group) in &all {
         let (copied, left): (Vec<_>, Vec<_>) =
             group.places.iter().partition(|(key, _)| ends.contains_key(key));
-        for topic in BTreeSet::from_iter(left.iter().map(|(key, _)| key.0.as_str())) {
+        for topic in BTreeSet::from_iter(left.iter().map(|((topic, _), _)| topic.as_str())) {
             complain(&format!("group {id} also reads topic {topic}, which isn't mirrored"));
         }
         ensure!(!copied.is_empty(), "group {id} has no offset in a mirrored topic");
@@ -61,16 +62,18 @@ pub fn run(pair: &mut Pair, args: &MoveGroupArgs) -> Result<()> {
     Ok(())
 }
 
-/// The ends of the copies that these groups read, once they have reached the groups' offsets.
+/// Returns the start and end offsets of the mirrored partitions that these groups read. Fails while
+/// a partition isn't copied up to the offsets that the groups have reached.
 fn reached_ends(pair: &mut Pair, all: &Groups) -> Result<AllEnds> {
-    let names = BTreeSet::from_iter(all.values().flat_map(|it| &it.topics).map(|it| it.as_str()));
+    let names = all.values().flat_map(|group| &group.topics);
+    let names = BTreeSet::from_iter(names.map(|name| name.as_str()));
     let topics = pair.survey(&|name| names.contains(name))?;
-    let is_new = !topics.is_empty() && topics.iter().all(|it| it.state == State::New);
+    let is_new = !topics.is_empty() && topics.iter().all(|topic| topic.state == State::New);
     ensure!(!is_new, "their topics have no copies: 'hutong mirror run' must be running");
     topics.iter().try_for_each(check_topic)?;
     let parts = mirrored(&topics);
     let each = parts.iter().zip(audited_ends(pair, &parts)?).map(|(part, ends)| {
-        let goal = all.values().filter_map(|it| Some(it.places.get(&part.key)?.seen)).max();
+        let goal = all.values().filter_map(|group| Some(group.places.get(&part.key)?.seen)).max();
         let goal = goal.unwrap_or(0).min(ends.source_end);
         ensure!(ends.end >= goal, behind(part, ends.end, goal));
         Ok((part.key.clone(), ends))

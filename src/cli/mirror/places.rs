@@ -1,8 +1,11 @@
-//! Says how the places of groups differ, and copies them for a move.
+//! Reports how the *places* of groups differ between the source and the target cluster, and copies
+//! them. A place is a consumer group's committed offset in a partition, or the state of a share
+//! group's queue there.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, ensure};
+use kafka_protocol::messages::TopicName;
 
 use super::differences::Differences;
 use super::differences::Effect::{Blocks, Note, Pending, Waits};
@@ -11,20 +14,36 @@ use hutong_client::cluster::{Cluster, Key};
 use hutong_client::group::reset::topic_names;
 use hutong_client::mirror::expiry::kept_from;
 use hutong_client::mirror::groups::{self, Bounds, Compared, Sides};
+use hutong_client::mirror::relation::Relation;
 use hutong_client::mirror::survey::{Ends, Pair};
-use hutong_client::mirror::verdict::Verdict;
 
 const CHOOSE: &str = "delete the group at the target to follow the source, or keep the target's \
                       place with 'promote --exclude-groups'";
 
-/// The ends of the partitions that are compared.
+/// The start and end offsets, in both clusters, of each partition that is compared.
 pub type AllEnds = BTreeMap<Key, Ends>;
 
-fn bounds(ends: &AllEnds) -> Bounds {
-    ends.iter().map(|(key, it)| (key.clone(), it.source_start..it.source_end)).collect()
+/// A partition in which a group will find unread records at the target.
+struct Unread<'a> {
+    group: &'a str,
+    topic: TopicName,
+    partition: i32,
+    /// The first offset that the group hasn't read, and that the source still has.
+    next: i64,
 }
 
-/// Adds the differences of all groups in these partitions.
+impl Unread<'_> {
+    fn key(&self) -> Key {
+        (self.topic.clone(), self.partition)
+    }
+}
+
+fn bounds(ends: &AllEnds) -> Bounds {
+    ends.iter().map(|(key, ends)| (key.clone(), ends.source_start..ends.source_end)).collect()
+}
+
+/// Compares the positions of all groups in the partitions of `ends`, and adds each difference to
+/// `found`.
 pub fn compare(
     target: &mut Cluster,
     sides: &Sides,
@@ -34,61 +53,88 @@ pub fn compare(
     for hidden in groups::hidden(&sides.source) {
         found.add(Blocks, None, format!("{hidden}, so allow that, or use --exclude-groups"));
     }
-    let (bounds, mut unread) = (bounds(ends), Vec::new());
+    let bounds = bounds(ends);
+    let mut unread = Vec::new();
     for id in BTreeSet::from_iter(sides.source.keys().chain(sides.target.keys())) {
-        let there = sides.source.get(id).filter(|it| it.reads(&bounds));
-        for (side, group) in [("source", there), ("target", there.and(sides.target.get(id)))] {
-            if let Some(key) =
-                group.iter().flat_map(|it| &it.unsettled).find(|it| ends.contains_key(it))
-            {
-                let why = "is in an open transaction, or waits for a leader";
-                found.add(Waits, Some(&key.0), format!("at the {side}, group {id} {why}"));
+        if let Some(at_source) = sides.source.get(id).filter(|group| group.reads(&bounds)) {
+            for (side, group) in [("source", Some(at_source)), ("target", sides.target.get(id))] {
+                let mut unsettled = group.iter().flat_map(|group| &group.unsettled);
+                if let Some((topic, _)) = unsettled.find(|key| ends.contains_key(key)) {
+                    let why = "is in an open transaction, or waits for a leader";
+                    found.add(Waits, Some(topic), format!("at the {side}, group {id} {why}"));
+                }
             }
         }
         let all = sides.compare(id, &bounds);
-        all.chunk_by(|a, b| a.key.0 == b.key.0).for_each(|own| in_topic(id, own, sides, found));
-        unread.extend(all.into_iter().filter_map(|it| {
-            let next = if it.verdict == Verdict::Outdated { it.source?.start } else { it.target? };
-            let Ends { source_start, end, .. } = ends[&it.key];
-            let next = next.max(source_start);
-            (next < end).then_some((id, it.key, next))
-        }));
+        for of_topic in all.chunk_by(|left, right| left.topic() == right.topic()) {
+            in_topic(id, of_topic, sides, found);
+        }
+        unread.extend(all.into_iter().filter_map(|compared| unread_in(id, compared, ends)));
     }
-    let copied = ends.iter().map(|(key, it)| (key.clone(), it.start..it.end)).collect();
-    let kept = kept_from(target, &topic_names(unread.iter().map(|it| &it.1)), &copied)?;
-    for own in unread.chunk_by(|a, b| (a.0, &a.1.0) == (b.0, &b.1.0)) {
-        let before = |first: &dyn Fn(&Key) -> i64| {
-            let each = own.iter().map(|(_, key, next)| (first(key) - next).max(0) as usize);
-            Some(each.fold(0, usize::saturating_add))
-                .filter(|it| *it > 0)
-                .map(|it| plural(it, "record"))
+    add_unread_losses(target, &unread, ends, found)
+}
+
+/// Returns where a group will go on reading a partition at the target, unless it has read all that
+/// is copied.
+fn unread_in<'a>(group: &'a str, compared: Compared, ends: &AllEnds) -> Option<Unread<'a>> {
+    let start = match compared.relation {
+        Relation::Outdated => compared.source?.start,
+        _ => compared.target?,
+    };
+    let Ends { source_start, end, .. } = ends[&compared.key];
+    let next = start.max(source_start);
+    let (topic, partition) = compared.key;
+    (next < end).then_some(Unread { group, topic, partition, next })
+}
+
+/// Adds a difference for each group and topic with unread records that the target has already
+/// deleted, or that its retention will delete after the promotion.
+fn add_unread_losses(
+    target: &mut Cluster,
+    unread: &[Unread<'_>],
+    ends: &AllEnds,
+    found: &mut Differences,
+) -> Result<()> {
+    let copied = ends.iter().map(|(key, ends)| (key.clone(), ends.start..ends.end)).collect();
+    let keys = Vec::from_iter(unread.iter().map(Unread::key));
+    let kept = kept_from(target, &topic_names(keys.iter()), &copied)?;
+    for own in unread.chunk_by(|left, right| left.group == right.group && left.topic == right.topic)
+    {
+        let unread_before = |first: &dyn Fn(&Key) -> i64| {
+            let counts =
+                own.iter().map(|unread| (first(&unread.key()) - unread.next).max(0) as usize);
+            let count = counts.fold(0, usize::saturating_add);
+            (count > 0).then(|| plural(count, "record"))
         };
-        let (id, topic) = (own[0].0, own[0].1.0.as_str());
-        if let Some(records) = before(&|key| ends[key].start) {
-            found.add(Blocks, Some(topic), format!(
+        let id = own[0].group;
+        let topic = own[0].topic.as_str();
+        if let Some(records) = unread_before(&|key| ends[key].start) {
+            let text = format!(
                 "group {id} would skip {records} of topic {topic} that only the copy has deleted: \
                  delete the copy to have it copied anew, or use 'promote --exclude-groups'"
-            ));
-        } else if let Some(records) = before(&|key| kept.get(key).copied().unwrap_or(0)) {
-            found.add(
-                Note,
-                Some(topic),
-                format!(
-                    "group {id} hasn't read about {records} that the retention of topic {topic} \
-                 deletes after the promotion: a longer retention keeps them"
-                ),
             );
+            found.add(Blocks, Some(topic), text);
+        } else if let Some(records) = unread_before(&|key| kept.get(key).copied().unwrap_or(0)) {
+            let text = format!(
+                "group {id} hasn't read about {records} that the retention of topic {topic} \
+                 deletes after the promotion: a longer retention keeps them"
+            );
+            found.add(Note, Some(topic), text);
         }
     }
     Ok(())
 }
 
-/// Adds the worst difference of a group in one topic, and the jobs that may run again there.
+/// Adds the most serious difference that a group has in the partitions of one topic. For a share
+/// group, it also warns of finished jobs that the target may deliver again.
 fn in_topic(id: &str, all: &[Compared], sides: &Sides, found: &mut Differences) {
-    let Some(worst) = all.iter().rev().max_by_key(|it| it.verdict) else { return };
-    let (topic, number) = (worst.key.0.as_str(), worst.key.1);
-    let copied = all.iter().filter(|it| matches!(it.verdict, Verdict::Same | Verdict::Outdated));
-    if let repeats @ 1.. = copied.fold(0, |sum, it| it.repeats.saturating_add(sum)) {
+    let Some(worst) = all.iter().rev().max_by_key(|compared| compared.relation) else { return };
+    let (topic, number) = &worst.key;
+    let topic = topic.as_str();
+    let copied = all
+        .iter()
+        .filter(|compared| matches!(compared.relation, Relation::Same | Relation::Outdated));
+    if let repeats @ 1.. = copied.fold(0, |sum, compared| compared.repeats.saturating_add(sum)) {
         let why = match sides.remembers {
             true => "the source only tells where its queues start",
             false => "a target below level 4 only takes the start of a queue",
@@ -97,31 +143,32 @@ fn in_topic(id: &str, all: &[Compared], sides: &Sides, found: &mut Differences) 
         let text = format!("share group {id} may run up to {jobs} of topic {topic} again: {why}");
         found.add(Note, Some(topic), text);
     }
-    let (effect, why) = match worst.verdict {
-        Verdict::Same | Verdict::Moved => return,
-        Verdict::Ahead => (Note, "keeps the target's later place".into()),
-        Verdict::Outdated => (Pending, "gets the source's place".into()),
-        Verdict::InUse => (
+    let (effect, why) = match worst.relation {
+        Relation::Same | Relation::Moved => return,
+        Relation::Ahead => (Note, "keeps the target's later place".into()),
+        Relation::Outdated => (Pending, "gets the source's place".into()),
+        Relation::InUse => (
             Waits,
             "has members at the target: stop them, or use 'promote --exclude-groups'".into(),
         ),
-        Verdict::Dropped => (Blocks, format!("was deleted at the source, or expired: {CHOOSE}")),
-        Verdict::Unexplained => (Blocks, format!("may have been reset at the source: {CHOOSE}")),
-        Verdict::Disputed => (Blocks, format!("has changed in both clusters: {CHOOSE}")),
+        Relation::Dropped => (Blocks, format!("was deleted at the source, or expired: {CHOOSE}")),
+        Relation::Unexplained => (Blocks, format!("may have been reset at the source: {CHOOSE}")),
+        Relation::Disputed => (Blocks, format!("has changed in both clusters: {CHOOSE}")),
     };
-    let at = |offset: Option<i64>| offset.map_or("no offset".into(), |it| format!("offset {it}"));
-    let (source, target) = (at(worst.source.as_ref().map(|it| it.start)), at(worst.target));
-    found.add(
-        effect,
-        Some(topic),
-        format!(
-            "in partition {number} of topic {topic}, group {id} has {source} at the source and \
+    let at = |offset: Option<i64>| {
+        offset.map_or("no offset".into(), |offset| format!("offset {offset}"))
+    };
+    let source = at(worst.source.as_ref().map(|position| position.start));
+    let target = at(worst.target);
+    let text = format!(
+        "in partition {number} of topic {topic}, group {id} has {source} at the source and \
          {target} at the target, and {why}"
-        ),
     );
+    found.add(effect, Some(topic), text);
 }
 
-/// Copies the groups' settings and places. The copies must have reached those.
+/// Copies the settings and positions of the groups to the target. The records up to those positions
+/// must have been copied before.
 pub fn copy(pair: &mut Pair, sides: &Sides, ends: &AllEnds, found: &mut Differences) -> Result<()> {
     let bounds = bounds(ends);
     let mut notes = groups::copy_settings(pair, sides, &bounds)?;
@@ -132,6 +179,8 @@ pub fn copy(pair: &mut Pair, sides: &Sides, ends: &AllEnds, found: &mut Differen
             notes.push(format!("group {id} still has members at the source: {why}"));
         }
     }
-    notes.into_iter().for_each(|note| found.add(Note, None, note));
+    for note in notes {
+        found.add(Note, None, note);
+    }
     Ok(())
 }

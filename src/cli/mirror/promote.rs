@@ -14,7 +14,7 @@ use super::wait::{Hopeless, WaitArgs};
 use crate::cli::output::{human_count, or_dash, plural, print, table};
 use crate::cli::{complain, nearest};
 use hutong_client::cluster::{Cluster, metadata_request};
-use hutong_client::group::coordinator::patiently;
+use hutong_client::group::coordinator::retry_while;
 use hutong_client::group::reset::topic_names;
 use hutong_client::mirror::audit::audit;
 use hutong_client::mirror::survey::{Pair, State, Topic, mirrored, remembers};
@@ -62,38 +62,47 @@ pub struct PromoteArgs {
 
 impl PromoteArgs {
     fn has(&self, name: &str) -> bool {
-        (self.all || self.names.iter().any(|it| it == name)) && self.scope.choice.allows(name)
+        (self.all || self.names.iter().any(|named| named == name)) && self.scope.choice.allows(name)
     }
 
-    /// The chosen topics of the target that aren't promoted yet. It fails on a name or pattern that
-    /// chooses nothing. New `surveyed` topics count, since a mirror takes seconds to find them.
+    /// Returns the chosen topics of the target that are still mirrored. Fails on a name or pattern
+    /// that matches no topic. A `surveyed` topic that only the source has is a match too, since a
+    /// mirror takes some seconds to create it.
     fn copies(
         &self,
         target: &mut Cluster,
         surveyed: &[Topic],
     ) -> Result<Vec<MetadataResponseTopic>> {
         let (mut topics, choice) = (target.metadata(None)?.topics, &self.scope.choice);
-        if let Some(name) = self.names.iter().find(|it| !choice.includes(it)) {
+        if let Some(name) = self.names.iter().find(|name| !choice.includes(name)) {
             bail!(Hopeless(format!("--topics leaves out topic {name}: drop that option")));
         }
-        let new = surveyed.iter().filter(|it| it.state == State::New).map(|it| it.name.to_string());
+        let new = surveyed
+            .iter()
+            .filter(|topic| topic.state == State::New)
+            .map(|topic| topic.name.to_string());
         let known = BTreeSet::from_iter(topics.iter().map(name).chain(new));
         let missing = if self.all {
-            let surveyed = surveyed.iter().map(|it| it.name.as_str());
+            let surveyed = surveyed.iter().map(|topic| topic.name.as_str());
             choice.unmatched(known.iter().map(String::as_str).chain(surveyed))
         } else {
-            self.names.iter().filter(|it| self.has(it) && !known.contains(*it)).cloned().collect()
+            self.names
+                .iter()
+                .filter(|name| self.has(name) && !known.contains(*name))
+                .cloned()
+                .collect()
         };
         if !missing.is_empty() {
             let (names, question) = (missing.join(", "), nearest::topic(target, &missing));
             bail!(Hopeless(format!("the target has no topic {names}{question}")));
         }
-        topics.retain(|it| source_of(it).is_some() && self.has(&name(it)));
+        topics.retain(|topic| source_of(topic).is_some() && self.has(&name(topic)));
         Ok(topics)
     }
 }
 
-/// Promotes once both sides agree.
+/// Runs `hutong mirror promote`: waits until the target has caught up with the source, and then
+/// opens the topics to producers.
 pub fn run(pair: &mut Pair, args: &PromoteArgs) -> Result<()> {
     let mut ends = BTreeMap::new();
     let found = args.wait.until(|| finish(pair, args, &mut ends));
@@ -107,7 +116,7 @@ pub fn run(pair: &mut Pair, args: &PromoteArgs) -> Result<()> {
     for (part, now) in parts.iter().zip(pair.ends(&parts)) {
         let end = ends[&part.key].source_end;
         ensure!(
-            now.map_or(end, |it| it.source_end) == end,
+            now.map_or(end, |now| now.source_end) == end,
             "a producer has written to {part} at the source meanwhile: stop it, and look for the \
              records from offset {end} on, which may be missing here"
         );
@@ -115,17 +124,20 @@ pub fn run(pair: &mut Pair, args: &PromoteArgs) -> Result<()> {
     Ok(())
 }
 
-/// Mends the last differences, if all records are copied and the source still has the `ends` of the
-/// last look.
+/// Makes one attempt to get the target ready for the promotion, by copying the last group
+/// positions, ACLs and quotas. Fails unless all records are copied and the source's end offsets are
+/// still those of the previous attempt, which `ends` remembers.
 fn finish(pair: &mut Pair, args: &PromoteArgs, ends: &mut AllEnds) -> Result<Comparison> {
     let (scope, has_names) = (&args.scope, !args.all || args.scope.choice.has_names());
-    // A running mirror may have been told to skip what is lost. If not, its copy stays behind.
+    // The running mirror may have `--skip-lost`, so lost records aren't an error here. Without that
+    // option its copy stays behind, which also holds up the promotion.
     let asked = Question { scope, has: &|name| args.has(name), has_names, skips_lost: true };
     let mut found = Comparison::of(pair, &asked)?;
     let copies = args.copies(&mut pair.target, &found.topics)?;
     found.differences.refuse(Effect::Blocks)?;
     let (topics, parts) = (&found.topics, mirrored(&found.topics));
-    let is_known = |name: &str| topics.binary_search_by(|it| it.name.as_str().cmp(name)).is_ok();
+    let is_known =
+        |name: &str| topics.binary_search_by(|topic| topic.name.as_str().cmp(name)).is_ok();
     if let Some(name) = copies.iter().map(name).find(|name| !is_known(name))
         && (!args.all || parts.is_empty())
     {
@@ -139,24 +151,31 @@ fn finish(pair: &mut Pair, args: &PromoteArgs, ends: &mut AllEnds) -> Result<Com
         ensure!(end == now.source_end, "{part} still gets records: stop its producers");
     }
     found.differences.refuse(Effect::Waits)?;
-    found.mend(pair).map(|()| found)
+    found.copy_pending(pair)?;
+    Ok(found)
 }
 
-/// Promotes at once, and says what may be lost.
+/// Runs `hutong mirror promote --force`: promotes without waiting, and prints how many records of
+/// each partition may be lost.
 pub fn force(mut target: Cluster, source: Result<Cluster>, args: &PromoteArgs) -> Result<()> {
-    let (mut copies, mut lost) = (args.copies(&mut target, &[])?, BTreeMap::new());
+    let mut copies = args.copies(&mut target, &[])?;
+    let mut lost = BTreeMap::new();
     if let Ok(source) = source {
         let mut pair = Pair { source, target };
-        // The source may answer, and still be too broken to tell anything.
+        // A source that accepts connections may still fail this request, which must not prevent a
+        // forced promotion.
         if let Ok(topics) = pair.survey(&|name| args.has(name)) {
-            let own = topics.iter().filter(|it| it.state.is_copy());
-            let own = BTreeSet::from_iter(own.map(|it| it.name.to_string()));
-            copies.retain(|it| !args.all || own.is_empty() || own.contains(&name(it)));
+            let own = topics.iter().filter(|topic| topic.state.is_copy());
+            let own = BTreeSet::from_iter(own.map(|topic| topic.name.to_string()));
+            copies.retain(|topic| !args.all || own.is_empty() || own.contains(&name(topic)));
             let parts = mirrored(&topics);
-            // The ends say nothing if the source has gone back.
+            // The difference of the end offsets only equals the loss if the source hasn't lost
+            // records itself, so each partition is audited.
             let known = parts.iter().zip(audit(&mut pair, &parts, true));
             lost.extend(
-                known.filter_map(|(part, it)| Some((part.key.clone(), it.ok()?.ends.lag()))),
+                known.filter_map(|(part, finding)| {
+                    Some((part.key.clone(), finding.ok()?.ends.lag()))
+                }),
             );
         }
         target = pair.target;
@@ -166,7 +185,9 @@ pub fn force(mut target: Cluster, source: Result<Cluster>, args: &PromoteArgs) -
     }
     let rows = offsets(&mut target, &copies).into_iter().map(|(key, ends)| {
         let lost = lost.get(&key).map_or("unknown".into(), |lost| human_count(*lost as u64));
-        [key.0.to_string(), key.1.to_string(), or_dash(ends.ok().map(|it| it.latest)), lost]
+        let (topic, partition) = key;
+        let end = or_dash(ends.ok().map(|ends| ends.latest));
+        [topic.to_string(), partition.to_string(), end, lost]
     });
     let rows = table(0, &["TOPIC", "PARTITION", "END", "LOST"], rows);
     open(&mut target, &Vec::from_iter(copies.iter().map(name)), args)?;
@@ -176,23 +197,25 @@ pub fn force(mut target: Cluster, source: Result<Cluster>, args: &PromoteArgs) -
     print(&(rows + MAY_BE_LOST))
 }
 
-/// Removes the setting, and waits until the leaders know. Clients don't retry their refusal.
+/// Opens topics to producers by removing their `hutong.mirror.source` setting. It then waits until
+/// all leaders know of that, because a producer doesn't retry when a leader refuses it.
 fn open(target: &mut Cluster, names: &[String], args: &PromoteArgs) -> Result<()> {
     for name in names {
         let promoted = args.wait.until(|| {
-            // The controller may have failed.
+            // After an error the metadata is refreshed, because another broker may have become the
+            // controller.
             alter(target, Of::Topic(name), [(MIRROR_SOURCE, None)])
                 .inspect_err(|_| drop(target.metadata(Some(&[]))))
         });
         promoted.with_context(|| format!("can't promote topic {name}: run the command again"))?;
     }
-    // The catalog's changes reach each broker in their order.
+    // Metadata changes reach each broker in order, so it is enough to ask about the last topic.
     let request = metadata_request(Some(&names[names.len().saturating_sub(1)..]), false);
     args.wait.until(|| {
         for leader in by_leader(&target.metadata(None)?.topics).into_keys() {
             let ask = || Ok(target.broker(leader)?.send(&request)?.topics);
-            let is_early = |told: &Vec<_>| told.iter().any(|it| source_of(it).is_some());
-            let told = patiently(ask, is_early)?;
+            let is_early = |told: &Vec<_>| told.iter().any(|topic| source_of(topic).is_some());
+            let told = retry_while(ask, is_early)?;
             ensure!(!is_early(&told), "broker {leader} doesn't know of the promotion yet");
         }
         Ok(())

@@ -61,7 +61,8 @@ fn rate(text: &str) -> Result<u64, String> {
     }
 }
 
-/// Copies until a signal comes, or all topics are promoted.
+/// Runs `hutong mirror run`: copies until the process gets a signal, or until all topics are
+/// promoted.
 pub fn run(connect: &dyn Fn() -> Result<Pair>, args: &RunArgs) -> Result<()> {
     let (scope, choice) = (args.scope.clone(), args.scope.choice.clone());
     let mut pair = wait_for_both(connect, &choice)?;
@@ -81,15 +82,22 @@ pub fn run(connect: &dyn Fn() -> Result<Pair>, args: &RunArgs) -> Result<()> {
         noted: scope.to_note(),
         has_group: Box::new(move |id| scope.has_group(id)),
     };
-    let (mut mirror, mut line) = (Mirror::new(pair, options, complain), Progress::new());
-    let (mut last, mut per_second) = ((Instant::now(), 0), 0);
+    let mut mirror = Mirror::new(pair, options, complain);
+    let mut line = Progress::new();
+    let mut sampled_at = Instant::now();
+    let mut sampled_bytes = 0;
+    let mut per_second = 0;
     while !stop.load(Ordering::Relaxed) && !mirror.is_done {
         let has_worked = mirror.step()?;
-        metrics.iter().for_each(|it| it.update(&mirror, has_worked, !args.scope.no_groups));
-        let (seconds, bytes) = (last.0.elapsed().as_secs_f64(), mirror.written_bytes());
+        if let Some(metrics) = &metrics {
+            metrics.update(&mirror, has_worked, !args.scope.no_groups);
+        }
+        let seconds = sampled_at.elapsed().as_secs_f64();
+        let bytes = mirror.written_bytes();
         if seconds >= 1.0 {
-            per_second = ((bytes - last.1) as f64 / seconds) as u64;
-            last = (Instant::now(), bytes);
+            per_second = ((bytes - sampled_bytes) as f64 / seconds) as u64;
+            sampled_at = Instant::now();
+            sampled_bytes = bytes;
         }
         line.show(|| format!("{}, {}/s", summary(&mirror), human_bytes(per_second)));
         std::thread::sleep(TICK);
@@ -101,8 +109,8 @@ pub fn run(connect: &dyn Fn() -> Result<Pair>, args: &RunArgs) -> Result<()> {
     print(&format!("{last}\n"))
 }
 
-/// A cluster may be away at the start, too. A wrong option or login ends the wait. So does a
-/// malformed response, whose likely cause is a wrong port.
+/// Connects to both clusters, and retries for as long as one is unreachable. A wrong option or
+/// login ends the wait, and so does a malformed response, whose likely cause is a wrong port.
 fn wait_for_both(connect: &dyn Fn() -> Result<Pair>, choice: &Choice) -> Result<Pair> {
     let (topics, pair) = Patience::new(Duration::MAX, Arc::default(), complain).retry(|| {
         match connect().and_then(|mut pair| Ok((pair.survey(&|name| choice.has(name))?, pair))) {
@@ -110,7 +118,7 @@ fn wait_for_both(connect: &dyn Fn() -> Result<Pair>, choice: &Choice) -> Result<
             other => Ok(other),
         }
     })??;
-    for name in choice.unmatched(topics.iter().map(|it| it.name.as_str())) {
+    for name in choice.unmatched(topics.iter().map(|topic| topic.name.as_str())) {
         complain(&format!("the source has no topic {name} yet; waiting for it"));
     }
     Ok(pair)
@@ -118,7 +126,7 @@ fn wait_for_both(connect: &dyn Fn() -> Result<Pair>, choice: &Choice) -> Result<
 
 fn copy_anew(pair: &mut Pair, scope: &Scope) -> Result<()> {
     let topics = pair.survey(&|name| scope.choice.has(name))?;
-    let deleted = Vec::from_iter(topics.iter().filter(|it| it.state == State::Deleted));
+    let deleted = Vec::from_iter(topics.iter().filter(|topic| topic.state == State::Deleted));
     match follow(pair, &deleted, &scope.to_note(), false)?.failed.pop_first() {
         Some((name, why)) => bail!("topic {name}: {why}"),
         None => Ok(()),
@@ -126,7 +134,7 @@ fn copy_anew(pair: &mut Pair, scope: &Scope) -> Result<()> {
 }
 
 fn summary(mirror: &Mirror) -> String {
-    let lag = mirror.progress.iter().fold(0, |sum, it| it.lag.saturating_add(sum));
+    let lag = mirror.progress.iter().fold(0, |sum, topic| topic.lag.saturating_add(sum));
     let (topics, bytes) = (plural(mirror.progress.len(), "topic"), mirror.written_bytes());
     format!("{topics}, {} records to go, {} copied", human_count(lag as u64), human_bytes(bytes))
 }

@@ -12,14 +12,14 @@ use super::compare::{Comparison, Question};
 use super::differences::Difference;
 use crate::cli::FoundBad;
 use crate::cli::output::{human_age, human_count, or_dash, print_as, table};
-use hutong_client::mirror::audit::{Finding, Trouble};
+use hutong_client::mirror::audit::{Finding, Obstacle};
 use hutong_client::mirror::survey::{Pair, State, Topic};
 use hutong_client::records::now_ms;
 use hutong_protocol::model::text::printable;
 
-/// The number of troubles that are printed for a topic. The JSON has all.
+/// How many errors are printed for one topic at most. The JSON output has all of them.
 const TROUBLES_SHOWN: usize = 3;
-/// The number of differences that are printed besides.
+/// How many differences between the clusters are printed below the table at most.
 const DIFFERENCES_SHOWN: usize = 50;
 
 #[derive(Debug, Args)]
@@ -41,22 +41,23 @@ pub struct StatusArgs {
     json: bool,
 }
 
-/// The result of a topic's audit.
+/// A topic's row in the output of `hutong mirror status` or `check`, with the result of its audit.
 pub struct Row<'a> {
     pub topic: &'a Topic,
     state: &'static str,
-    /// `None` unless it is known for all partitions.
+    /// How many offsets are left to copy, or `None` unless that is known for all partitions.
     pub lag: Option<i64>,
     behind_ms: Option<i64>,
     pub troubles: Vec<String>,
     differences: Vec<&'a Difference>,
 }
 
-/// The rows of these topics. The partitions of those in these states have the `findings`.
+/// Builds a row for each topic. `findings` has one audit result for each partition of the topics
+/// whose state is among `states`, in the same order.
 pub fn rows<'a>(topics: &'a [Topic], states: &[State], findings: Vec<Finding>) -> Vec<Row<'a>> {
-    let count = |it: &Topic| if states.contains(&it.state) { it.parts.len() } else { 0 };
+    let count = |topic: &Topic| if states.contains(&topic.state) { topic.parts.len() } else { 0 };
     let mut all = findings.into_iter();
-    topics.iter().map(|it| Row::new(it, all.by_ref().take(count(it)).collect())).collect()
+    topics.iter().map(|topic| Row::new(topic, all.by_ref().take(count(topic)).collect())).collect()
 }
 
 impl<'a> Row<'a> {
@@ -75,12 +76,12 @@ impl<'a> Row<'a> {
         let (mut lag, mut oldest) = (0, None);
         for (part, finding) in topic.parts.iter().zip(&findings) {
             match finding {
-                Ok(sound) => {
-                    lag = sound.ends.lag().saturating_add(lag);
-                    oldest = oldest.into_iter().chain(sound.next_timestamp).min();
+                Ok(verified) => {
+                    lag = verified.ends.lag().saturating_add(lag);
+                    oldest = oldest.into_iter().chain(verified.next_timestamp).min();
                 }
-                Err(trouble @ (Trouble::Waits(why) | Trouble::Stopped(why))) => {
-                    let waits = matches!(trouble, Trouble::Waits(_)) && state != "stopped";
+                Err(obstacle @ (Obstacle::Waits(why) | Obstacle::Stopped(why))) => {
+                    let waits = matches!(obstacle, Obstacle::Waits(_)) && state != "stopped";
                     state = if waits { "waits" } else { "stopped" };
                     troubles.push(format!("{part}: {why}"));
                 }
@@ -91,7 +92,7 @@ impl<'a> Row<'a> {
         Row { topic, state, lag, behind_ms, troubles, differences: Vec::new() }
     }
 
-    /// Its first troubles, as lines.
+    /// Formats the first errors of the row's topic, one on each line.
     pub fn trouble_lines(&self) -> String {
         let shown = self.troubles.iter().take(TROUBLES_SHOWN).cloned();
         let more = self.troubles.len().checked_sub(TROUBLES_SHOWN).filter(|more| *more > 0);
@@ -100,10 +101,9 @@ impl<'a> Row<'a> {
     }
 
     fn to_json(&self) -> Value {
-        let differences = self
-            .differences
-            .iter()
-            .map(|it| json!({ "effect": it.effect.name(), "text": it.text }));
+        let differences = self.differences.iter().map(
+            |difference| json!({ "effect": difference.effect.name(), "text": difference.text }),
+        );
         json!({
             "topic": self.topic.name.as_str(),
             "state": self.state,
@@ -116,22 +116,25 @@ impl<'a> Row<'a> {
     }
 }
 
-/// Gives each row its differences. Returns the lines for those that are no troubles of a topic.
+/// Adds each difference to the rows of the topics that it concerns. Returns the lines to print for
+/// the differences that don't already appear among a topic's errors.
 fn hand_out<'a>(all: &'a [Difference], rows: &mut [Row<'a>]) -> String {
-    let mut rows = BTreeMap::from_iter(rows.iter_mut().map(|it| (it.topic.name.as_str(), it)));
+    let mut rows = BTreeMap::from_iter(rows.iter_mut().map(|row| (row.topic.name.as_str(), row)));
     let mut lines = Vec::new();
-    for it in all {
-        if let Some(row) = it.topic.as_ref().and_then(|name| rows.get_mut(name.as_str())) {
-            row.differences.push(it);
-            row.troubles.extend((row.topic.state == State::Open).then(|| it.text.clone()));
-            if row.troubles.contains(&it.text) {
+    for difference in all {
+        if let Some(row) = difference.topic.as_ref().and_then(|name| rows.get_mut(name.as_str())) {
+            row.differences.push(difference);
+            if row.topic.state == State::Open {
+                row.troubles.push(difference.text.clone());
+            }
+            if row.troubles.contains(&difference.text) {
                 continue;
             }
         } else {
             let copies = rows.values_mut().filter(|row| row.topic.state.is_copy());
-            copies.for_each(|row| row.differences.push(it));
+            copies.for_each(|row| row.differences.push(difference));
         }
-        lines.push(format!("{}: {}\n", it.effect.name(), printable(&it.text)));
+        lines.push(format!("{}: {}\n", difference.effect.name(), printable(&difference.text)));
     }
     if let more @ 1.. = lines.len().saturating_sub(DIFFERENCES_SHOWN) {
         lines.truncate(DIFFERENCES_SHOWN);
@@ -140,20 +143,26 @@ fn hand_out<'a>(all: &'a [Difference], rows: &mut [Row<'a>]) -> String {
     lines.concat()
 }
 
-/// Prints a row for each topic.
+/// Runs `hutong mirror status`: compares both clusters, and prints a row for each topic.
 pub fn run(pair: &mut Pair, args: &StatusArgs) -> Result<()> {
     let (scope, has_names) = (&args.scope, args.scope.choice.has_names());
     let asked =
         Question { scope, has: &|name| scope.choice.has(name), has_names, skips_lost: false };
     let Comparison { topics, findings, mut differences, .. } = Comparison::of(pair, &asked)?;
     ensure!(!topics.is_empty(), "the source has no such topic, and the target no copy of one");
-    differences.0.sort();
+    differences.all.sort();
     let mut rows = rows(&topics, &[State::Mirrored], findings);
-    let others = hand_out(&differences.0, &mut rows);
-    let cells = rows.iter().map(|it| {
-        let lag = or_dash(it.lag.map(|lag| human_count(lag as u64)));
-        let behind = or_dash(it.behind_ms.map(|ms| human_age(Duration::from_millis(ms as u64))));
-        [printable(&it.topic.name), it.state.into(), it.topic.partitions.to_string(), lag, behind]
+    let others = hand_out(&differences.all, &mut rows);
+    let cells = rows.iter().map(|row| {
+        let lag = or_dash(row.lag.map(|lag| human_count(lag as u64)));
+        let behind = or_dash(row.behind_ms.map(|ms| human_age(Duration::from_millis(ms as u64))));
+        [
+            printable(&row.topic.name),
+            row.state.into(),
+            row.topic.partitions.to_string(),
+            lag,
+            behind,
+        ]
     });
     let troubles = String::from_iter(rows.iter().map(Row::trouble_lines));
     let text = || {

@@ -1,4 +1,4 @@
-//! Waits until both clusters are ready for a move.
+//! Lets `promote` and `move-group` wait until the target has caught up with the source.
 
 use std::time::{Duration, Instant};
 
@@ -6,15 +6,16 @@ use anyhow::{Result, bail};
 use clap::Args;
 
 use crate::cli::progress::Progress;
-use hutong_client::mirror::audit::{Trouble, audit};
+use hutong_client::mirror::audit::{Obstacle, audit};
 use hutong_client::mirror::survey::{Ends, Pair, Part, State, Topic};
 use hutong_protocol::model::text::printable;
 use hutong_protocol::model::units::seconds;
 
-/// The pause between two looks. The source counts as still if they find the same.
+/// The pause between two checks of the clusters. If both checks find the same end offsets, the
+/// source's producers are taken to have stopped.
 const PAUSE: Duration = Duration::from_secs(2);
 
-/// Waiting doesn't help.
+/// An error that waiting can't cure, so [`WaitArgs::until`] returns it without another attempt.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Hopeless(pub String);
@@ -29,11 +30,14 @@ pub struct WaitArgs {
 }
 
 impl WaitArgs {
-    /// Calls `look` until it succeeds, and at least twice before it gives up.
-    pub fn until<T>(&self, mut look: impl FnMut() -> Result<T>) -> Result<T> {
-        let (mut line, mut is_first, began) = (Progress::new(), true, Instant::now());
+    /// Calls `check` until it succeeds, fails with [`Hopeless`], or `--wait` has passed. A timeout
+    /// only ends the wait after at least two calls.
+    pub fn until<T>(&self, mut check: impl FnMut() -> Result<T>) -> Result<T> {
+        let mut line = Progress::new();
+        let mut is_first = true;
+        let began = Instant::now();
         loop {
-            match look() {
+            match check() {
                 Err(why) if !why.is::<Hopeless>() => {
                     if !std::mem::take(&mut is_first) && began.elapsed().as_secs() >= self.wait {
                         return Err(why.context(format!("gave up after {} s (--wait)", self.wait)));
@@ -47,18 +51,20 @@ impl WaitArgs {
     }
 }
 
-/// The ends of these partitions, if each copy is the beginning of its source.
+/// Audits these partitions, and returns their start and end offsets. Fails if a copy isn't known to
+/// be a prefix of its source.
 pub fn audited_ends(pair: &mut Pair, parts: &[&Part]) -> Result<Vec<Ends>> {
-    // A running mirror may have been told to skip what is lost. If not, its copy stays behind.
+    // The running mirror may have `--skip-lost`, so lost records aren't an error here. Without that
+    // option its copy stays behind, which the caller notices.
     let each = parts.iter().zip(audit(pair, parts, true)).map(|(part, finding)| match finding {
-        Ok(sound) => Ok(sound.ends),
-        Err(Trouble::Waits(why)) => bail!("{part}: {why}"),
-        Err(Trouble::Stopped(why)) => bail!(Hopeless(format!("{part}: {why}"))),
+        Ok(verified) => Ok(verified.ends),
+        Err(Obstacle::Waits(why)) => bail!("{part}: {why}"),
+        Err(Obstacle::Stopped(why)) => bail!(Hopeless(format!("{part}: {why}"))),
     });
     each.collect()
 }
 
-/// The error for a copy that hasn't reached an offset.
+/// The error message for a partition that is copied up to offset `end`, but must reach `goal`.
 pub fn behind(part: &Part, end: i64, goal: i64) -> String {
     format!(
         "{part} is copied up to offset {end} of {goal}: 'hutong mirror run' must be running, open \
@@ -66,7 +72,7 @@ pub fn behind(part: &Part, end: i64, goal: i64) -> String {
     )
 }
 
-/// Fails if a copy has stopped, or lacks partitions.
+/// Fails if the mirroring of a topic has stopped, or if the target's topic lacks partitions.
 pub fn check_topic(topic: &Topic) -> Result<()> {
     let name = topic.name.as_str();
     match topic.state {
