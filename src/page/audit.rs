@@ -1,5 +1,6 @@
-//! Writes visitors' changes to the audit log. The brokers only see the node's address, don't log
-//! records or offsets, and never hear of a change that the page refuses.
+//! Writes the changes that visitors make in the web UI to the audit log. The brokers' own entries
+//! aren't enough: they only see the node's address, don't log records or offsets, and never hear of
+//! a change that the web UI refuses.
 
 use std::time::Instant;
 
@@ -14,15 +15,29 @@ use hutong_protocol::model::time::Wallclock;
 use hutong_protocol::security::audit::AuditEvent;
 use hutong_protocol::security::names::{ANONYMOUS, USER_PREFIX};
 
-/// The page's part in the audit log.
+/// Writes the web UI's entries to the node's audit log.
 pub struct Audit {
     facts: NodeFacts,
-    /// Since when visitors without a login were refused, and how often. They must not fill a disk.
-    refusals: Option<(Instant, u64)>,
+    /// The refused changes of visitors without a login in the current period. Only a limited number
+    /// is logged, so that strangers can't fill the disk.
+    refusals: Option<Refusals>,
+}
+
+/// A count of the refused changes since a point in time.
+struct Refusals {
+    since: Instant,
+    count: u64,
+}
+
+/// The fields of an audit log entry that say who has tried which change, and from where.
+struct Attempt {
+    principal: String,
+    host: String,
+    action: String,
 }
 
 impl Audit {
-    /// It writes to the log of this node.
+    /// Creates a writer for the audit log of the node that `facts` describes.
     pub fn new(facts: NodeFacts) -> Audit {
         Audit { facts, refusals: None }
     }
@@ -31,33 +46,35 @@ impl Audit {
     pub fn change(&mut self, user: Option<&str>, request: &Request, failure: Option<&str>) {
         self.tidy();
         if user.is_none() && failure.is_some() {
-            let (_, count) = self.refusals.get_or_insert((Instant::now(), 0));
-            *count += 1;
-            if *count > PAGE_AUDIT_REFUSALS_MAX {
+            let refusals =
+                self.refusals.get_or_insert(Refusals { since: Instant::now(), count: 0 });
+            refusals.count += 1;
+            if refusals.count > PAGE_AUDIT_REFUSALS_MAX {
                 return;
             }
         }
         let principal = user.map_or(ANONYMOUS.to_owned(), |user| format!("{USER_PREFIX}{user}"));
         let action = changes::in_words(&request.path, &Form::new(&request.body));
-        self.write([principal, request.route.client.to_string(), action], failure, 1);
+        let host = request.route.client.to_string();
+        self.write(Attempt { principal, host, action }, failure, 1);
     }
 
-    /// Writes how many refusals got no line, once their period is over. Returns whether one runs.
+    /// Ends a period of refusals once its time is over, and writes one entry that counts the
+    /// refusals that weren't logged. Returns whether a period is still running.
     pub fn tidy(&mut self) -> bool {
-        if let Some((_, count)) = self.refusals.take_if(|it| it.0.elapsed() >= PAGE_AUDIT_PERIOD)
+        let is_over = |refusals: &mut Refusals| refusals.since.elapsed() >= PAGE_AUDIT_PERIOD;
+        if let Some(Refusals { count, .. }) = self.refusals.take_if(is_over)
             && count > PAGE_AUDIT_REFUSALS_MAX
         {
             let why = Some("there are too many refusals to list them");
-            self.write(
-                ["*", "*", "change"].map(String::from),
-                why,
-                count - PAGE_AUDIT_REFUSALS_MAX,
-            );
+            let any = Attempt { principal: "*".into(), host: "*".into(), action: "change".into() };
+            self.write(any, why, count - PAGE_AUDIT_REFUSALS_MAX);
         }
         self.refusals.is_some()
     }
 
-    fn write(&self, [principal, host, action]: [String; 3], failure: Option<&str>, count: u64) {
+    fn write(&self, attempt: Attempt, failure: Option<&str>, count: u64) {
+        let Attempt { principal, host, action } = attempt;
         self.facts.security.helpers.audit(Box::new(AuditEvent {
             at: Wallclock(now_ms()),
             kind: "change",
@@ -65,7 +82,8 @@ impl Audit {
             host,
             listener: "page".into(),
             action,
-            failure: failure.map(|it| it[..it.floor_char_boundary(AUDIT_REASON_BYTES_MAX)].into()),
+            failure: failure
+                .map(|why| why[..why.floor_char_boundary(AUDIT_REASON_BYTES_MAX)].into()),
             count,
         }));
     }

@@ -1,4 +1,5 @@
-//! The listener by which visitors enter the cluster, and who may use it through the page.
+//! The Kafka listener through which the web UI connects its visitors to the cluster, and the rules
+//! on who may use it that way.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -19,31 +20,34 @@ use hutong_node::start::node::Started;
 use hutong_protocol::model::ids::{NodeId, ShardId, broker_id};
 use hutong_tls::settings::ClientAuth;
 
-/// A listener of this node.
+/// The listener of this node to which the web UI's Kafka clients connect.
 pub struct Entrance {
     pub facts: NodeFacts,
     pub listener: ListenerSecurity,
     /// The addresses of shard 0.
     bound: Vec<SocketAddr>,
-    /// The name of each shard, if all share one port.
+    /// The host name of each shard if all shards share one port, and empty otherwise.
     names: Vec<String>,
     pub security: Security,
 }
 
 impl Entrance {
     /// Chooses the first listener with a login. An open listener beside it is usually meant for a
-    /// few trusted clients, so it isn't used even if the page can't log in at any other.
+    /// few trusted clients, so it isn't used even if the web UI can't log in at any other.
     pub fn new(config: &Config, Started { facts, bound }: Started) -> Entrance {
         let security = config.security.clone();
-        let rank = |it: &ListenerSecurity| match (needs_certificate(it), it.protocol.has_sasl()) {
+        let rank = |listener: &ListenerSecurity| match (
+            needs_certificate(listener),
+            listener.protocol.has_sasl(),
+        ) {
             (false, true) => 0,
             (true, _) => 1,
             (false, false) => 2,
         };
         let all = security.listeners.iter().cloned().zip(bound).zip(&config.listeners);
         let ((listener, bound), chosen) =
-            all.min_by_key(|((it, _), _)| rank(it)).expect("a node has a listener");
-        let names = (0..facts.shards.len() as u16).filter_map(|it| chosen.reach.name_of(it));
+            all.min_by_key(|((listener, _), _)| rank(listener)).expect("a node has a listener");
+        let names = (0..facts.shards.len() as u16).filter_map(|shard| chosen.reach.name_of(shard));
         Entrance { names: names.collect(), facts, listener, bound, security }
     }
 
@@ -81,7 +85,9 @@ impl Entrance {
             let peers = self.security.peer_files.as_ref();
             login = login.with_tls(self.facts.security.tls.client_of(tls, peers)?);
         }
-        (0..self.names.len() as u16).for_each(|shard| login.resolve(self.shard(shard), self.ip()));
+        for shard in 0..self.names.len() as u16 {
+            login.resolve(self.shard(shard), self.ip());
+        }
         let connected = Cluster::connect_as(&[self.shard(0)], PAGE_BROKER_TIMEOUT, &login);
         let mut cluster = connected.map_err(|error| match error.downcast_ref() {
             Some(ClientError::Refused { why, .. }) if login.mechanism().is_some() => {

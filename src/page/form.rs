@@ -14,17 +14,17 @@ impl Form {
         Form(form_urlencoded::parse(encoded).into_owned().collect())
     }
 
-    /// A field as it is.
+    /// Returns the text of a form field, which is empty if the field is missing.
     pub fn text(&self, name: &str) -> &str {
         self.0.get(name).map_or("", String::as_str)
     }
 
-    /// A number that may be missing.
+    /// Parses an optional form field as a number.
     pub fn optional<T: FromStr>(&self, name: &str) -> Result<Option<T>> {
         (!self.text(name).is_empty()).then(|| self.number(name)).transpose()
     }
 
-    /// A number that must be there.
+    /// Parses a required form field as a number.
     pub fn number<T: FromStr>(&self, name: &str) -> Result<T> {
         self.text(name).parse().map_err(|_| Problem::Bad(format!("{name} must be a whole number")))
     }

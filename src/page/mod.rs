@@ -1,9 +1,10 @@
-//! The page in the browser, which `hutong serve` runs beside the node.
+//! The web UI, which `hutong serve` runs beside the node. Options and messages call it the *page*,
+//! and a person who uses it is a *visitor*.
 //!
-//! The page is a Kafka client of its own cluster, with the credentials of its visitor. So the
-//! brokers' ACLs decide what it shows. They also decide what it changes. `site` routes
-//! requests, `entrance` and `sessions` get a visitor into the cluster, `api` makes the answers
-//! within `limits`, `audit` logs changes, and the folder `web` has what the browser runs.
+//! The web UI is a Kafka client of its own cluster, with the credentials of its visitor. So the
+//! brokers' ACLs decide what it shows and what it may change. `site` routes requests, `entrance`
+//! and `sessions` connect a visitor to the cluster, `api` makes the answers within `limits`,
+//! `audit` logs changes, and the folder `web` has the files that the browser runs.
 
 mod api;
 mod assets;
@@ -24,7 +25,8 @@ use hutong_node::config::{Config, PageConfig};
 use hutong_node::http;
 use hutong_node::start::node::Started;
 
-/// Starts the page, if it is wanted. The node runs on without a page that can't start.
+/// Starts the web UI, unless it is turned off. If it can't start, the node logs a warning and runs
+/// without it.
 pub fn start(config: &Config, node: Started) {
     let Some(page) = &config.page else { return };
     let scheme = if config.security.page.is_some() { "https" } else { "http" };

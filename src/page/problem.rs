@@ -37,7 +37,7 @@ impl From<ClientError> for Problem {
 }
 
 impl Problem {
-    /// The status and the sentence.
+    /// The HTTP status and the error message for the visitor.
     pub fn told(&self) -> (u16, &str) {
         match self {
             Problem::Bad(why) => (400, why),

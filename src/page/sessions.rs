@@ -11,7 +11,7 @@ use super::limits::{
 use hutong_client::cluster::Cluster;
 use hutong_client::login::Login;
 
-/// Who a visitor is. The default is anonymous.
+/// The identity of a visitor of the web UI. The default is anonymous.
 #[derive(Clone, Default)]
 pub struct Identity {
     /// The random text by which a browser names its session.
@@ -29,12 +29,14 @@ struct Session {
 struct Idle {
     token: String,
     cluster: Cluster,
-    /// How often the node had reloaded its certificates. The cluster only trusts those of then.
+    /// How often the node had reloaded its certificates when these connections were made. They are
+    /// dropped after another reload, since they only trust the old certificates.
     reloads: u64,
     since: Instant,
 }
 
-/// All that is kept between requests. Both lists begin with their oldest entry.
+/// The logins and idle connections that the web UI keeps between requests. Both lists begin with
+/// their oldest entry.
 #[derive(Default)]
 pub struct Sessions {
     open: Vec<Session>,
@@ -86,7 +88,8 @@ impl Sessions {
         self.idle.push(Idle { token, cluster, reloads, since: Instant::now() });
     }
 
-    /// Drops what is too old. Returns whether anything is left.
+    /// Drops expired logins and connections that were idle for too long. Returns whether any are
+    /// left.
     pub fn tidy(&mut self, now: Instant) -> bool {
         self.open.retain(|session| {
             now - session.used < PAGE_SESSION_IDLE && now - session.began < PAGE_SESSION_LIFETIME

@@ -30,17 +30,18 @@ use hutong_tls::server::{Handshake, ShardTls};
 /// a browser send it. A cookie would also go to every other port of the same host.
 const SESSION_HEADER: &str = "hutong-session";
 
-/// Where `hutong top` asks, as it does at the address of `--metrics`.
+/// The path from which `hutong top` reads the node's metrics. The address of `--metrics` has the
+/// same path.
 const SNAPSHOT: &str = "/snapshot.json";
 
-/// The page, as the server's thread has it.
+/// The state of the web UI that the HTTP server's thread owns.
 pub struct Page {
     config: PageConfig,
     tls: Option<ShardTls>,
     shared: Arc<Shared>,
 }
 
-/// What the threads that answer share.
+/// The state of the web UI that the threads which answer requests share.
 struct Shared {
     entrance: Entrance,
     audit: Mutex<Audit>,
@@ -48,7 +49,7 @@ struct Shared {
     pulses: Mutex<Pulses>,
     metrics: Asked,
     schemas: Option<Schemas>,
-    /// Why nothing can be changed, if that is so.
+    /// The reason why the web UI allows no changes, or `None` if it allows them.
     read_only: Option<&'static str>,
     /// Held during a login. Brokers delay refusals, so guessers could otherwise occupy all threads.
     logging_in: Mutex<()>,
@@ -56,30 +57,26 @@ struct Shared {
 }
 
 impl Page {
-    /// A page that nobody has visited yet.
+    /// Creates the web UI, without any sessions.
     pub fn new(config: PageConfig, entrance: Entrance) -> Page {
-        let (sessions, pulses, logging_in) = Default::default();
         let read_only = match (config.changes, entrance.listener.mechanisms.is_empty()) {
             (Some(false), _) => Some("the node was started with --page-changes=false"),
             (None, true) => Some("without a login, changes need 'hutong serve --page-changes'"),
             _ => None,
         };
-        let (facts, began) = (&entrance.facts, Instant::now());
+        let facts = &entrance.facts;
         let tls =
             entrance.security.page.as_ref().map(|_| ShardTls::new(facts.security.tls.clone()));
-        let (metrics, schemas) =
-            (Asked::new(facts.clone()), config.registry.clone().map(Schemas::new));
-        let audit = Mutex::new(Audit::new(facts.clone()));
         let shared = Shared {
+            audit: Mutex::new(Audit::new(facts.clone())),
+            metrics: Asked::new(facts.clone()),
             entrance,
-            audit,
-            sessions,
-            pulses,
-            metrics,
-            schemas,
+            sessions: Mutex::default(),
+            pulses: Mutex::default(),
+            schemas: config.registry.clone().map(Schemas::new),
             read_only,
-            logging_in,
-            began,
+            logging_in: Mutex::default(),
+            began: Instant::now(),
         };
         Page { config, tls, shared: Arc::new(shared) }
     }
@@ -127,7 +124,8 @@ impl Site for Page {
     fn tidy(&mut self) -> bool {
         let has_sessions = lock(&self.shared.sessions).tidy(Instant::now());
         let has_refusals = lock(&self.shared.audit).tidy();
-        // This thread must not wait for one that asks other nodes.
+        // The server's thread must not block on this lock, whose holder may be waiting for other
+        // nodes.
         let Ok(mut pulses) = self.shared.pulses.try_lock() else { return true };
         if pulses.at.is_some_and(|at| at.elapsed() >= PAGE_CONNECTION_IDLE) {
             *pulses = Pulses::default();
@@ -144,7 +142,7 @@ impl Shared {
         outcome
     }
 
-    /// `None` for a visitor who must log in.
+    /// Finds the identity of a request's sender. Returns `None` if the visitor must log in first.
     fn identify(&self, request: &Request) -> Option<Identity> {
         match self.entrance.listener.mechanisms.is_empty() {
             true => Some(Identity::default()),
@@ -152,10 +150,13 @@ impl Shared {
         }
     }
 
-    /// Writes a request to the audit log if it is a change, whoever has refused it.
+    /// Writes a request to the audit log if it is a change, whether it has succeeded, or the web UI
+    /// or a broker has refused it.
     fn audit(&self, request: &Request, identity: Option<Identity>, failure: Option<&str>) {
         if is_change(request) {
-            let user = identity.filter(|it| it.login.mechanism().is_some()).map(|it| it.user);
+            let user = identity
+                .filter(|identity| identity.login.mechanism().is_some())
+                .map(|identity| identity.user);
             lock(&self.audit).change(user.as_deref(), request, failure);
         }
     }
@@ -165,8 +166,8 @@ impl Shared {
         let mechanisms = &self.entrance.listener.mechanisms;
         match (request.method.as_str(), request.path.as_str(), identity) {
             ("GET", "/api/session", identity) => Ok(json!({
-                "mechanisms": mechanisms.iter().map(|it| it.name()).collect::<Value>(),
-                "user": identity.map(|it| it.user),
+                "mechanisms": mechanisms.iter().map(|mechanism| mechanism.name()).collect::<Value>(),
+                "user": identity.map(|identity| identity.user),
                 "readOnly": self.read_only,
             })),
             ("POST", "/api/session", _) => self.log_in(&Form::new(&request.body)),
@@ -193,7 +194,7 @@ impl Shared {
 
     fn log_in(&self, form: &Form) -> Result<Value> {
         let mechanism = Mechanism::from_name(form.text("mechanism"))
-            .filter(|it| self.entrance.listener.mechanisms.contains(it))
+            .filter(|mechanism| self.entrance.listener.mechanisms.contains(mechanism))
             .ok_or_else(|| Problem::Bad("the listener doesn't offer this mechanism".into()))?;
         let Ok(_alone) = self.logging_in.try_lock() else {
             return Err(Problem::Unavailable("another login is being checked: try again".into()));

@@ -15,7 +15,7 @@ pub fn users(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     Ok(table(form, users))
 }
 
-/// All ACLs, or that they are off.
+/// Lists all ACLs, or reports that ACLs are turned off.
 pub fn acls(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     match access::acls(&mut visitor.cluster, None, None) {
         Err(off) if off.is::<AclsOff>() => Ok(json!({ "rows": [], "empty": off.to_string() })),
@@ -23,7 +23,7 @@ pub fn acls(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     }
 }
 
-/// A row for each rate of each entity.
+/// Lists the quotas, with a row for each limit of each user or client id.
 pub fn quotas(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let all = access::quotas(&mut visitor.cluster)?;
     let rows = all.iter().flat_map(|(entity, quotas)| {

@@ -1,5 +1,5 @@
-//! What a visitor can change. Each change is a request of the visitor's own client, so the brokers
-//! check the rights.
+//! The changes that a visitor can make in the web UI. Each is sent as a Kafka request with the
+//! visitor's own login, so the brokers check the rights.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,9 +21,10 @@ use hutong_protocol::model::units;
 pub const CHANGES: &str = "/api/change/";
 
 /// How long a record is sent again while its leader changes.
-const SEND_PATIENCE: Duration = Duration::from_secs(3);
+const SEND_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The handler of a change, and the fields that its line in the audit log has beside the names.
+/// Returns the handler for a change's path, and the form fields that the change's audit log line
+/// shows besides the names.
 pub fn find(path: &str) -> Result<(Handler, &'static [&'static str])> {
     Ok(match &path[CHANGES.len()..] {
         "create-topic" => (create_topic, &["partitions", "settings"]),
@@ -36,7 +37,8 @@ pub fn find(path: &str) -> Result<(Handler, &'static [&'static str])> {
     })
 }
 
-/// A change in words for the audit log. These name no record's contents.
+/// Describes a change for the audit log. The description never contains a record's key, value or
+/// headers.
 pub fn in_words(path: &str, form: &Form) -> String {
     let Ok((_, details)) = find(path) else { return "an unknown change".into() };
     let given =
@@ -45,7 +47,8 @@ pub fn in_words(path: &str, form: &Form) -> String {
     path[CHANGES.len()..].replace('-', " ") + &words.collect::<String>()
 }
 
-/// What destroys something must name it twice, as a visitor does who confirms it.
+/// Returns the name in `field`, if the form repeats it in `confirm`. Every destructive change
+/// requires that the visitor types the name again.
 fn confirmed<'a>(form: &'a Form, field: &str) -> Result<&'a str> {
     match form.text("confirm") == form.text(field) {
         true => Ok(form.text(field)),
@@ -53,14 +56,15 @@ fn confirmed<'a>(form: &'a Form, field: &str) -> Result<&'a str> {
     }
 }
 
-/// The lines `NAME=VALUE` of a field.
+/// Parses the lines `NAME=VALUE` in a field of the form.
 fn pairs<'a>(form: &'a Form, field: &str) -> Result<Vec<(&'a str, &'a str)>> {
     let lines = form.text(field).lines().filter(|line| !line.trim().is_empty());
     let wrong = || Problem::Bad(format!("write the {field} as lines of NAME=VALUE"));
     lines.map(|line| line.split_once('=').ok_or_else(wrong)).collect()
 }
 
-/// Settings as a broker takes them. One without a value goes back to its default.
+/// Parses the form's settings, and converts units such as `7d` into plain numbers. A setting
+/// without a value goes back to its default.
 fn settings(form: &Form) -> Result<Vec<(&str, Option<String>)>> {
     let all = pairs(form, "settings")?.into_iter().map(|(name, value)| (name.trim(), value.trim()));
     let all = all.map(|(name, value)| {
@@ -76,16 +80,21 @@ fn create_topic(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         name: form.text("topic"),
         partitions: form.optional("partitions")?,
         replication_factor: form.optional("replicas")?,
-        settings: settings.iter().filter_map(|(name, it)| Some((*name, it.as_deref()?))).collect(),
+        settings: settings
+            .iter()
+            .filter_map(|(name, value)| Some((*name, value.as_deref()?)))
+            .collect(),
         validate_only: false,
     };
     Ok(change::create(&mut visitor.cluster, &new).map(|_| Value::Null)?)
 }
 
-/// A shorter retention or compaction destroys records, too.
+/// Changes a topic's settings or partitions. It needs a confirmation, because a shorter retention
+/// or compaction destroys records.
 fn alter_topic(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
-    let (name, settings, count) =
-        (confirmed(form, "topic")?, settings(form)?, form.optional("partitions")?);
+    let name = confirmed(form, "topic")?;
+    let settings = settings(form)?;
+    let count = form.optional("partitions")?;
     let changes = Vec::from_iter(settings.iter().map(|(name, value)| (*name, value.as_deref())));
     change::alter(&mut visitor.cluster, name, &changes, count)?;
     Ok(Value::Null)
@@ -93,13 +102,17 @@ fn alter_topic(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
 
 fn delete_topic(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let mut outcomes = change::delete(&mut visitor.cluster, &[confirmed(form, "topic")?.into()])?;
-    Ok(outcomes.pop().context("the answer names no topic")?.1.map(|()| Value::Null)?)
+    let (_, outcome) = outcomes.pop().context("the answer names no topic")?;
+    outcome?;
+    Ok(Value::Null)
 }
 
-/// Notes where the record went.
-struct Place<'a>(&'a mut Value);
+/// Receives the acknowledgement of a sent record, and writes its partition and offset as JSON.
+struct SentRecord<'a> {
+    answer: &'a mut Value,
+}
 
-impl Receipts for Place<'_> {
+impl Receipts for SentRecord<'_> {
     type Origin = ();
 
     fn describe(&self, _: &()) -> String {
@@ -107,12 +120,12 @@ impl Receipts for Place<'_> {
     }
 
     fn acknowledged(&mut self, _: &[()], partition: i32, offset: i64) {
-        *self.0 = json!({ "partition": partition, "offset": offset });
+        *self.answer = json!({ "partition": partition, "offset": offset });
     }
 }
 
 fn send_record(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
-    // The sender would create a topic that is missing.
+    // The topic must exist, because the producer would otherwise create it.
     visitor.topic(form)?;
     let headers = pairs(form, "headers")?.into_iter();
     let entry = Entry {
@@ -123,9 +136,11 @@ fn send_record(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         ..Entry::default()
     };
     let options = SendOptions { topic: form.text("topic"), needed_partition: None, codec: 0 };
-    let (patience, mut place) = (Patience::new(SEND_PATIENCE, Arc::default(), |_| ()), Value::Null);
-    Sender::new(&mut visitor.cluster, options, patience, Place(&mut place))?.send(vec![entry])?;
-    Ok(place)
+    let patience = Patience::new(SEND_TIMEOUT, Arc::default(), |_| ());
+    let mut answer = Value::Null;
+    let receipts = SentRecord { answer: &mut answer };
+    Sender::new(&mut visitor.cluster, options, patience, receipts)?.send(vec![entry])?;
+    Ok(answer)
 }
 
 /// The offsets that a `group` would get in one `topic`, or in all that it has read.
@@ -155,7 +170,11 @@ fn plan_reset<'a>(visitor: &mut Visitor<'_>, form: &'a Form) -> Result<(Reset<'a
         _ => {
             let topic = visitor.topic(form)?;
             let name = topic.name.unwrap_or_default();
-            topic.partitions.iter().map(|it| (name.clone(), it.partition_index)).collect()
+            topic
+                .partitions
+                .iter()
+                .map(|partition| (name.clone(), partition.partition_index))
+                .collect()
         }
     };
     if chosen.is_empty() {
@@ -166,9 +185,9 @@ fn plan_reset<'a>(visitor: &mut Visitor<'_>, form: &'a Form) -> Result<(Reset<'a
 }
 
 fn shown(form: &Form, reset: &Reset<'_>, new: &Committed) -> Value {
-    let rows = new.iter().map(|(key, new)| {
+    let rows = new.iter().map(|(key @ (topic, partition), new)| {
         let old = reset.old.get(key);
-        json!({ "topic": key.0.as_str(), "partition": key.1, "old": old, "new": new })
+        json!({ "topic": topic.as_str(), "partition": partition, "old": old, "new": new })
     });
     table(form, rows)
 }

@@ -19,7 +19,7 @@ use hutong_client::topic::offsets::{Offsets, held_back, offsets};
 use hutong_client::transaction::partitions::holders;
 use hutong_protocol::kafka::share_offsets::QueueState;
 
-/// How many of its topics a group names in the list.
+/// How many topics the list of groups shows for each group.
 const TOPICS_NAMED: usize = 3;
 
 /// Some groups, and the topics that they read.
@@ -27,14 +27,15 @@ pub struct Survey {
     pub groups: Vec<Standing>,
     pub topics: Vec<MetadataResponseTopic>,
     pub ends: Offsets,
-    /// How many more groups there are.
+    /// How many groups were left out because the list is full.
     omitted: usize,
-    /// Whether there was time and room for the offsets of all.
+    /// Whether the offsets of all groups were read within the limits of time and size.
     is_whole: bool,
 }
 
 impl Survey {
-    /// Asks about the groups that are wanted.
+    /// Requests the offsets of the groups for which `is_wanted` is true, and the end offsets of
+    /// their topics.
     pub fn ask(
         visitor: &mut Visitor<'_>,
         is_wanted: impl Fn(&ListedGroup) -> bool,
@@ -42,9 +43,10 @@ impl Survey {
         visitor.check_majority()?;
         let mut listed = groups_of_all(&mut visitor.cluster, Filter::default())?;
         listed.retain(|(_, group)| is_wanted(group));
-        listed.sort_by(|(_, a), (_, b)| a.group_id.cmp(&b.group_id));
-        let (omitted, began, mut is_whole) =
-            (cut(&mut listed, PAGE_ROWS_MAX), Instant::now(), true);
+        listed.sort_by(|(_, left), (_, right)| left.group_id.cmp(&right.group_id));
+        let omitted = cut(&mut listed, PAGE_ROWS_MAX);
+        let began = Instant::now();
+        let mut is_whole = true;
         let groups = standings(&mut visitor.cluster, listed, |partitions| {
             is_whole &= partitions <= PAGE_PARTITIONS_MAX && began.elapsed() < PAGE_WORK_TIME;
             is_whole
@@ -54,14 +56,17 @@ impl Survey {
     }
 }
 
-/// The groups that fit the filter, or those of them that read a `topic`. The lag is null for those
-/// that there was no time for.
+/// Lists the groups that match the form's filter, and that read its `topic` if it names one. A
+/// group's lag is null if there was no time to read its offsets.
 pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
-    let (fits, only) = (form.filter(), Some(form.text("topic")).filter(|it| !it.is_empty()));
+    let (fits, only) = (form.filter(), Some(form.text("topic")).filter(|topic| !topic.is_empty()));
     let Survey { groups, ends, omitted, is_whole, .. } =
-        Survey::ask(visitor, |it| fits(&it.group_id))?;
+        Survey::ask(visitor, |group| fits(&group.group_id))?;
     let rows = groups.iter().filter_map(|group| {
-        let topics = Some(group.topics()).filter(|all| only.is_none_or(|it| all.contains(it)))?;
+        let topics = group.topics();
+        if only.is_some_and(|topic| !topics.contains(topic)) {
+            return None;
+        }
         Some(json!({
             "name": group.id,
             "state": group.state,
@@ -81,20 +86,23 @@ pub fn one(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let (cluster, id, fits) = (&mut visitor.cluster, form.text("group"), form.filter());
     let mut group = group(cluster, id)?;
     let members_omitted = cut(&mut group.members, PAGE_MEMBERS_MAX);
-    let members = group.members.iter().map(|it| {
-        let partitions = it.partitions.len();
-        json!({ "id": it.id, "client": it.client, "host": it.host, "partitions": partitions })
+    let members = group.members.iter().map(|member| {
+        let partitions = member.partitions.len();
+        json!({ "id": member.id, "client": member.client, "host": member.host, "partitions": partitions })
     });
     let members = json!({ "rows": members.collect::<Value>(), "omitted": members_omitted });
     if group.kind == SHARE {
         let mut answer = of_queues(queues(cluster, id)?, fits);
-        (answer["state"], answer["members"]) = (group.state.into(), members);
+        answer["state"] = group.state.into();
+        answer["members"] = members;
         return Ok(answer);
     }
     let committed = committed(cluster, id)?;
-    // A row names its member by its place, since a client chooses how long the id is.
+    // A row names its member by the index in `members`, since a client can make a member id very
+    // long.
     let owned = group.members.iter().enumerate();
-    let owned = owned.flat_map(|(at, it)| it.partitions.iter().map(move |key| (key, Some(at))));
+    let owned =
+        owned.flat_map(|(at, member)| member.partitions.iter().map(move |key| (key, Some(at))));
     let mut owners: BTreeMap<_, _> = committed.keys().map(|key| (key, None)).collect();
     owners.extend(owned.take(PAGE_PARTITIONS_MAX));
     let (topics, ends) = ends(visitor, owners.keys().copied())?;
@@ -110,13 +118,14 @@ pub fn one(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let mut owners: Vec<_> = owners.into_iter().collect();
     owners.retain(|((topic, number), _)| fits(&format!("{} {number}", topic.as_str())));
     let omitted = cut(&mut owners, PAGE_ROWS_MAX);
-    let rows = owners.into_iter().map(|(key, member)| {
-        let (ends, committed) = (ends.get(key).and_then(|it| it.as_ref().ok()), committed.get(key));
+    let rows = owners.into_iter().map(|(key @ (topic, partition), member)| {
+        let (ends, committed) =
+            (ends.get(key).and_then(|ends| ends.as_ref().ok()), committed.get(key));
         json!({
-            "topic": key.0.as_str(),
-            "partition": key.1,
+            "topic": topic.as_str(),
+            "partition": partition,
             "committed": committed,
-            "latest": ends.map(|it| it.latest),
+            "latest": ends.map(|ends| ends.latest),
             "lag": ends.zip(committed).map(|(ends, committed)| lag(*ends, *committed)),
             "held": held.contains(key).then(|| holders.get(key).map_or("", String::as_str)),
             "member": member,
@@ -132,16 +141,18 @@ pub fn one(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     }))
 }
 
-/// The sum of a share group's queues, and those whose topic and number fit the filter.
+/// Builds the answer for a share group: the sums over all its queues, and a row for each queue
+/// whose topic and partition match the filter.
 fn of_queues(queues: Queues, fits: impl Fn(&str) -> bool) -> Value {
     let mut answer = counts(sum(queues.values()));
     let mut queues = Vec::from_iter(queues);
     queues.retain(|((topic, number), _)| fits(&format!("{} {number}", topic.as_str())));
-    (answer["protocol"], answer["omitted"]) =
-        (SHARE.into(), cut(&mut queues, PAGE_ROWS_MAX).into());
+    answer["protocol"] = SHARE.into();
+    answer["omitted"] = cut(&mut queues, PAGE_ROWS_MAX).into();
     let rows = queues.into_iter().map(|((topic, partition), Queue { start, state })| {
         let mut row = counts(state);
-        (row["topic"], row["partition"]) = (topic.as_str().into(), partition.into());
+        row["topic"] = topic.as_str().into();
+        row["partition"] = partition.into();
         row["committed"] = start.into();
         row
     });

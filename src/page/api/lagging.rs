@@ -1,4 +1,5 @@
-//! The facts from which a browser sees that a consumer stands still. The browser counts the time.
+//! The data from which the web UI detects a stalled consumer. The browser itself measures how long
+//! the offsets stay unchanged.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -10,37 +11,60 @@ use super::groups::Survey;
 use super::records::{AS_CONSUMER, read};
 use super::{Form, Result, Visitor};
 use crate::page::limits::{PAGE_LAGGING_MAX, PAGE_WORK_TIME};
+use hutong_client::cluster::Key;
 use hutong_client::group::standing::lag;
 use hutong_client::rights;
 use hutong_client::topic::metadata::name;
-use hutong_client::topic::offsets::held_back;
+use hutong_client::topic::offsets::{Ends, held_back};
 use hutong_client::transaction::partitions::holders;
 use hutong_protocol::security::acl::Operation;
 
-/// The consumer groups that run, with the partitions in which they have lag or no commit. `open` is
-/// where the oldest open transaction begins.
+/// A partition in which a consumer group has lag, or no committed offset.
+struct Lagging<'a> {
+    group: &'a str,
+    key: &'a Key,
+    committed: Option<i64>,
+    /// `None` if the group has no committed offset.
+    lag: Option<i64>,
+    ends: Ends,
+}
+
+/// Lists the running consumer groups, with the partitions in which they have lag or no commit. In
+/// each row, `open` is the offset at which the oldest open transaction begins.
 pub fn list(visitor: &mut Visitor<'_>, _: &Form) -> Result<Value> {
     let Survey { groups, topics, ends, .. } =
-        Survey::ask(visitor, |it| it.group_state.as_str() != "Empty")?;
-    let mut places = Vec::new();
+        Survey::ask(visitor, |group| group.group_state.as_str() != "Empty")?;
+    let mut lagging = Vec::new();
     for group in &groups {
         // A group keeps the offsets of topics that it has left. In a rebalance, none is assigned.
         let is_read = |key| group.assigned.is_empty() || group.assigned.contains(key);
         for (key, committed) in group.places.iter().filter(|(key, _)| is_read(*key)) {
             let Some(Ok(ends)) = ends.get(key) else { continue };
             let lag = committed.map(|committed| lag(*ends, committed));
-            places.extend((lag != Some(0)).then_some((lag, &group.id, key, committed, ends)));
+            if lag != Some(0) {
+                lagging.push(Lagging {
+                    group: &group.id,
+                    key,
+                    committed: *committed,
+                    lag,
+                    ends: *ends,
+                });
+            }
         }
     }
-    places.sort_by_key(|(lag, ..)| Reverse(*lag));
-    places.truncate(PAGE_LAGGING_MAX);
-    let open =
-        if places.is_empty() { [].into() } else { held_back(&mut visitor.cluster, &topics, &ends) };
+    lagging.sort_by_key(|partition| Reverse(partition.lag));
+    lagging.truncate(PAGE_LAGGING_MAX);
+    let open = if lagging.is_empty() {
+        [].into()
+    } else {
+        held_back(&mut visitor.cluster, &topics, &ends)
+    };
     let mut rows = BTreeMap::<_, Vec<_>>::new();
-    for (lag, group, key, committed, ends) in places {
+    for Lagging { group, key, committed, lag, ends } in lagging {
+        let (topic, partition) = key;
         rows.entry(group).or_default().push(json!({
-            "topic": key.0.as_str(),
-            "partition": key.1,
+            "topic": topic.as_str(),
+            "partition": partition,
             "committed": committed,
             "lag": lag,
             "end": ends.records_end,
@@ -50,15 +74,16 @@ pub fn list(visitor: &mut Visitor<'_>, _: &Form) -> Result<Value> {
     Ok(rows.into_iter().map(|(name, all)| json!({ "name": name, "partitions": all })).collect())
 }
 
-/// Whether a consumer would get a record of a `partition` between `from` and `to`. Lag doesn't
-/// tell: it also counts aborted and delayed records. `isDue` is null if the visitor may not look.
-/// If the consumer waits for the transaction at `open`, `holder` has its id, if that is known.
+/// Checks whether a consumer would get any record of a `partition` between the offsets `from` and
+/// `to`. Lag alone doesn't show that, because it also counts aborted and delayed records. `isDue`
+/// is null if the visitor may not read the topic. If the consumer waits for the transaction at the
+/// offset `open`, `holder` is its transactional id, if known.
 pub fn due(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let (topic, partition) = (visitor.topic(form)?, form.number("partition")?);
     let (cluster, range) = (&mut visitor.cluster, form.number("from")?..form.number("to")?);
-    // A denied fetch would be a line in the audit log.
+    // The right is checked first, because each denied fetch would write a line to the audit log.
     let allowed = rights::on_topics(cluster, &[name(&topic)], Operation::Read)?;
-    if allowed.iter().any(|(_, it)| it.is_err()) {
+    if allowed.iter().any(|(_, right)| right.is_err()) {
         return Ok(json!({ "isDue": null, "next": range.start }));
     }
     let (until, mut first) = (Instant::now() + PAGE_WORK_TIME, None);

@@ -1,4 +1,4 @@
-//! The answers in JSON that the browser asks for. They are made for this page, and may change.
+//! The JSON API that the web UI's scripts call. It is internal to the web UI, and may change.
 
 mod access;
 pub mod changes;
@@ -61,8 +61,8 @@ fn unknown() -> Problem {
     Problem::Missing("the node doesn't know this request: reload".into())
 }
 
-/// The metrics name all topics and groups. So they are for those who could give themselves any
-/// right.
+/// Fails unless the visitor may see the metrics. They name all topics and groups, so they need the
+/// right ALTER on the cluster, whose holders could give themselves any other right.
 pub fn may_see_all(visitor: &mut Visitor<'_>, _: &Form) -> Result<Value> {
     let why = || Problem::Forbidden("this needs the right ALTER on the cluster".into());
     visitor.may(Operation::Alter).then_some(Value::Null).ok_or_else(why)
@@ -77,7 +77,7 @@ pub struct Visitor<'a> {
     facts: &'a NodeFacts,
     pulses: AskPulses<'a>,
     schemas: Option<&'a Schemas>,
-    /// Times in answers count from here. The browser computes rates from them.
+    /// The origin of the times in the JSON answers, from which the browser computes rates.
     epoch: Instant,
 }
 
@@ -106,8 +106,9 @@ impl<'a> Visitor<'a> {
         self.may(Operation::Describe)
     }
 
-    /// For requests to all brokers. Without a majority, brokers that are down are named too, and
-    /// each would be waited for.
+    /// Fails if this node reaches no majority. It is called before a request to all brokers:
+    /// without a majority, the metadata also names brokers that are down, and each would cause a
+    /// timeout.
     fn check_majority(&mut self) -> Result<()> {
         let (named, up) = (self.cluster.metadata(Some(&[]))?.brokers, self.brokers_up());
         match named.iter().all(|broker| up.contains(&broker.node_id)) {
@@ -118,7 +119,8 @@ impl<'a> Visitor<'a> {
         }
     }
 
-    /// Only these don't come over the visitor's connections, so the right is checked here.
+    /// Returns the live metrics of each node. They aren't read with the visitor's own login, so the
+    /// right DESCRIBE on the cluster is checked here.
     fn pulses(&self) -> Result<ByNode> {
         Ok(if self.may_describe_cluster() { (self.pulses)()? } else { ByNode::new() })
     }
@@ -128,11 +130,16 @@ impl<'a> Visitor<'a> {
     }
 
     fn brokers_up(&self) -> BTreeSet<i32> {
-        self.described.brokers.iter().filter(|it| !it.is_fenced).map(|it| *it.broker_id).collect()
+        self.described
+            .brokers
+            .iter()
+            .filter(|broker| !broker.is_fenced)
+            .map(|broker| *broker.broker_id)
+            .collect()
     }
 
-    /// These topics, or all. A cluster without a majority still names a leader that is down. It
-    /// counts as none here, so that nothing waits for it.
+    /// Requests the metadata of these topics, or of all. A cluster without a majority still names
+    /// leaders that are down. They are replaced by -1 here, so that no request waits for them.
     fn topics(&mut self, names: Option<&[String]>) -> Result<Vec<MetadataResponseTopic>> {
         let up = self.brokers_up();
         let mut topics = self.cluster.metadata(names)?.topics;
@@ -173,19 +180,21 @@ fn cut<T>(list: &mut Vec<T>, max: usize) -> usize {
     list.drain(max.min(list.len())..).count()
 }
 
-/// The rows that have the filter's text in one of their fields, as many as a list may have.
+/// Builds a table of the rows that contain the form's filter text in any field, cut to the maximum
+/// number of rows.
 fn table(form: &Form, rows: impl Iterator<Item = Value>) -> Value {
     let fits = form.filter();
-    let has_it = |row: &Value| {
+    let matches_filter = |row: &Value| {
         row.as_object().is_some_and(|row| row.values().filter_map(Value::as_str).any(&fits))
     };
-    let mut rows = Vec::from_iter(rows.filter(has_it));
+    let mut rows = Vec::from_iter(rows.filter(matches_filter));
     let mut answer = json!({ "omitted": cut(&mut rows, PAGE_ROWS_MAX) });
     answer["rows"] = rows.into();
     answer
 }
 
-/// How many of the first topics can be asked for their offsets together.
+/// How many topics from the start of the list stay within [`PAGE_PARTITIONS_MAX`] partitions
+/// together.
 fn fitting(topics: &[MetadataResponseTopic]) -> usize {
     let sums = topics.iter().scan(0, |sum, topic| {
         *sum += topic.partitions.len();

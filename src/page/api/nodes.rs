@@ -13,12 +13,12 @@ use hutong_node::disk::budget::DiskUser;
 use hutong_node::metrics::pulses::{NodePulse, STAGES};
 use hutong_protocol::model::ids::BROKERS_PER_NODE;
 
-/// All nodes. Their disks are included if the query has `disks`.
+/// Lists all nodes of the cluster. Their disks are included if the query has `disks`.
 pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let pulses = visitor.pulses()?;
     let wants_disks = !form.text("disks").is_empty();
     if wants_disks {
-        // This gets the brokers' addresses.
+        // The metadata is requested so that the client knows the address of each broker.
         visitor.cluster.metadata(Some(&[]))?;
     }
     let mut nodes: BTreeMap<i32, Vec<_>> = BTreeMap::new();
@@ -28,10 +28,12 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let mut rows = Vec::new();
     for (node, shards) in nodes {
         let (first, told) = (shards[0], pulses.get(&node.unsigned_abs()));
-        let pulse = told.and_then(|it| it.as_ref().ok());
-        let disk = pulse
-            .filter(|_| wants_disks)
-            .and_then(|_| disk(&mut visitor.cluster, *first.broker_id));
+        let pulse = told.and_then(|told| told.as_ref().ok());
+        let disk = if wants_disks && pulse.is_some() {
+            disk(&mut visitor.cluster, *first.broker_id)
+        } else {
+            None
+        };
         let address = Endpoint { host: first.host.to_string(), port: first.port as u16 };
         rows.push(json!({
             "node": node,
@@ -40,8 +42,8 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
             "up": !first.is_fenced,
             "shards": (!first.is_fenced).then_some(shards.len()),
             "disk": disk,
-            "pulse": pulse.map(|it| numbers(it, visitor.seconds(it.at))),
-            "problem": told.and_then(|it| it.as_ref().err()),
+            "pulse": pulse.map(|pulse| numbers(pulse, visitor.seconds(pulse.at))),
+            "problem": told.and_then(|told| told.as_ref().err()),
         }));
     }
     // A broker may know no address of a node that has been down since its own start.
@@ -58,7 +60,8 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     }))
 }
 
-/// The users of this node's disk, and the seconds that it was at each limit.
+/// Reports the traffic of each kind of work on this node's disk, and how many seconds the disk has
+/// spent at each of its limits.
 fn own_disk(visitor: &Visitor<'_>) -> Value {
     let disk = &visitor.facts.disk;
     let rows = DiskUser::ALL.map(|(user, name)| {

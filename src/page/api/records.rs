@@ -1,5 +1,5 @@
-//! Reads records. A search is a series of short steps, and the browser keeps its place. So the
-//! search ends when the browser goes.
+//! Reads and searches records for the web UI. A search is a series of short requests, and the
+//! browser remembers how far it has come. So a search ends when its browser tab is closed.
 
 use std::collections::VecDeque;
 use std::ops::{ControlFlow, Range};
@@ -25,32 +25,32 @@ use hutong_client::topic::offsets::{at_time, held_back, offsets};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::security::acl::Operation;
 
-/// The first fetch of a reader that gets every record.
+/// The options for a first fetch that returns every record, including uncommitted and delayed ones.
 const ALL: FetchOptions = FetchOptions {
     wait: Duration::ZERO,
     bytes: PAGE_FETCH_BYTES_FIRST,
     committed_only: false,
     is_delayed: false,
 };
-/// That of a reader that only gets what every consumer does.
+/// The options for a first fetch that only returns what a `read_committed` consumer would get.
 pub const AS_CONSUMER: FetchOptions =
     FetchOptions { committed_only: true, is_delayed: true, ..ALL };
 
-/// The number, first offset and end of each partition that has records. The query may name one
-/// `partition`, a `time` before which records don't count, and one `until` which they do.
-/// Partitions end before open transactions, unless `show` is `all`.
+/// Returns the offset ranges that a search must read, as partition, start and end. The query may
+/// name one `partition`, a `time` at which the search starts, and a time `until` which it goes. A
+/// range ends before any open transaction, unless `show` is `all`.
 ///
-/// Producers choose timestamps, so a record from before `until` may lie anywhere behind newer ones.
-/// Few do, so those offsets are in `later`, to be searched last.
+/// Producers choose timestamps, so a record from before `until` may lie anywhere after newer ones.
+/// That is rare, so those offsets are returned in `later`, to be searched last.
 pub fn ranges(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let mut topic = visitor.topic(form)?;
     if let Some(only) = form.optional("partition")? {
         leader(&topic, only)?;
-        topic.partitions.retain(|it| it.partition_index == only);
+        topic.partitions.retain(|partition| partition.partition_index == only);
     }
-    let leaderless = topic.partitions.iter().find(|it| *it.leader_id < 0);
-    let mut problem =
-        leaderless.map(|it| format!("partition {} has no leader", it.partition_index));
+    let leaderless = topic.partitions.iter().find(|partition| *partition.leader_id < 0);
+    let mut problem = leaderless
+        .map(|partition| format!("partition {} has no leader", partition.partition_index));
     let (cluster, topics) = (&mut visitor.cluster, [topic]);
     // Negative times have other meanings in the protocol.
     let mut at = |field| -> Result<_> {
@@ -62,19 +62,23 @@ pub fn ranges(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let ends = offsets(cluster, &topics);
     let held = if committed_only(form) { held_back(cluster, &topics, &ends) } else { [].into() };
     for (key, ends) in ends {
-        let range = ends.and_then(|ends| {
+        let (_, partition) = key;
+        let added = ends.and_then(|ends| {
             let start = starts.remove(&key).unwrap_or(Ok(Some(ends.earliest)))?;
             let stop = stops.remove(&key).unwrap_or(Ok(None))?.unwrap_or(ends.latest);
             let end = held.get(&key).copied().unwrap_or(ends.latest);
             let start = start.unwrap_or(end);
-            Ok((start, stop.saturating_add(PAGE_LATE_OFFSETS).max(start).min(end), end))
-        });
-        match range {
-            Ok((start, stop, end)) => {
-                ranges.extend((start < stop).then_some((key.1, start, stop)));
-                later.extend((stop < end).then_some((key.1, stop, end)));
+            let stop = stop.saturating_add(PAGE_LATE_OFFSETS).max(start).min(end);
+            if start < stop {
+                ranges.push(json!([partition, start, stop]));
             }
-            Err(why) => problem = Some(format!("partition {} is left out: {why}", key.1)),
+            if stop < end {
+                later.push(json!([partition, stop, end]));
+            }
+            Ok(())
+        });
+        if let Err(why) = added {
+            problem = Some(format!("partition {partition} is left out: {why}"));
         }
     }
     Ok(json!({ "ranges": ranges, "later": later, "heldBack": held.len(), "problem": problem }))
@@ -84,16 +88,16 @@ fn committed_only(form: &Form) -> bool {
     form.text("show") != "all"
 }
 
-/// One step of a search. Of each of the `ranges`, it returns the first `limit` records that are
-/// [`Wanted`], or the last ones if `keep` is `last`. It also says how far it has read. The
-/// ranges that it had no time for are left out.
+/// Runs one step of a search. For each of the `ranges`, it returns the first `limit` records that
+/// match [`Wanted`], or the last ones if `keep` is `last`, and the offset up to which it has read.
+/// Ranges for which the step had no time are left out.
 pub fn search(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let ranges = serde_json::from_str::<Vec<(i32, i64, i64)>>(form.text("ranges")).ok();
     let limit: usize = form.number("limit")?;
     let is_bounded = |count: usize| {
         count <= PAGE_RANGES_MAX && (1..=PAGE_RECORDS_MAX).contains(&limit.saturating_mul(count))
     };
-    let ranges = ranges.filter(|it| is_bounded(it.len())).ok_or_else(|| {
+    let ranges = ranges.filter(|ranges| is_bounded(ranges.len())).ok_or_else(|| {
         Problem::Bad(format!(
             "a step takes a list of up to {PAGE_RANGES_MAX} ranges, and {PAGE_RECORDS_MAX} records"
         ))
@@ -108,13 +112,17 @@ pub fn search(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         let next = read(cluster, &topic, partition, from..to, options, until, |record| {
             let seen = Seen::new(record, &decoder);
             if wanted.is_in(&seen) {
-                found.drain(..usize::from(found.len() == limit));
+                if found.len() == limit {
+                    found.pop_front();
+                }
                 found.push_back(seen.shown(PAGE_PREVIEW_BYTES));
             } else {
                 undecoded |= seen.is_undecoded();
             }
-            // Decoding can take long, and so can the registry.
-            (keeps_last || found.len() < limit) && !(seen.names_schema() && Instant::now() >= until)
+            // Decoding a record and asking the schema registry can take long, so the time is
+            // checked after each record with a schema.
+            let has_room = keeps_last || found.len() < limit;
+            has_room && !(seen.names_schema() && Instant::now() >= until)
         });
         parts.push(match next {
             Err(Problem::Unavailable(why)) => json!({ "records": found, "problem": why }),
@@ -142,7 +150,7 @@ pub fn one(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
 }
 
 fn leader(topic: &MetadataResponseTopic, partition: i32) -> Result<i32> {
-    let found = topic.partitions.binary_search_by_key(&partition, |it| it.partition_index);
+    let found = topic.partitions.binary_search_by_key(&partition, |known| known.partition_index);
     match found.map(|at| *topic.partitions[at].leader_id) {
         Ok(leader @ 0..) => Ok(leader),
         Ok(_) => Err(anyhow!("partition {partition} has no leader now").into()),
@@ -190,7 +198,7 @@ pub fn read(
 
 fn earliest(cluster: &mut Cluster, topic: &MetadataResponseTopic, partition: i32) -> Result<i64> {
     let mut topic = topic.clone();
-    topic.partitions.retain(|it| it.partition_index == partition);
+    topic.partitions.retain(|known| known.partition_index == partition);
     let (_, ends) = offsets(cluster, &[topic]).pop_first().context("it has no leader now")?;
     Ok(ends.map_err(Problem::Unavailable)?.earliest)
 }

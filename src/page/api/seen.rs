@@ -1,4 +1,4 @@
-//! What a visitor sees of a record.
+//! Turns a record into the JSON that the web UI shows.
 
 use std::cell::OnceCell;
 
@@ -11,14 +11,14 @@ use super::{Problem, Result};
 use crate::page::limits::{
     PAGE_FIELD_BYTES_MAX, PAGE_HEADERS_MAX, PAGE_PREVIEW_BYTES, PAGE_RECORD_BYTES_MAX,
 };
-use crate::page::schemas::{Decoded, Decoder, Part};
+use crate::page::schemas::{Decoded, Decoder, Json, Part};
 use hutong_client::records::Record;
 
 /// The beginning of a key, a value or a header.
 #[derive(Serialize)]
 struct Field {
     base64: String,
-    /// The size of the whole.
+    /// The size of the whole field in bytes, of which `base64` may only have the start.
     size: usize,
     /// The field, decoded with its schema.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -33,8 +33,8 @@ impl Field {
 
     fn decoded(bytes: &[u8], decoded: Option<&Decoded>, max: usize) -> Field {
         let schema = decoded.map(|Decoded { id, json }| match json {
-            Ok((format, json)) => {
-                json!({ "id": id, "format": format, "json": Field::new(json, max) })
+            Ok(Json { format, text }) => {
+                json!({ "id": id, "format": format, "json": Field::new(text, max) })
             }
             Err(why) => json!({ "id": id, "problem": why }),
         });
@@ -50,7 +50,7 @@ pub struct Seen<'a> {
 }
 
 impl<'a> Seen<'a> {
-    /// Decodes nothing yet.
+    /// Wraps a record. Its key and value are only decoded when they are first needed.
     pub fn new(record: &'a Record<'a>, decoder: &'a Decoder<'a>) -> Seen<'a> {
         Seen { record, decoder, decoded: Default::default() }
     }
@@ -62,7 +62,7 @@ impl<'a> Seen<'a> {
 
     /// The key or the value as JSON, if a schema decodes it.
     pub fn json(&self, part: Part) -> Option<&[u8]> {
-        Some(&self.decoded(part)?.json.as_ref().ok()?.1)
+        Some(&self.decoded(part)?.json.as_ref().ok()?.text)
     }
 
     fn decoded(&self, part: Part) -> Option<&Decoded> {
@@ -70,12 +70,13 @@ impl<'a> Seen<'a> {
         self.decoded[part as usize].get_or_init(decode).as_ref()
     }
 
-    /// Whether a part that was needed names a schema.
+    /// Whether the key or the value has been examined, and begins with the id of a schema.
     pub fn names_schema(&self) -> bool {
-        self.decoded.iter().any(|it| matches!(it.get(), Some(Some(_))))
+        self.decoded.iter().any(|decoded| matches!(decoded.get(), Some(Some(_))))
     }
 
-    /// Whether such a part couldn't be decoded. One of eight bytes is taken for a number then.
+    /// Whether the key or the value names a schema, but couldn't be decoded with it. A field of
+    /// eight bytes is ignored, since it is more likely a binary number.
     pub fn is_undecoded(&self) -> bool {
         Part::BOTH.into_iter().any(|part| {
             matches!(self.decoded[part as usize].get(), Some(Some(Decoded { json: Err(_), .. })))
@@ -91,7 +92,7 @@ impl<'a> Seen<'a> {
     }
 }
 
-/// A record with its headers. If it `is_whole`, nothing of it is cut.
+/// Converts a record with its headers to JSON. Long fields are cut, unless `is_whole` is set.
 pub fn opened(record: &Record<'_>, decoder: &Decoder<'_>, is_whole: bool) -> Result<Value> {
     let fields = record.headers.flat_map(|(name, value)| [Some(name), value]);
     let bytes: usize = fields.chain([record.key, record.value]).flatten().map(<[u8]>::len).sum();
@@ -105,7 +106,7 @@ pub fn opened(record: &Record<'_>, decoder: &Decoder<'_>, is_whole: bool) -> Res
     let field = |bytes| Field::new(bytes, most(PAGE_PREVIEW_BYTES));
     let headers = record.headers.map(|(name, value)| json!([field(name), value.map(field)]));
     let mut shown = Seen::new(record, decoder).shown(most(PAGE_FIELD_BYTES_MAX));
-    (shown["headers"], shown["headerCount"]) =
-        (headers.take(PAGE_HEADERS_MAX).collect(), count.into());
+    shown["headers"] = headers.take(PAGE_HEADERS_MAX).collect();
+    shown["headerCount"] = count.into();
     Ok(shown)
 }

@@ -17,7 +17,7 @@ use hutong_protocol::kafka::mirror::source_of;
 use hutong_protocol::model::ids::BROKERS_PER_NODE;
 use hutong_protocol::security::acl::Operation;
 
-/// What the leaders have told of some partitions.
+/// The offsets and sizes that the leaders have reported for some partitions.
 struct Measured {
     at: f64,
     offsets: Offsets,
@@ -28,7 +28,8 @@ impl Measured {
     fn ask(visitor: &mut Visitor<'_>, topics: &[MetadataResponseTopic]) -> Measured {
         let offsets = offsets(&mut visitor.cluster, topics);
         let at = visitor.seconds(Instant::now());
-        // A denied request would be a line in the audit log every second.
+        // The right is checked first, because a denied request would write a line to the audit log
+        // every second.
         let may = visitor.may_describe_cluster();
         let sizes = may.then(|| Sizes::ask(&mut visitor.cluster, topics, &offsets));
         Measured { at, offsets, sizes }
@@ -41,7 +42,7 @@ impl Measured {
     fn answer(&self, rows: Value, omitted: usize) -> Value {
         let problem = self.offsets.values().find_map(|ends| ends.as_ref().err());
         let mut answer = json!({ "at": self.at, "omitted": omitted, "problem": problem });
-        // The macro would copy the rows.
+        // The rows are assigned afterwards, because `json!` would copy them.
         answer["rows"] = rows;
         answer
     }
@@ -51,14 +52,14 @@ impl Measured {
 pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let (mut topics, fits) = (visitor.topics(None)?, form.filter());
     topics.retain(|topic| fits(&name(topic)));
-    topics.sort_by(|a, b| a.name.cmp(&b.name));
+    topics.sort_by(|left, right| left.name.cmp(&right.name));
     let max = fitting(&topics).min(PAGE_ROWS_MAX);
     let omitted = cut(&mut topics, max);
     let measured = Measured::ask(visitor, &topics);
     let rows = topics.iter().map(|topic| {
         let all = || topic.partitions.iter();
         let sum = |of: fn(Ends) -> i64| -> Option<i64> {
-            all().map(|it| measured.ends(topic, it.partition_index).map(of)).sum()
+            all().map(|partition| measured.ends(topic, partition.partition_index).map(of)).sum()
         };
         let size = measured.sizes.as_ref().and_then(|sizes| sizes.of_topic(topic));
         json!({
@@ -66,12 +67,12 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
             "mirror": source_of(topic).is_some(),
             "partitions": topic.partitions.len(),
             "replicas": replicas(topic),
-            "leaderless": all().filter(|it| *it.leader_id < 0).count(),
-            "behind": all().filter(|it| it.isr_nodes.len() < it.replica_nodes.len()).count(),
+            "leaderless": all().filter(|partition| *partition.leader_id < 0).count(),
+            "behind": all().filter(|partition| partition.isr_nodes.len() < partition.replica_nodes.len()).count(),
             "records": sum(|ends| ends.latest - ends.earliest),
             "latest": sum(|ends| ends.latest),
-            "bytes": size.map(|it| it.bytes),
-            "bucketBytes": size.map(|it| it.bucket_bytes),
+            "bytes": size.map(|size| size.bytes),
+            "bucketBytes": size.map(|size| size.bucket_bytes),
         })
     });
     Ok(measured.answer(rows.collect(), omitted))
@@ -80,10 +81,11 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
 /// The partitions of a topic whose numbers fit the filter.
 pub fn partitions(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let (mut topic, fits) = (visitor.topic(form)?, form.filter());
-    topic.partitions.retain(|it| fits(&it.partition_index.to_string()));
+    topic.partitions.retain(|partition| fits(&partition.partition_index.to_string()));
     let omitted = cut(&mut topic.partitions, PAGE_ROWS_MAX);
     let measured = Measured::ask(visitor, std::slice::from_ref(&topic));
-    let nodes = |all: &[BrokerId]| all.iter().map(|it| it.0 / BROKERS_PER_NODE).collect::<Value>();
+    let nodes =
+        |all: &[BrokerId]| all.iter().map(|broker| broker.0 / BROKERS_PER_NODE).collect::<Value>();
     let rows = topic.partitions.iter().map(|partition| {
         let (number, leader) = (partition.partition_index, *partition.leader_id);
         let ends = measured.ends(&topic, number);
@@ -94,9 +96,9 @@ pub fn partitions(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
             "shard": leader % BROKERS_PER_NODE,
             "replicas": nodes(&partition.replica_nodes),
             "inSync": nodes(&partition.isr_nodes),
-            "earliest": ends.map(|it| it.earliest),
-            "latest": ends.map(|it| it.latest),
-            "bytes": size.map(|it| it.bytes),
+            "earliest": ends.map(|ends| ends.earliest),
+            "latest": ends.map(|ends| ends.latest),
+            "bytes": size.map(|size| size.bytes),
         })
     });
     Ok(measured.answer(rows.collect(), omitted))
@@ -104,16 +106,17 @@ pub fn partitions(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
 
 /// The settings that are in effect for a topic, those that are set first.
 pub fn settings(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
-    // This comes first: a broker without a majority closes the connection after Metadata.
+    // The settings are requested before the topic's metadata, because a broker without a majority
+    // closes the connection after a Metadata request.
     let told = topic_settings(&mut visitor.cluster, &[form.text("topic").to_owned()]);
     visitor.topic(form)?;
     let told = told?.into_values().next();
     let mut all =
         told.unwrap_or(Some(Vec::new())).ok_or_else(|| lacks(Operation::DescribeConfigs))?;
     all.sort_by_key(|setting| !is_set(setting));
-    let rows = all.iter().map(|it| {
-        let (name, unit) = (it.name.as_str(), with_unit(it));
-        json!({ "name": name, "value": value(it), "unit": unit, "source": source(it) })
+    let rows = all.iter().map(|setting| {
+        let (name, unit) = (setting.name.as_str(), with_unit(setting));
+        json!({ "name": name, "value": value(setting), "unit": unit, "source": source(setting) })
     });
     Ok(json!({ "rows": rows.collect::<Value>() }))
 }

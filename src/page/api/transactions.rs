@@ -7,7 +7,7 @@ use super::{Form, Result, Visitor, table};
 use hutong_client::cluster::text;
 use hutong_client::transaction::ids::{self, OPEN_STATES};
 
-/// How many of its topics a transaction names.
+/// How many topics the list shows for each transaction.
 const TOPICS_NAMED: usize = 3;
 
 /// The open transactions that fit the filter.
@@ -17,15 +17,15 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         ListTransactionsRequest::default().with_state_filters(OPEN_STATES.map(text).into());
     let listed = ids::list(&mut visitor.cluster, &request)?;
     let open = ids::describe_open(&mut visitor.cluster, &listed)?;
-    let rows = open.iter().filter_map(|(id, it)| {
-        let topics = it.topics.iter().take(TOPICS_NAMED).map(|it| it.topic.as_str());
+    let rows = open.iter().filter_map(|(id, transaction)| {
+        let topics = transaction.topics.iter().take(TOPICS_NAMED).map(|topic| topic.topic.as_str());
         Some(json!({
             "name": id,
-            "state": it.transaction_state.as_str(),
-            "ageMs": ids::open_for(it)?.as_millis(),
-            "timeoutMs": it.transaction_timeout_ms,
+            "state": transaction.transaction_state.as_str(),
+            "ageMs": ids::open_for(transaction)?.as_millis(),
+            "timeoutMs": transaction.transaction_timeout_ms,
             "topics": topics.collect::<Value>(),
-            "moreTopics": it.topics.len().saturating_sub(TOPICS_NAMED),
+            "moreTopics": transaction.topics.len().saturating_sub(TOPICS_NAMED),
         }))
     });
     Ok(table(form, rows))

@@ -1,4 +1,4 @@
-//! What a search looks for in records.
+//! The conditions that a record must meet in a search of the web UI.
 
 use std::borrow::Cow;
 
@@ -9,33 +9,36 @@ use super::{Form, Problem, Result};
 use crate::page::limits::PAGE_PATTERN_BYTES_MAX;
 use crate::page::schemas::Part;
 
-/// JSON is often a string within other JSON, which escapes its escapes.
+/// How many layers of JSON escapes a search removes. JSON is often a string within other JSON,
+/// which escapes its escapes.
 const ESCAPED_TIMES_MAX: usize = 3;
 
-/// A record must have all of these.
+/// The conditions of a search. A record matches if it meets all that are given.
 pub struct Wanted {
-    /// Its timestamp is this one or a later one.
+    /// The record's timestamp must be at least this, in milliseconds since 1970.
     time: Option<i64>,
-    /// Its timestamp is before this one.
+    /// The record's timestamp must be less than this, in milliseconds since 1970.
     until: Option<i64>,
     key: Option<Regex>,
     /// The key is this number: in 2, 4 or 8 bytes as Java writes them, or as text.
     number: Option<i64>,
     value: Option<Regex>,
-    /// It is in the text `NAME=VALUE` of some header.
+    /// This pattern must occur in the text `NAME=VALUE` of one of the record's headers.
     header: Option<Regex>,
 }
 
 impl Wanted {
     /// The fields `key`, `value` and `header` spell their bytes in hex.
     pub fn new(form: &Form) -> Result<Wanted> {
-        let [key, value, header] = ["key", "value", "header"].map(|it| pattern(form.text(it)));
+        let [key, value, header] =
+            ["key", "value", "header"].map(|field| pattern(form.text(field)));
         let (time, until) = (form.optional("time")?, form.optional("until")?);
         let number = form.optional("number")?;
         Ok(Wanted { time, until, key: key?, number, value: value?, header: header? })
     }
 
-    /// Whether a record has all. A text may also be in what its key and its value are decoded to.
+    /// Whether a record meets all conditions. A text is searched both in the raw key or value, and
+    /// in the JSON that a schema decodes it to.
     pub fn is_in(&self, seen: &Seen<'_>) -> bool {
         let record = seen.record;
         let has = |pattern: &Regex, part| {
@@ -44,14 +47,16 @@ impl Wanted {
         };
         let has_header = |pattern: &Regex| {
             let mut headers = record.headers;
-            headers.any(|(name, it)| has_text(&[name, b"=", it.unwrap_or(b"")].concat(), pattern))
+            headers.any(|(name, value)| {
+                has_text(&[name, b"=", value.unwrap_or(b"")].concat(), pattern)
+            })
         };
         self.time.is_none_or(|time| record.timestamp >= time)
             && self.until.is_none_or(|until| record.timestamp < until)
             && self.number.is_none_or(|number| record.key.is_some_and(|key| is_number(key, number)))
             && self.header.as_ref().is_none_or(has_header)
-            && self.key.as_ref().is_none_or(|it| has(it, Part::Key))
-            && self.value.as_ref().is_none_or(|it| has(it, Part::Value))
+            && self.key.as_ref().is_none_or(|pattern| has(pattern, Part::Key))
+            && self.value.as_ref().is_none_or(|pattern| has(pattern, Part::Value))
     }
 }
 
@@ -85,7 +90,7 @@ fn unescaped(mut rest: &[u8]) -> Vec<u8> {
 
 /// The character of the escape with which a text begins, and the size of that escape.
 fn escape(text: &[u8]) -> Option<(char, usize)> {
-    if let Some(at) = br#""\/bfnrt"#.iter().position(|it| Some(it) == text.get(1)) {
+    if let Some(at) = br#""\/bfnrt"#.iter().position(|letter| Some(letter) == text.get(1)) {
         return Some((b"\"\\/\x08\x0c\n\r\t"[at].into(), 2));
     }
     let units = text.chunks_exact(6).map_while(|escape| {
@@ -97,8 +102,8 @@ fn escape(text: &[u8]) -> Option<(char, usize)> {
 
 fn is_number(key: &[u8], number: i64) -> bool {
     let binary = match *key {
-        [a, b] => Some(i16::from_be_bytes([a, b]).into()),
-        [a, b, c, d] => Some(i32::from_be_bytes([a, b, c, d]).into()),
+        [_, _] => key.try_into().ok().map(|bytes| i16::from_be_bytes(bytes).into()),
+        [_, _, _, _] => key.try_into().ok().map(|bytes| i32::from_be_bytes(bytes).into()),
         _ => key.try_into().ok().map(i64::from_be_bytes),
     };
     binary == Some(number) || str::from_utf8(key).is_ok_and(|text| text.parse() == Ok(number))
@@ -108,7 +113,8 @@ fn is_number(key: &[u8], number: i64) -> bool {
 fn pattern(hex: &str) -> Result<Option<Regex>> {
     let bad =
         || Problem::Bad(format!("a text to look for has up to {PAGE_PATTERN_BYTES_MAX} bytes"));
-    if hex.len() > 2 * PAGE_PATTERN_BYTES_MAX || !hex.bytes().all(|it| it.is_ascii_hexdigit()) {
+    if hex.len() > 2 * PAGE_PATTERN_BYTES_MAX || !hex.bytes().all(|digit| digit.is_ascii_hexdigit())
+    {
         return Err(bad());
     }
     let bytes = hex.as_bytes().chunks(2).flat_map(|pair| b"\\x".iter().chain(pair));

@@ -21,11 +21,18 @@ use hutong_node::config::SchemaRegistry;
 use hutong_protocol::security::secret::Secret;
 use hutong_tls::https;
 
-/// A field that names a schema.
+/// The result of decoding a key or a value that begins with the id of a schema.
 pub struct Decoded {
     pub id: u32,
-    /// The name of its format and its content, or why it can't be decoded.
-    pub json: Result<(&'static str, Vec<u8>), String>,
+    /// The content as JSON, or the reason why it can't be decoded.
+    pub json: Result<Json, String>,
+}
+
+/// A key or a value that was decoded into JSON.
+pub struct Json {
+    /// The name of the format that the field was written in, such as "Avro".
+    pub format: &'static str,
+    pub text: Vec<u8>,
 }
 
 enum Schema {
@@ -33,7 +40,8 @@ enum Schema {
     Json,
 }
 
-/// What was learned about an id. The schema of an id never changes.
+/// The cached result of asking the registry for a schema id. A schema never changes, so only
+/// failures expire.
 struct Known {
     schema: Result<Schema, String>,
     bytes: usize,
@@ -46,7 +54,7 @@ impl Known {
     }
 }
 
-/// What a registry answers for a schema.
+/// The registry's response to a request for a schema.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Document {
@@ -75,15 +83,16 @@ impl Part {
 
 /// Decodes the records of one request.
 ///
-/// Binary numbers begin with a zero, too, and each seems to name another schema. But they all have
-/// one size. So the registry is asked no more about a size once it has failed a few times.
+/// Binary numbers begin with a zero byte too, and each seems to name another schema. But all
+/// numbers in a topic have the same size. So once a few ids in fields of one size are unknown, the
+/// registry isn't asked about that size again.
 pub struct Decoder<'a> {
     schemas: Option<&'a Schemas>,
     misses: RefCell<BTreeMap<(Part, usize), usize>>,
 }
 
 impl<'a> Decoder<'a> {
-    /// Without a registry, it decodes nothing.
+    /// Creates a decoder. If no registry is configured, it decodes nothing.
     pub fn new(schemas: Option<&'a Schemas>) -> Decoder<'a> {
         Decoder { schemas, misses: RefCell::default() }
     }
@@ -92,12 +101,15 @@ impl<'a> Decoder<'a> {
     pub fn decode(&self, part: Part, field: &[u8]) -> Option<Decoded> {
         let schemas = self.schemas?;
         let (id, content) = field.strip_prefix(&[0])?.split_first_chunk()?;
-        // No schema has the id 0, and small numbers in eight bytes look like it.
+        // No schema has the id 0, but a small binary number of eight bytes would seem to name it.
         let id = Some(u32::from_be_bytes(*id)).filter(|id| *id > 0)?;
         let known = schemas.remembered(id).or_else(|| {
             let mut misses = self.misses.borrow_mut();
             let misses = misses.entry((part, field.len())).or_default();
-            let known = (*misses < PAGE_REGISTRY_MISSES_MAX).then(|| schemas.learn(id))?;
+            if *misses >= PAGE_REGISTRY_MISSES_MAX {
+                return None;
+            }
+            let known = schemas.learn(id);
             *misses += usize::from(known.schema.is_err());
             Some(known)
         });
@@ -105,9 +117,11 @@ impl<'a> Decoder<'a> {
             return Some(Decoded { id, json: Err("the registry wasn't asked".into()) });
         };
         let json = match &known.schema {
-            Ok(Schema::Avro(schema)) => avro::to_json(schema, content).map(|json| ("Avro", json)),
+            Ok(Schema::Avro(schema)) => {
+                avro::to_json(schema, content).map(|text| Json { format: "Avro", text })
+            }
             Ok(Schema::Json) => match serde_json::from_slice(content) {
-                Ok(IgnoredAny) => Ok(("JSON Schema", content.to_vec())),
+                Ok(IgnoredAny) => Ok(Json { format: "JSON Schema", text: content.to_vec() }),
                 Err(error) => Err(format!("it isn't JSON: {error}")),
             },
             Err(why) => Err(why.clone()),
@@ -124,7 +138,7 @@ pub struct Schemas {
 }
 
 impl Schemas {
-    /// Nothing is asked before a record names a schema.
+    /// Creates an empty cache. The registry is first contacted when a record names a schema.
     pub fn new(registry: SchemaRegistry) -> Schemas {
         Schemas { registry, agent: OnceLock::new(), known: Mutex::default() }
     }
@@ -134,7 +148,7 @@ impl Schemas {
     }
 
     fn remembered(&self, id: u32) -> Option<Arc<Known>> {
-        self.all().get(&id).filter(|it| it.holds()).cloned()
+        self.all().get(&id).filter(|known| known.holds()).cloned()
     }
 
     fn learn(&self, id: u32) -> Arc<Known> {
@@ -142,8 +156,8 @@ impl Schemas {
         let schema = self.fetch(id, &mut bytes);
         let known = Arc::new(Known { schema, bytes, at: Instant::now() });
         let mut all = self.all();
-        all.retain(|_, it| it.holds());
-        let bytes = bytes + all.values().map(|it| it.bytes).sum::<usize>();
+        all.retain(|_, known| known.holds());
+        let bytes = bytes + all.values().map(|known| known.bytes).sum::<usize>();
         if all.len() >= PAGE_SCHEMAS_MAX || bytes > PAGE_SCHEMAS_BYTES_MAX {
             all.clear();
         }
@@ -151,7 +165,8 @@ impl Schemas {
         known
     }
 
-    /// Adds the size of the text that the schema is made of to `bytes`.
+    /// Fetches a schema and those that it refers to from the registry, and parses it. Adds the size
+    /// of their texts to `bytes`.
     fn fetch(&self, id: u32, bytes: &mut usize) -> Result<Schema, String> {
         let until = Instant::now() + PAGE_REGISTRY_TIMEOUT;
         let mut document = self.get(&format!("schemas/ids/{id}"), until)?;
@@ -178,7 +193,7 @@ impl Schemas {
                 return avro::parse(&texts).map(Schema::Avro);
             };
             let subject = String::from_iter(form_urlencoded::byte_serialize(subject.as_bytes()));
-            // In a path, a plus isn't a space.
+            // Form encoding writes a space as a plus, but in a URL's path it must be `%20`.
             let path = format!("subjects/{}/versions/{version}", subject.replace('+', "%20"));
             // A schema may refer to one that was deleted since.
             document = self.get(&format!("{path}?deleted=true"), until)?;
@@ -187,8 +202,9 @@ impl Schemas {
 
     fn get(&self, path: &str, until: Instant) -> Result<Document, String> {
         let SchemaRegistry { url, login, is_loopback } = &self.registry;
-        let basic =
-            |it: &Secret| Secret::new(format!("Basic {}", BASE64_STANDARD.encode(it.expose())));
+        let basic = |login: &Secret| {
+            Secret::new(format!("Basic {}", BASE64_STANDARD.encode(login.expose())))
+        };
         let (login, timeout) = (login.as_ref().map(basic), until - Instant::now());
         let agent = self.agent.get_or_init(|| https::agent_for(url, *is_loopback, timeout));
         let answer = https::get_by(agent, &format!("{url}/{path}"), login.as_ref(), timeout)

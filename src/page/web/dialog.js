@@ -68,9 +68,10 @@ function openForm(title, options) {
     event.preventDefault();
     if (send.ariaDisabled) return;
     send.ariaDisabled = true;
-    for (const it of [alert, status]) say(it, "");
+    for (const element of [alert, status]) say(element, "");
     // A browser would send the line ends of a text area as CRLF.
-    const entries = [...new FormData(form)].map(([key, it]) => [key, it.replaceAll("\r\n", "\n")]);
+    const withUnixNewlines = ([key, text]) => [key, text.replaceAll("\r\n", "\n")];
+    const entries = [...new FormData(form)].map(withUnixNewlines);
     const filled = { ...given, confirm: confirm ?? "", ...Object.fromEntries(entries) };
     await carryOut(prepare?.(filled) ?? filled).catch((error) =>
       say(alert, sentence(error.message)),

@@ -18,7 +18,7 @@ export function svg(tag, attributes = {}, ...children) {
   return fill(document.createElementNS("http://www.w3.org/2000/svg", tag), attributes, children);
 }
 
-/** Makes `parent` show `children`, and keeps what is equal. So focus and selection survive. */
+/** Makes `parent` show `children`. Equal nodes are kept, so focus and selection survive. */
 export function patch(parent, children) {
   children.forEach((child, at) => {
     const old = parent.childNodes[at];
@@ -29,7 +29,7 @@ export function patch(parent, children) {
   while (parent.childNodes.length > children.length) parent.lastChild.remove();
 }
 
-/** Sets a text only if it is new, since a screen reader announces every change. */
+/** Sets an element's text only if it differs, since a screen reader announces every change. */
 export function say(element, text) {
   if (element.textContent !== text) element.textContent = text;
 }
@@ -44,7 +44,7 @@ export const muted = (...text) => h("span", { class: "muted" }, ...text);
 export const alertBox = () => h("p", { class: "alert", role: "alert" });
 export const field = (label, control) => h("label", {}, muted(label), control);
 
-/** The name of the open tab among those of `all`, and the links to them. */
+/** Returns the name of the open tab among `all`, and the links to all tabs. */
 export function tabs(label, all, wanted, view, query) {
   const open = Object.hasOwn(all, wanted) ? wanted : Object.keys(all)[0];
   const to = (name) => tab(name, href(view, { ...query, tab: name }), name === open);
@@ -55,7 +55,7 @@ export function tabs(label, all, wanted, view, query) {
 export const heading = (text, ...tools) =>
   h("div", { class: "heading" }, h("h1", {}, text), h("div", { class: "tools" }, tools));
 
-/** `options` has the text of each value. */
+/** A drop-down list. `options` maps each value to the text that is shown for it. */
 export function select(attributes, options, chosen) {
   const option = ([value, text]) => h("option", { value, selected: value === chosen }, text);
   return h("select", attributes, Object.entries(options).map(option));

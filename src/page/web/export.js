@@ -1,4 +1,4 @@
-// Takes whole records out of the page: to the clipboard, or into a file.
+// Exports whole records from the web UI to the clipboard or into a file.
 
 import { get } from "./api.js";
 import { decode, isText, utf8 } from "./bytes.js";
@@ -17,16 +17,17 @@ function pair(key, value) {
 export async function jsonLine(topic, place, signal) {
   const { offset, time, key, value, headers } = await wholeRecord(topic, place, signal);
   const head = { topic, partition: place.partition, offset, timestamp: time };
-  const all = { ...head, ...pair(key, value), headers: headers.map((it) => pair(...it)) };
+  const all = { ...head, ...pair(key, value), headers: headers.map((header) => pair(...header)) };
   return `${JSON.stringify(all)}\n`;
 }
 
-/** The oldest records first, and those of one partition in the order of their offsets. */
+/** Sorts records by time, but keeps those of each partition in the order of their offsets. */
 export function inWrittenOrder(records) {
-  const stacks = new Map(records.map((it) => [it.partition, []]));
-  for (const it of [...records].sort((a, b) => b.offset - a.offset))
-    stacks.get(it.partition).push(it);
-  return [...records].sort((a, b) => a.time - b.time).map((it) => stacks.get(it.partition).pop());
+  const stacks = new Map(records.map((record) => [record.partition, []]));
+  for (const record of [...records].sort((left, right) => right.offset - left.offset))
+    stacks.get(record.partition).push(record);
+  const byTime = [...records].sort((left, right) => left.time - right.time);
+  return byTime.map((record) => stacks.get(record.partition).pop());
 }
 
 export function download(name, parts) {

@@ -13,7 +13,7 @@ export function sum(rows, of) {
   return known.length ? known.reduce((a, b) => a + b) : null;
 }
 
-/** The growth per second. A counter that has fallen began anew, so its rate is unknown. */
+/** A counter's growth per second. If it has fallen, it was reset, and the rate is unknown. */
 export function rate(before, now, seconds) {
   return before != null && now != null && now >= before && seconds > 0
     ? (now - before) / seconds
@@ -33,7 +33,7 @@ export function recordRates(key) {
   };
 }
 
-/** Returns a function that gives each node what has happened there since the last answer. */
+/** Returns a function that adds to each node the rates of its counters since the last answer. */
 export function nodeRates() {
   let last = new Map();
   return ({ rows }) => {
@@ -54,7 +54,7 @@ export function nodeRates() {
   };
 }
 
-/** Returns a function that turns the counters of a disk into rates, and the limit that it is at. */
+/** Returns a function that turns a disk's counters into rates, and names the limit it has hit. */
 export function diskRates() {
   let last;
   return (disk) => {

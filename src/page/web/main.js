@@ -64,7 +64,7 @@ async function enter() {
 function begin() {
   isAdmitted = false;
   watched.abort();
-  for (const it of [sections, account, troubles]) it.replaceChildren();
+  for (const element of [sections, account, troubles]) element.replaceChildren();
   show((signal) => [poll(signal, enter)]);
 }
 

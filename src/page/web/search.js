@@ -1,13 +1,13 @@
 // Walks through the records of a topic, in steps that the node answers without keeping anything.
 
-/** The node's limits for one step. */
+/** The most partitions and records that the node accepts in one step of a search. */
 const RANGES_MAX = 64;
 const RECORDS_MAX = 256;
 
 export const PAGE_RECORDS = 50;
 
 /** The unread offsets of one partition, and its records that were found but not shown yet. */
-class Lane {
+class Scan {
   ready = [];
 
   constructor([partition, from, to]) {
@@ -28,8 +28,8 @@ class Lane {
   }
 }
 
-/** Brokers only read forwards. So this reads a window before the end, and then the one before it. */
-class BackwardLane extends Lane {
+/** Reads a partition backwards. Brokers only read forwards, so it reads ever earlier windows. */
+class BackwardScan extends Scan {
   #window = null;
   #span = 0;
 
@@ -44,7 +44,7 @@ class BackwardLane extends Lane {
     const found = [...this.#window.found, ...records].slice(-limit);
     Object.assign(this.#window, { found, next });
     if (next < this.to) return;
-    // A full list may have pushed out earlier records of the window.
+    // The node only returns the window's last records, so a full list may lack earlier ones.
     const isFull = found.length === limit;
     this.#span = isFull ? this.to - found[0].offset : this.#span * 4;
     this.to = isFull ? found[0].offset : this.#window.start;
@@ -54,15 +54,15 @@ class BackwardLane extends Lane {
 }
 
 export class Search {
-  /** How many offsets there are to read. */
+  /** How many offsets the whole search has to read. */
   all;
-  /** Why a partition was given up. */
+  /** The reason why the search has left out a partition, if it has. */
   problem = "";
   /** How many partitions end early, before an open transaction. */
   heldBack = 0;
-  /** Whether a record was passed over that its schema didn't decode. */
+  /** Whether the search has skipped a record that couldn't be decoded with its schema. */
   hasUndecoded = false;
-  #lanes;
+  #scans;
   #later;
   #merges;
   #query;
@@ -73,10 +73,10 @@ export class Search {
    * are read after all others.
    */
   constructor(ranges, backward, wanted, later = []) {
-    const lane = (range) => (backward ? new BackwardLane(range) : new Lane(range));
-    [this.#lanes, this.#later] = [ranges.map(lane), later.map(lane)];
-    const lanes = Math.max(ranges.length, later.length);
-    const share = Math.floor(RECORDS_MAX / Math.min(lanes, RANGES_MAX));
+    const scan = (range) => (backward ? new BackwardScan(range) : new Scan(range));
+    [this.#scans, this.#later] = [ranges.map(scan), later.map(scan)];
+    const scans = Math.max(ranges.length, later.length);
+    const share = Math.floor(RECORDS_MAX / Math.min(scans, RANGES_MAX));
     this.#query = {
       ...wanted,
       keep: backward ? "last" : "first",
@@ -84,59 +84,59 @@ export class Search {
     };
     this.#sign = backward ? -1 : 1;
     this.all = this.left;
-    // The order of time needs the next record of every partition. That takes too long if there are
-    // thousands, or if most partitions don't have what is wanted.
+    // Showing records in time order needs the next match of every partition. That takes too long
+    // with thousands of partitions, or if most of them have no match.
     this.isOrdered = ranges.length <= (Object.values(wanted).some(Boolean) ? 1 : RANGES_MAX);
     this.#merges = this.isOrdered;
   }
 
   /** How many offsets aren't read yet. */
   get left() {
-    const lanes = [...this.#lanes, ...this.#later];
-    return lanes.reduce((sum, lane) => sum + Math.max(0, lane.to - lane.from), 0);
+    const scans = [...this.#scans, ...this.#later];
+    return scans.reduce((sum, scan) => sum + Math.max(0, scan.to - scan.from), 0);
   }
 
   get isDone() {
-    return this.#areLanesDone && !this.#later.some((lane) => lane.isHungry);
+    return this.#areScansDone && !this.#later.some((scan) => scan.isHungry);
   }
 
-  get #areLanesDone() {
-    return this.#lanes.every((lane) => !lane.isHungry && lane.ready.length === 0);
+  get #areScansDone() {
+    return this.#scans.every((scan) => !scan.isHungry && scan.ready.length === 0);
   }
 
-  /** The next record, or null if that takes another step. */
+  /** Returns the next record that was found, or null if `step` must be called first. */
   next() {
-    if (this.#merges && this.#lanes.some((lane) => lane.isHungry)) return null;
-    const lanes = this.#lanes.filter((lane) => lane.ready.length > 0);
-    if (lanes.length === 0) return null;
-    const lane = lanes.reduce((a, b) =>
-      this.#sign * (b.ready[0].time - a.ready[0].time) < 0 ? b : a,
+    if (this.#merges && this.#scans.some((scan) => scan.isHungry)) return null;
+    const scans = this.#scans.filter((scan) => scan.ready.length > 0);
+    if (scans.length === 0) return null;
+    const scan = scans.reduce((best, other) =>
+      this.#sign * (other.ready[0].time - best.ready[0].time) < 0 ? other : best,
     );
-    return { partition: lane.partition, ...lane.ready.shift() };
+    return { partition: scan.partition, ...scan.ready.shift() };
   }
 
-  /** Reads on. `ask` sends a query to the node. Returns whether the search has come further. */
+  /** Runs one step of the search through `ask`. Returns whether the search has come further. */
   async step(ask) {
     const { limit } = this.#query;
     let read = 0;
-    if (this.#areLanesDone) [this.#lanes, this.#later, this.#merges] = [this.#later, [], false];
-    const lanes = this.#lanes.filter((lane) => lane.isHungry).slice(0, RANGES_MAX);
-    const ranges = lanes.map((lane) => lane.range(limit));
+    if (this.#areScansDone) [this.#scans, this.#later, this.#merges] = [this.#later, [], false];
+    const scans = this.#scans.filter((scan) => scan.isHungry).slice(0, RANGES_MAX);
+    const ranges = scans.map((scan) => scan.range(limit));
     const parts = await ask({ ...this.#query, ranges: JSON.stringify(ranges) });
     parts.forEach((part, at) => {
-      const lane = lanes[at];
-      lane.take({ next: lane.to, ...part }, limit);
+      const scan = scans[at];
+      scan.take({ next: scan.to, ...part }, limit);
       this.hasUndecoded ||= part.undecoded;
       if (part.problem) {
-        this.problem = `the rest of partition ${lane.partition} is left out: ${part.problem}`;
-        lane.from = lane.to;
+        this.problem = `the rest of partition ${scan.partition} is left out: ${part.problem}`;
+        scan.from = scan.to;
       } else {
         read += part.next - ranges[at][1];
       }
     });
-    // Those that had their turn go last.
-    const served = new Set(lanes.slice(0, parts.length));
-    this.#lanes = [...this.#lanes.filter((lane) => !served.has(lane)), ...served];
+    // The partitions that this step has read move to the end, so that the others get their turn.
+    const served = new Set(scans.slice(0, parts.length));
+    this.#scans = [...this.#scans.filter((scan) => !served.has(scan)), ...served];
     return read > 0;
   }
 }

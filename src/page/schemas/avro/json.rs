@@ -10,9 +10,10 @@ use super::schema::{Meaning, Schema, Type};
 use crate::page::limits::PAGE_RECORD_BYTES_MAX;
 use hutong_protocol::kafka::varint::take_signed;
 
-/// How many types may lie within each other. It bounds the stack.
+/// The deepest nesting of Avro types that is decoded. It bounds the recursion, and so the stack.
 const DEPTH_MAX: usize = 256;
-/// Finding the digits of a number takes quadratic time. This is enough for 2,400 of them.
+/// The largest Avro decimal that is decoded, in bytes, which is about 2,400 digits. Finding the
+/// digits of a number takes quadratic time.
 const DECIMAL_BYTES_MAX: usize = 1024;
 /// A decimal with a larger scale gets an exponent.
 const SCALE_MAX: i64 = 1000;
@@ -23,30 +24,34 @@ const TOO_LARGE: &str = "as JSON it is too large for the page";
 
 type Result<T> = std::result::Result<T, &'static str>;
 
-/// Decodes all of `content`.
+/// Decodes an Avro value into JSON. Fails unless the value uses all of `content`.
 pub fn to_json(schema: &Schema, content: &[u8]) -> std::result::Result<Vec<u8>, String> {
-    let mut writer = Writer { types: &schema.types, input: Input(content), json: Vec::new() };
-    let has_length = Input(content).all_bytes().is_some();
+    let mut writer =
+        Writer { types: &schema.types, input: Input { rest: content }, json: Vec::new() };
+    let has_length = Input { rest: content }.all_bytes().is_some();
     match schema.types[0] {
-        // Confluent's serializers write bytes alone without a length. Others give a decimal one.
+        // If the whole schema is `bytes`, Confluent's serializers write them without a length.
+        // Other serializers do write a length before a decimal.
         Type::Bytes(meaning) if matches!(meaning, Meaning::None) || !has_length => {
-            writer.input.0 = &[];
+            writer.input.rest = &[];
             writer.bytes(content, meaning)?;
         }
         _ => writer.value(0, 0)?,
     }
-    match writer.input.0 {
+    match writer.input.rest {
         [] => Ok(writer.json),
         _ => Err("it is longer than the schema says".into()),
     }
 }
 
 /// The bytes that aren't read yet.
-struct Input<'a>(&'a [u8]);
+struct Input<'a> {
+    rest: &'a [u8],
+}
 
 impl<'a> Input<'a> {
     fn take(&mut self, size: usize) -> Result<&'a [u8]> {
-        self.0.split_off(..size).ok_or(SHORT)
+        self.rest.split_off(..size).ok_or(SHORT)
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N]> {
@@ -54,7 +59,7 @@ impl<'a> Input<'a> {
     }
 
     fn long(&mut self) -> Result<i64> {
-        take_signed(&mut self.0).ok_or(SHORT)
+        take_signed(&mut self.rest).ok_or(SHORT)
     }
 
     fn size(&mut self) -> Result<usize> {
@@ -66,7 +71,7 @@ impl<'a> Input<'a> {
     }
 
     fn all_bytes(mut self) -> Option<&'a [u8]> {
-        self.bytes().ok().filter(|_| self.0.is_empty())
+        self.bytes().ok().filter(|_| self.rest.is_empty())
     }
 
     fn text(&mut self) -> Result<&'a str> {
@@ -89,25 +94,29 @@ impl Writer<'_> {
         if depth > DEPTH_MAX {
             return Err("it is nested too deeply for the page");
         }
-        let (types, input, depth) = (self.types, &mut self.input, depth + 1);
+        let types = self.types;
+        let input = &mut self.input;
+        let depth = depth + 1;
         match &types[at] {
             Type::Null => self.put("null"),
             Type::Boolean => match input.array()? {
                 [byte @ (0 | 1)] => self.scalar(byte == 1),
                 _ => Err(OUT_OF_RANGE),
             },
-            Type::Long => input.long().and_then(|it| self.scalar(it)),
-            Type::Float => input.array().and_then(|it| self.float(f32::from_le_bytes(it))),
-            Type::Double => input.array().and_then(|it| self.float(f64::from_le_bytes(it))),
-            Type::String => input.text().and_then(|it| self.scalar(it)),
-            Type::Bytes(meaning) => input.bytes().and_then(|it| self.bytes(it, *meaning)),
-            Type::Fixed(size, meaning) => input.take(*size).and_then(|it| self.bytes(it, *meaning)),
-            Type::Enum(symbols) => input.one_of(symbols).and_then(|it| self.scalar(it)),
-            Type::Union(all) => input.one_of(all).and_then(|it| self.value(*it, depth)),
+            Type::Long => input.long().and_then(|number| self.scalar(number)),
+            Type::Float => input.array().and_then(|bytes| self.float(f32::from_le_bytes(bytes))),
+            Type::Double => input.array().and_then(|bytes| self.float(f64::from_le_bytes(bytes))),
+            Type::String => input.text().and_then(|text| self.scalar(text)),
+            Type::Bytes(meaning) => input.bytes().and_then(|bytes| self.bytes(bytes, *meaning)),
+            Type::Fixed(size, meaning) => {
+                input.take(*size).and_then(|bytes| self.bytes(bytes, *meaning))
+            }
+            Type::Enum(symbols) => input.one_of(symbols).and_then(|symbol| self.scalar(symbol)),
+            Type::Union(all) => input.one_of(all).and_then(|branch| self.value(*branch, depth)),
             Type::Named(other) => self.value(*other, depth),
-            Type::Array(items) => self.blocks("[", "]", |it| it.value(*items, depth)),
-            Type::Map(values) => self.blocks("{", "}", |it| {
-                it.input.text().and_then(|name| it.field(name, *values, depth))
+            Type::Array(items) => self.blocks("[", "]", |writer| writer.value(*items, depth)),
+            Type::Map(values) => self.blocks("{", "}", |writer| {
+                writer.input.text().and_then(|name| writer.field(name, *values, depth))
             }),
             Type::Record(fields) => {
                 self.put("{")?;
@@ -147,7 +156,7 @@ impl Writer<'_> {
 
     fn bytes(&mut self, bytes: &[u8], meaning: Meaning) -> Result<()> {
         self.check_room(2 * bytes.len())?;
-        let mut inner = Input(bytes);
+        let mut inner = Input { rest: bytes };
         match meaning {
             Meaning::None => self.scalar(hex(bytes)),
             Meaning::Decimal { scale } => self.scalar(decimal(bytes, scale)?),
@@ -158,7 +167,9 @@ impl Writer<'_> {
             }
             Meaning::Duration => {
                 let mut next = || inner.array().map(u32::from_le_bytes);
-                let (months, days, ms) = (next()?, next()?, next()?);
+                let months = next()?;
+                let days = next()?;
+                let ms = next()?;
                 self.put(&format!(r#"{{"months":{months},"days":{days},"milliseconds":{ms}}}"#))
             }
         }
@@ -183,7 +194,8 @@ impl Writer<'_> {
         self.check_room(json.len()).map(|()| self.json.extend_from_slice(json.as_bytes()))
     }
 
-    /// Five bytes of Avro can be a billion nulls. So this also bounds the time for a record.
+    /// Fails if the JSON would exceed its size limit. Five bytes of Avro can stand for a billion
+    /// nulls, so the limit also bounds the time for a record.
     fn check_room(&self, more: usize) -> Result<()> {
         if more > PAGE_RECORD_BYTES_MAX - self.json.len() { Err(TOO_LARGE) } else { Ok(()) }
     }

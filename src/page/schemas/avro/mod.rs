@@ -1,7 +1,8 @@
 //! Turns Avro into JSON: `schema` reads a schema, and `json` a record.
 //!
-//! Clients write both, and this runs in the node's process. So time, memory and depth are bounded,
-//! and nothing is checked that the bytes of a record don't depend on.
+//! Clients write both the schemas and the records, and they are decoded in the node's process. So
+//! time, memory and depth are bounded. Parts of a schema that don't affect a record's bytes aren't
+//! validated.
 
 mod json;
 mod schema;
@@ -27,7 +28,7 @@ mod tests {
         {"name": "tags", "type": {"type": "map", "values": {"type": "array", "items": "double"}}},
         {"name": "hash", "type": {"type": "fixed", "name": "Hash", "size": 2}},
         {"name": "parent", "type": ["null", "Order"]}]}"#;
-    /// What fastavro 1.14.0 writes for the JSON in the first test.
+    /// The bytes that fastavro 1.14.0 writes for the JSON in `all_types_become_json`.
     const ORDER: &[u8] = b"\x82\x80\x80\x80\x80\x80\x80\x20\x02\x0e\xe8\x83\xa1\xe5\x90\x8c\x0a\
         \x02\x04\xfb\x1e\x80\xa0\xab\xfe\xf9\x62\x02\x02\x61\x02\0\0\0\0\0\0\xf8\x3f\0\0\0\xff\0";
 
@@ -40,7 +41,8 @@ mod tests {
         let record = |number: usize| {
             let next =
                 wrap(if number == records { "null".into() } else { format!("R{}", number + 1) });
-            let fields = (0..fields).map(|it| json!({ "name": format!("f{it}"), "type": next }));
+            let fields =
+                (0..fields).map(|field| json!({ "name": format!("f{field}"), "type": next }));
             let fields = Value::from_iter(fields);
             json!({ "type": "record", "name": format!("R{number}"), "fields": fields })
         };

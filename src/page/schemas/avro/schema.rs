@@ -10,19 +10,20 @@ use crate::page::limits::PAGE_SCHEMA_PARTS_MAX;
 /// Why a schema beyond a limit is refused.
 pub const TOO_LARGE: &str = "the schema is too large for the page";
 
-/// A namespace is compared for each name in it.
+/// The longest namespace in bytes. It is limited because it is compared once for each name in it.
 const NAMESPACE_BYTES_MAX: usize = 1024;
 
-/// A schema. It may contain itself, so its types name each other by their places in a list.
+/// A parsed Avro schema. It may be recursive, so its types refer to each other by their indexes in
+/// `types`.
 pub struct Schema {
-    /// The first one is that of the whole.
+    /// All types of the schema. The first one is the type of the whole value.
     pub(super) types: Vec<Type>,
 }
 
 pub(super) enum Type {
     Null,
     Boolean,
-    /// Also `int`, which is written in the same way.
+    /// Avro's `long`, and also its `int`, which is encoded in the same way.
     Long,
     Float,
     Double,
@@ -34,7 +35,7 @@ pub(super) enum Type {
     Map(usize),
     Union(Vec<usize>),
     Record(Vec<(String, usize)>),
-    /// It stands for another type.
+    /// A reference by name to the type with this index.
     Named(usize),
 }
 
@@ -48,37 +49,52 @@ pub(super) enum Meaning {
     Duration,
 }
 
-/// A namespace, and a name in it.
-type Name<'a> = (&'a str, &'a str);
+/// The full name of a record, an enum or a fixed type.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Name<'a> {
+    namespace: &'a str,
+    local: &'a str,
+}
+
+/// A use of a type by its name. It is resolved once all definitions are known.
+struct NameUse<'a> {
+    /// The index in `types` that must refer to the named type.
+    at: usize,
+    name: &'a str,
+    /// The namespace that encloses the use.
+    space: &'a str,
+}
 
 #[derive(Default)]
 struct Parser<'a> {
     types: Vec<Type>,
     defined: BTreeMap<Name<'a>, usize>,
-    /// Where a type is given by its name: the place, the name, and the namespace around it.
-    used: Vec<(usize, &'a str, &'a str)>,
+    used: Vec<NameUse<'a>>,
     parts: usize,
 }
 
 /// Reads the first text as a schema. The others define names that it uses.
 pub fn parse(texts: &[String]) -> Result<Schema, String> {
-    // The parser of JSON limits the depth, and so that of the recursion here.
-    let all =
-        texts.iter().map(|it| serde_json::from_str(it).map_err(|it| invalid(&it.to_string())));
+    // The JSON parser limits the nesting of a schema, which also bounds the recursion of
+    // `Parser::add`.
+    let all = texts
+        .iter()
+        .map(|text| serde_json::from_str(text).map_err(|why| invalid(&why.to_string())));
     let all: Vec<Value> = all.collect::<Result<_, _>>()?;
     let mut parser = Parser::default();
     all.iter().try_for_each(|schema| parser.add(schema, "").map(drop))?;
     let Parser { mut types, defined, used, .. } = parser;
-    for (at, name, space) in used {
-        // Java also finds a type without a namespace from within one.
-        let found = [space, ""].into_iter().find_map(|it| defined.get(&qualified(name, it)));
+    for NameUse { at, name, space } in used {
+        // Like Java's Avro library, a name that its enclosing namespace lacks is also looked up
+        // without a namespace.
+        let found = [space, ""].into_iter().find_map(|space| defined.get(&qualified(name, space)));
         types[at] = Type::Named(*found.ok_or_else(|| invalid(&format!("it has no type {name}")))?);
     }
     Ok(Schema { types })
 }
 
 impl<'a> Parser<'a> {
-    /// Adds a type with those in it, and returns its place.
+    /// Adds a type and the types nested in it to `types`, and returns its index.
     fn add(&mut self, schema: &'a Value, space: &'a str) -> Result<usize, String> {
         self.parts += usize::from(!schema.is_string());
         if self.parts > PAGE_SCHEMA_PARTS_MAX || space.len() > NAMESPACE_BYTES_MAX {
@@ -88,9 +104,9 @@ impl<'a> Parser<'a> {
         self.types.push(Type::Null);
         self.types[at] = match schema.get("type").unwrap_or(schema) {
             Value::String(kind) => self.of_kind(at, kind, schema, space)?,
-            Value::Array(all) => {
-                Type::Union(all.iter().map(|it| self.add(it, space)).collect::<Result<_, _>>()?)
-            }
+            Value::Array(all) => Type::Union(
+                all.iter().map(|branch| self.add(branch, space)).collect::<Result<_, _>>()?,
+            ),
             inner if inner.get("type").is_some() => {
                 self.types.pop();
                 return self.add(inner, space);
@@ -126,7 +142,7 @@ impl<'a> Parser<'a> {
             }
             ("enum", true) => {
                 self.define(at, schema, space)?;
-                let symbols = list("symbols")?.iter().map(|it| name(it).map(String::from));
+                let symbols = list("symbols")?.iter().map(|symbol| name(symbol).map(String::from));
                 Type::Enum(symbols.collect::<Result<_, _>>()?)
             }
             ("record" | "error", true) => {
@@ -137,7 +153,7 @@ impl<'a> Parser<'a> {
                 Type::Record(fields.collect::<Result<_, String>>()?)
             }
             _ => {
-                self.used.push((at, kind, space));
+                self.used.push(NameUse { at, name: kind, space });
                 Type::Null
             }
         })
@@ -147,11 +163,11 @@ impl<'a> Parser<'a> {
     fn define(&mut self, at: usize, schema: &'a Value, space: &'a str) -> Result<&'a str, String> {
         let name = qualified(name(&schema["name"])?, schema["namespace"].as_str().unwrap_or(space));
         self.defined.entry(name).or_insert(at);
-        Ok(name.0)
+        Ok(name.namespace)
     }
 }
 
-/// `size` is that of a `fixed`.
+/// Reads the logical type of a `bytes` or a `fixed`. `size` is only given for a `fixed`.
 fn meaning(schema: &Value, size: Option<u64>) -> Meaning {
     match (schema["logicalType"].as_str(), size) {
         (Some("decimal"), _) => {
@@ -175,7 +191,8 @@ fn name(value: &Value) -> Result<&str, String> {
 }
 
 fn qualified<'a>(name: &'a str, space: &'a str) -> Name<'a> {
-    name.rsplit_once('.').unwrap_or((space, name))
+    let (namespace, local) = name.rsplit_once('.').unwrap_or((space, name));
+    Name { namespace, local }
 }
 
 fn invalid(why: &str) -> String {

@@ -35,7 +35,7 @@ export const groups = (_, signal) => [
   ...polledTable(GROUPS, "groups", {}, signal),
 ];
 
-/** Leads to the record that the group reads next. */
+/** Shows a committed offset as a link to the record that the group reads next. */
 function committed({ topic, partition, committed: offset }) {
   return offset == null
     ? UNKNOWN

@@ -34,7 +34,7 @@ export function nodeProblem({ rows }) {
   return row && `the numbers of node ${row.node} are missing: ${row.problem}`;
 }
 
-/** A table of who uses the disk of the node that serves the page, and a function to fill it. */
+/** Returns a table of this node's disk traffic by kind of work, and a function to fill it. */
 function diskUsers() {
   const [state, rates] = [muted(), diskRates()];
   const columns = [

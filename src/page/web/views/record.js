@@ -44,11 +44,12 @@ function part(title, field, tools) {
   const text = h("pre", { tabindex: 0 });
   const { id, format, json, problem } = field.schema ?? {};
   const names = Object.keys(FORMATS).filter((name) => FITS[name]?.(field) ?? true);
-  const buttons = [...(json ? [format] : []), ...names].map((it) => button(it, () => choose(it)));
+  const choices = [...(json ? [format] : []), ...names];
+  const buttons = choices.map((choice) => button(choice, () => choose(choice)));
   const note = h("p", { class: "note" });
 
   function choose(name) {
-    for (const it of buttons) it.ariaPressed = it.textContent === name;
+    for (const each of buttons) each.ariaPressed = each.textContent === name;
     const source = name === format ? json : field;
     text.className = name === format ? "decoded" : name.toLowerCase();
     say(text, (FORMATS[name] ?? asJson)(source));

@@ -9,11 +9,11 @@ import { PAGE_RECORDS, Search } from "../search.js";
 import { scroller } from "../table.js";
 import { openRecord, preview, previewKey } from "./record.js";
 
-/** A search rests after this time, so that a forgotten one doesn't read a terabyte. */
+/** A search pauses after this time, so that a forgotten one doesn't read a terabyte. */
 const SEARCH_MS = 15_000;
-/** How long the live view reads what has come since its last look. */
+/** How long each refresh of the live view may spend on reading new records. */
 const TAIL_MS = 1000;
-/** Beyond this number, the first rows make room for new ones. */
+/** The most rows in the table of records. Beyond it, the earliest rows are removed. */
 const ROWS_MAX = 1000;
 const STARTS = { newest: "Newest", live: "Live", oldest: "Oldest", offset: "Offset", time: "Time" };
 const SHOWN = { "": "Committed", all: "Also open and aborted" };
@@ -45,7 +45,8 @@ function searchForm(query, search) {
   );
 
   function adapt() {
-    for (const it of [offset, moment]) it.disabled = it.parentNode.hidden = from.value !== it.name;
+    for (const input of [offset, moment])
+      input.disabled = input.parentNode.hidden = from.value !== input.name;
     until.disabled = until.parentNode.hidden = from.value === "live";
   }
 
@@ -79,7 +80,7 @@ const wanted = (query) => ({
 });
 const millis = (local) => (local ? new Date(local).getTime() : "");
 
-/** Which records count at all. */
+/** The part of a query that says which range of a topic is searched. */
 const scope = ({ topic, show = "", from, time, until }) => ({
   topic,
   show,
@@ -119,7 +120,7 @@ async function findPage(search, query, signal, millis, take, tell) {
 function row(record, open) {
   return h(
     "tr",
-    // The button is for keyboards. Its click arrives here too.
+    // The row has a button for keyboard users, whose click also reaches this handler.
     {
       click: ({ target }) =>
         (target.matches("button") || getSelection().isCollapsed) && open(record),
@@ -162,8 +163,8 @@ function listing(topic, signal, ...controls) {
 
   async function save() {
     const lines = [];
-    const listed = Array.from(body.children, (it) => places.get(it));
-    for (const it of inWrittenOrder(listed)) lines.push(await jsonLine(topic, it, signal));
+    const listed = Array.from(body.children, (row) => places.get(row));
+    for (const place of inWrittenOrder(listed)) lines.push(await jsonLine(topic, place, signal));
     download(`${topic}.jsonl`, lines);
   }
 

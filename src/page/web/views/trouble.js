@@ -1,4 +1,4 @@
-// Says what is wrong, above every view.
+// Shows warnings about the cluster's nodes and stalled consumers above every view.
 
 import { get, poll } from "../api.js";
 import { h, link, patch } from "../dom.js";
@@ -14,7 +14,7 @@ const line = (mood, ...words) => h("p", { class: `alert ${mood}` }, ...words);
 const named = (nodes) =>
   nodes.length === 1 ? `Node ${nodes} is` : `Nodes ${nodes.join(", ")} are`;
 
-/** `before` is the last answer. A journal is without a leader for a moment in each election. */
+/** The warnings about nodes. `before`, the previous answer, is used to hide brief elections. */
 function ofNodes({ nodes, down, full, bucket, journals, leaderless, filling, racks }, before) {
   const isLost = 2 * down.length >= nodes;
   const isStopped = leaderless > 0 && (isLost || before?.leaderless > 0);
@@ -47,9 +47,9 @@ function ofNodes({ nodes, down, full, bucket, journals, leaderless, filling, rac
 export const transactionLink = (id) =>
   link(id ? `transaction ${visible(id)}` : "a transaction", "transactions");
 
-const unread = (places) => sum(places, (it) => it.lag ?? it.end - it.next);
+const unread = (places) => sum(places, (place) => place.lag ?? place.end - place.next);
 
-/** The places of one group, which are all stuck or all held. */
+/** The warning for one group's partitions, which are all stalled or all wait for transactions. */
 function ofGroup(places) {
   const [{ group: name, topic, partition, next: offset, isHeld, isDue, holder }] = places;
   const group = ["Group ", link(visible(name), "group", { group: name })];
@@ -81,7 +81,7 @@ function ofGroups(places) {
   return worst.length ? [...lines, line("warn", `So do ${count(worst.length)} more.`)] : lines;
 }
 
-/** Silence would say that all is well. */
+/** The warning for a check that has failed. Without it, the web UI would suggest all is well. */
 const unknown = (what, error) => [line("warn", sentence(`${what} is unknown: ${error.message}`))];
 
 export function trouble(signal) {
