@@ -13,7 +13,9 @@ pub(super) const NODE_ALPN: &[u8] = b"hutong-peer";
 /// that resists quantum computers leads.
 pub fn provider() -> Arc<CryptoProvider> {
     let mut provider = default_provider();
-    provider.cipher_suites.sort_by_key(|it| it.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
+    provider
+        .cipher_suites
+        .sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
     provider.kx_groups =
         vec![kx_group::X25519MLKEM768, kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];
     Arc::new(provider)

@@ -31,12 +31,12 @@ type Verifier = Arc<dyn ClientCertVerifier>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Expiry {
     pub file: String,
-    /// In Unix seconds. A chain ends with its first certificate that ends, and a list of CAs with
-    /// its last one.
+    /// The time of expiry in Unix seconds. A chain expires with the first of its certificates, and
+    /// a list of CAs with the last.
     pub not_after: i64,
 }
 
-/// What a listener offers to its clients.
+/// The TLS configuration that a listener offers to its clients.
 #[derive(Clone, Debug)]
 pub(crate) struct ForClients {
     pub config: Arc<ServerConfig>,
@@ -54,7 +54,7 @@ pub(crate) struct ForNodes {
     pub dials: ClientTls,
 }
 
-/// Everything that was made of one reading of the files.
+/// The TLS configurations that were built from one reading of a node's certificate files.
 #[derive(Debug, Default)]
 pub(crate) struct Certificates {
     pub files: Files,
@@ -66,9 +66,10 @@ pub(crate) struct Certificates {
 
 /// The certificate, key and CA of each listener with TLS, and of the node.
 fn paths(settings: &Settings) -> impl Iterator<Item = (&PathBuf, &PathBuf, Option<&PathBuf>)> {
-    let listeners = settings.listeners.iter().filter_map(|it| it.tls.as_ref());
-    let of_node = settings.peer_files.iter().map(|it| (&it.certificate, &it.key, Some(&it.ca)));
-    listeners.map(|it| (&it.certificate, &it.key, it.ca.as_ref())).chain(of_node)
+    let listeners = settings.listeners.iter().filter_map(|listener| listener.tls.as_ref());
+    let of_node =
+        settings.peer_files.iter().map(|files| (&files.certificate, &files.key, Some(&files.ca)));
+    listeners.map(|tls| (&tls.certificate, &tls.key, tls.ca.as_ref())).chain(of_node)
 }
 
 /// Reads all files that the settings name.
@@ -95,7 +96,10 @@ impl Certificates {
             of_clients.extend(chains.clone());
             listeners.push(Some(for_clients(tls, listener.protocol.has_sasl(), chains, &files)?));
         }
-        let nodes = settings.peer_files.as_ref().map(|it| for_nodes(it, of_clients, &files));
+        let nodes = settings
+            .peer_files
+            .as_ref()
+            .map(|peer_files| for_nodes(peer_files, of_clients, &files));
         let (nodes, expiries) = (nodes.transpose()?, expiries(settings, &files)?);
         Ok(Certificates { files, listeners, nodes, expiries })
     }
@@ -155,11 +159,14 @@ fn for_clients(
 }
 
 fn for_nodes(peer: &PeerFiles, of_clients: Vec<Clients>, files: &Files) -> Result<ForNodes> {
-    let (chain, key, ca) = (&files[&peer.certificate], &files[&peer.key], &files[&peer.ca]);
+    let chain = &files[&peer.certificate];
+    let key = &files[&peer.key];
+    let ca = &files[&peer.ca];
     let Identity { own, signs } = chain.with_key(key)?;
     let verifier = Clients::new(ca.trusted()?, ClientAuth::Required)?;
     let verifier = verifier.demanding(Some(Demand::NoClient(of_clients)));
-    // Other nodes will check this certificate in both roles. Its times and hosts are left out here.
+    // Other nodes will check this certificate both as a server's and as a client's, so it is
+    // checked in both roles here. Its validity period and host names aren't checked.
     let seconds = now().max(own.not_before).min(own.not_after).unsigned_abs();
     let at = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
     let (servers, any_host) = (Servers::new(ca.trusted()?, true)?, ServerName::try_from("node")?);
@@ -192,7 +199,9 @@ fn check_apart(of_clients: &Pem, of_nodes: &Pem) -> Result<()> {
 }
 
 fn expiries(settings: &Settings, files: &Files) -> Result<Vec<Expiry>> {
-    let ends = |path| anyhow::Ok(files[path].facts()?.into_iter().map(|it| it.not_after));
+    let ends = |path| {
+        anyhow::Ok(files[path].facts()?.into_iter().map(|certificate| certificate.not_after))
+    };
     let mut all = BTreeMap::new();
     for (chain, _, ca) in paths(settings) {
         all.insert(chain, ends(chain)?.min());

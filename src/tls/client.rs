@@ -23,7 +23,7 @@ use super::trusted::Trusted;
 use super::verifiers::Servers;
 use crate::sender::Sender;
 
-/// Whom a client trusts, and who it is.
+/// A TLS client's trusted CAs, its own certificate, and its options.
 #[derive(Clone, Debug, Default)]
 pub struct ClientSettings {
     /// The CAs to trust. `None` means those of the system.
@@ -87,9 +87,9 @@ impl ClientTls {
     pub fn with_key_exchange(&self, name: &str) -> Result<ClientTls> {
         let mut provider = Arc::unwrap_or_clone(provider());
         let names: Vec<_> =
-            provider.kx_groups.iter().map(|it| format!("{:?}", it.name())).collect();
+            provider.kx_groups.iter().map(|group| format!("{:?}", group.name())).collect();
         let chosen =
-            names.iter().position(|it| it.eq_ignore_ascii_case(name)).with_context(|| {
+            names.iter().position(|known| known.eq_ignore_ascii_case(name)).with_context(|| {
                 format!("there is no key exchange {name:?}: choose one of {}", names.join(", "))
             })?;
         provider.kx_groups = vec![provider.kx_groups[chosen]];
@@ -99,7 +99,8 @@ impl ClientTls {
         Ok(ClientTls::of(config, self.servers.clone()))
     }
 
-    /// The same settings, for connections that ask to be taken as those of a node.
+    /// Returns these settings with the ALPN name by which a connection identifies itself as coming
+    /// from a node.
     pub fn as_node(&self) -> ClientTls {
         let mut config = ClientConfig::clone(&self.config);
         config.alpn_protocols = vec![NODE_ALPN.to_vec()];
@@ -150,7 +151,8 @@ pub struct ClientStream {
 }
 
 impl ClientStream {
-    /// Connects. `patience` limits that, the handshake, and each later read and write.
+    /// Connects to a host. `timeout` limits the connect, the handshake, and each later read and
+    /// write.
     ///
     /// # Errors
     /// A sentence with the address. Its cause is an `io::Error`.
@@ -158,9 +160,9 @@ impl ClientStream {
         host: &str,
         port: u16,
         tls: Option<&ClientTls>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<ClientStream> {
-        let socket = connect(host, port, patience)
+        let socket = connect(host, port, timeout)
             .with_context(|| format!("can't reach {host}:{port}: does a node run there?"))?;
         match tls {
             Some(tls) => ClientStream::secure(socket, host, tls),
@@ -224,8 +226,8 @@ impl ClientStream {
         self.session.as_ref().is_some_and(Session::is_resumed)
     }
 
-    /// Fills the buffer before the deadline. That holds even for a peer that sends a byte now and
-    /// then. The socket keeps a shorter read timeout.
+    /// Fills the buffer, or fails at the deadline, even if the peer keeps sending single bytes.
+    /// Afterwards the socket keeps a shorter read timeout.
     pub fn read_until(&mut self, mut into: &mut [u8], deadline: Instant) -> io::Result<()> {
         let receive = |room: &mut [u8]| {
             let left = deadline.saturating_duration_since(Instant::now());
@@ -287,15 +289,16 @@ impl Write for ClientStream {
     }
 }
 
-/// Sends what `step` replies and gives it what arrives, until it has a result. The socket's read
-/// timeout counts for all steps together, so that single bytes can't prolong a handshake for ever.
+/// Drives a handshake on a blocking socket: passes the received bytes to `step` and sends its
+/// replies, until it has a result. The socket's read timeout applies to all steps together, so that
+/// single bytes can't prolong a handshake for ever.
 fn converse<T>(
     mut socket: &TcpStream,
     mut step: impl FnMut(&[u8], &mut Vec<u8>) -> io::Result<Option<T>>,
 ) -> io::Result<T> {
-    let (began, patience) = (Instant::now(), socket.read_timeout()?);
+    let (began, timeout) = (Instant::now(), socket.read_timeout()?);
     let (mut wire, mut received) = (vec![0; RECORD_BYTES_MAX], 0);
-    while patience.is_none_or(|patience| began.elapsed() < patience) {
+    while timeout.is_none_or(|timeout| began.elapsed() < timeout) {
         let mut reply = Vec::new();
         let result = step(&wire[..received], &mut reply);
         let sent = Sender(socket).write_all(&reply);
@@ -313,13 +316,13 @@ fn converse<T>(
     Err(ErrorKind::TimedOut.into())
 }
 
-fn connect(host: &str, port: u16, patience: Duration) -> io::Result<TcpStream> {
+fn connect(host: &str, port: u16, timeout: Duration) -> io::Result<TcpStream> {
     let mut problem = io::Error::other("the host has no address");
-    for place in (host, port).to_socket_addrs()? {
-        match TcpStream::connect_timeout(&place, patience) {
+    for address in (host, port).to_socket_addrs()? {
+        match TcpStream::connect_timeout(&address, timeout) {
             Ok(socket) => {
-                socket.set_read_timeout(Some(patience))?;
-                socket.set_write_timeout(Some(patience))?;
+                socket.set_read_timeout(Some(timeout))?;
+                socket.set_write_timeout(Some(timeout))?;
                 socket.set_nodelay(true)?;
                 return Ok(socket);
             }

@@ -1,4 +1,4 @@
-//! The way to another node, for threads that may block.
+//! Makes blocking connections to other nodes, for threads that may block.
 
 use std::fmt;
 use std::sync::Arc;
@@ -23,18 +23,18 @@ impl Dialer {
         Dialer(Arc::new(dial))
     }
 
-    /// Connects within `patience`.
+    /// Connects within `timeout`.
     ///
     /// # Errors
     /// A message that names the address.
-    pub fn dial(&self, host: &str, port: u16, patience: Duration) -> Result<ClientStream> {
-        (self.0)(host, port, patience)
+    pub fn dial(&self, host: &str, port: u16, timeout: Duration) -> Result<ClientStream> {
+        (self.0)(host, port, timeout)
     }
 }
 
 impl Default for Dialer {
     fn default() -> Dialer {
-        Dialer::new(|host, port, patience| ClientStream::connect(host, port, None, patience))
+        Dialer::new(|host, port, timeout| ClientStream::connect(host, port, None, timeout))
     }
 }
 

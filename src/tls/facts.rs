@@ -14,7 +14,7 @@ pub struct Facts {
     pub not_after: i64,
     /// The subject's common name, if there is no subjectAltName to name the hosts.
     pub only_host: Option<String>,
-    /// Whether its extended key usage allows that role.
+    /// Whether the certificate's extended key usage allows a server, or a client, to use it.
     pub is_for_servers: bool,
     pub is_for_clients: bool,
 }
@@ -23,7 +23,8 @@ impl Facts {
     /// Reads a certificate, unless it is damaged.
     pub fn of(der: Vec<u8>) -> Option<Facts> {
         let (_, certificate) = x509_parser::parse_x509_certificate(&der).ok()?;
-        let usage = certificate.extended_key_usage().map(|it| it.map(|it| it.value));
+        let usage =
+            certificate.extended_key_usage().map(|found| found.map(|extension| extension.value));
         let [is_for_servers, is_for_clients] = match usage {
             Ok(Some(usage)) => [usage.server_auth, usage.client_auth],
             Ok(None) => [true; 2],
@@ -38,7 +39,7 @@ impl Facts {
             key_info: certificate.public_key().raw.to_vec(),
             not_before: certificate.validity().not_before.timestamp(),
             not_after: certificate.validity().not_after.timestamp(),
-            only_host: name.and_then(|it| it.as_str().ok()).map(str::to_owned),
+            only_host: name.and_then(|name| name.as_str().ok()).map(str::to_owned),
             is_for_servers,
             is_for_clients,
             der: der.clone(),

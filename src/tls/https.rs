@@ -49,7 +49,7 @@ pub fn get(
     get_by(&agent_for(url, is_loopback, timeout), url, authorization, timeout)
 }
 
-/// Like [`get`], with a client that is kept.
+/// Like [`get`], but with an HTTP client that the caller keeps for further requests.
 pub fn get_by(
     agent: &Agent,
     url: &str,

@@ -129,7 +129,7 @@ fn of_certificate(error: &CertificateError) -> String {
     format!("its certificate {what}")
 }
 
-/// Makes `a` of `DnsName("a")`.
+/// Strips rustls's debug notation from a host name, so that `DnsName("a")` becomes `a`.
 fn bare(name: &str) -> &str {
     name.split_once('(').map_or(name, |(_, inner)| inner.trim_matches(['"', ')']))
 }

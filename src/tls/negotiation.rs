@@ -43,7 +43,8 @@ impl Negotiation {
 
     /// The session. Bytes behind the handshake are kept for its first read.
     pub fn finish(self) -> Session {
-        // A copy, so that an idle connection doesn't keep the room of the handshake.
+        // The remaining bytes are copied, so that an idle connection doesn't keep the handshake's
+        // large buffer.
         Session::new(self.tls, self.wire.as_slice().into())
     }
 

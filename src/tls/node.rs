@@ -28,7 +28,7 @@ struct Shared {
     /// Shards take the lock only when this number has changed.
     reloads: AtomicU64,
     reloads_failed: AtomicU64,
-    /// Wakes the thread that looks at the files.
+    /// Wakes the thread that checks the certificate files for changes.
     bell: OnceLock<flume::Sender<()>>,
 }
 
@@ -43,7 +43,7 @@ impl NodeTls {
         Ok(NodeTls(Arc::new(Shared { settings, current, ..Shared::default() })))
     }
 
-    /// Starts the thread that looks at the files, if there are any.
+    /// Starts the thread that checks the certificate files for changes, if there are any files.
     ///
     /// # Errors
     /// If the system refuses a thread.
@@ -59,10 +59,10 @@ impl NodeTls {
         Ok(())
     }
 
-    /// Makes that thread look at the files now.
+    /// Makes the watching thread check the certificate files now.
     pub fn reload(&self) {
         if let Some(bell) = self.0.bell.get() {
-            // A full channel means that a look is due already.
+            // A full channel means that a check is due already.
             let _ = bell.try_send(());
         }
     }
@@ -102,7 +102,9 @@ impl NodeTls {
     /// The name and the protocol of a listener.
     pub fn listener(&self, id: ListenerId) -> (&str, Protocol) {
         let listener = self.0.settings.listeners.get(usize::from(id.0));
-        listener.map_or(("PLAINTEXT", Protocol::Plaintext), |it| (&it.name, it.protocol))
+        listener.map_or(("PLAINTEXT", Protocol::Plaintext), |listener| {
+            (&listener.name, listener.protocol)
+        })
     }
 
     /// Whether a connection to this listener may begin with a handshake, of a client or a node.
@@ -132,10 +134,10 @@ impl NodeTls {
     /// Connects to other nodes as this node, for threads that may block.
     pub fn dialer(&self) -> Dialer {
         let tls = self.clone();
-        Dialer::new(move |host, port, patience| {
-            match ClientStream::connect(host, port, tls.dials().as_ref(), patience) {
-                Err(error) if error.downcast_ref().is_some_and(|it| tls.falls_back(it)) => {
-                    ClientStream::connect(host, port, None, patience)
+        Dialer::new(move |host, port, timeout| {
+            match ClientStream::connect(host, port, tls.dials().as_ref(), timeout) {
+                Err(error) if error.downcast_ref().is_some_and(|cause| tls.falls_back(cause)) => {
+                    ClientStream::connect(host, port, None, timeout)
                 }
                 result => result,
             }
@@ -145,7 +147,7 @@ impl NodeTls {
     /// Takes an accepted, blocking socket, if the other side counts as a node.
     ///
     /// # Errors
-    /// If it doesn't, or the connection fails.
+    /// Fails if the other side isn't accepted as a node, or the connection fails.
     pub fn accept_node(&self, socket: TcpStream, id: ListenerId) -> Result<ClientStream> {
         let mut first = [0];
         socket.peek(&mut first)?;

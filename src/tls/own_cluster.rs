@@ -1,4 +1,4 @@
-//! Whom a node trusts when it is a client of its own cluster, as its page is.
+//! The certificates that a node trusts when it is a client of its own cluster, as its web UI is.
 //!
 //! A node isn't told which CA has signed its listener's certificate, and it reaches itself by an
 //! address that the certificate needn't name. So it knows that certificate by its bytes.

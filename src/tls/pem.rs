@@ -55,7 +55,7 @@ impl Pem {
                  -importkeystore -srckeystore {origin} -destkeystore store.p12 -deststoretype \
                  PKCS12' and 'openssl pkcs12 -in store.p12 -nodes -out store.pem'"
             ),
-            // A sequence that begins with the version 3.
+            // A PKCS #12 file is an ASN.1 sequence that begins with the version 3.
             [0x30, 0x80, 2, 1, 3, ..]
             | [0x30, 0x82, _, _, 2, 1, 3, ..]
             | [0x30, 0x83, _, _, _, 2, 1, 3, ..] => bail!(
@@ -113,7 +113,7 @@ impl Pem {
         self.certificates_der()?.into_iter().map(|der| Facts::of(der).ok_or_else(damaged)).collect()
     }
 
-    /// The certificates, as those to trust.
+    /// Reads the certificates as a list of trusted CAs.
     pub(super) fn trusted(&self) -> Result<Trusted> {
         let mut roots = RootCertStore::empty();
         for der in self.certificates_der()? {
@@ -132,7 +132,9 @@ impl Pem {
         let signer = provider().key_provider.load_private_key(key.key()?);
         let signer = signer.map_err(|_| key.unusable_key())?;
         let public = signer.public_key().ok_or_else(|| key.unusable_key())?;
-        let Some(own) = rest.iter().find(|it| it.key_info == public.as_ref()).cloned() else {
+        let Some(own) =
+            rest.iter().find(|certificate| certificate.key_info == public.as_ref()).cloned()
+        else {
             bail!(
                 "the key in {} doesn't fit any certificate in {}: name the key that the \
                  certificate was made for",
@@ -142,8 +144,12 @@ impl Pem {
         };
         let (mut chain, mut next) = (Vec::new(), Some(own.clone()));
         while let Some(last) = next {
-            rest.retain(|it| it.der != last.der);
-            next = rest.iter().find(|it| it.subject == last.issuer).or(rest.first()).cloned();
+            rest.retain(|certificate| certificate.der != last.der);
+            next = rest
+                .iter()
+                .find(|certificate| certificate.subject == last.issuer)
+                .or(rest.first())
+                .cloned();
             chain.push(last.der.into());
         }
         Ok(Identity { own, signs: Arc::new(CertifiedKey::new(chain, signer)) })

@@ -1,11 +1,11 @@
 //! Finds where a record of TLS ends, and gives it to rustls.
 //!
-//! rustls gets one whole record at a time. So it holds no bytes that a caller would have to ask for
-//! without a sign from the socket, and the records that bring no data can be counted.
+//! rustls is given one whole TLS record at a time. So it never buffers data that the socket
+//! wouldn't signal as readable, and records without data can be counted.
 
 use rustls::{Connection, ContentType, Error, InvalidMessage, IoState};
 
-/// The type, the version and the length.
+/// The size of a TLS record's header, which has its type, version and length.
 pub(super) const HEADER_BYTES: usize = 5;
 /// The most plain text in a record.
 pub const PLAIN_BYTES_MAX: usize = 16 << 10;

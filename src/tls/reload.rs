@@ -1,6 +1,8 @@
-//! The thread that looks at a node's certificate files, and warns before certificates expire.
+//! The thread that checks a node's certificate files for changes, and warns before certificates
+//! expire.
 //!
-//! It compares contents. Times of files would miss a link that was turned to another file.
+//! The files' contents are compared, because their modification times would miss a link that now
+//! points to another file.
 
 use std::time::{Duration, Instant};
 
@@ -9,21 +11,23 @@ use super::mistakes::date;
 use super::node::NodeTls;
 
 /// How often the files are read.
-const LOOK_PERIOD: Duration = Duration::from_secs(2);
+const CHECK_PERIOD: Duration = Duration::from_secs(2);
 /// How often a warning is repeated while its cause lasts.
 const REMINDER_PERIOD: Duration = Duration::from_secs(3600);
 /// How long before a certificate's end the warnings begin.
 const WARNING_SECONDS: i64 = 30 * 24 * 3600;
 
-/// Looks at the files regularly, and whenever the bell rings. It never returns.
+/// Checks the certificate files regularly, and whenever `bell` receives a message. It never
+/// returns.
 pub fn watch(tls: &NodeTls, bell: &flume::Receiver<()>) {
     let (mut reminder, mut said) = (Instant::now(), None);
     loop {
         if Instant::now() >= reminder {
-            (reminder, said) = (Instant::now() + REMINDER_PERIOD, None);
+            reminder = Instant::now() + REMINDER_PERIOD;
+            said = None;
             tls.expiries().iter().for_each(warn_of);
         }
-        let is_asked = bell.recv_timeout(LOOK_PERIOD).is_ok();
+        let is_asked = bell.recv_timeout(CHECK_PERIOD).is_ok();
         let result = tls.replace().map_err(|error| format!("{error:#}"));
         match &result {
             Ok(true) => {

@@ -12,9 +12,9 @@ use hutong_protocol::security::secret::Secret;
 /// written stays as it is.
 ///
 /// # Errors
-/// It begins with something else that only a shell could replace.
+/// The path begins with something else that only a shell could replace.
 pub fn meant(path: &Path) -> Result<PathBuf, String> {
-    let first = path.iter().next().map(|it| it.to_string_lossy()).unwrap_or_default();
+    let first = path.iter().next().map(|component| component.to_string_lossy()).unwrap_or_default();
     if !first.starts_with(['~', '$']) || path.exists() {
         return Ok(path.to_owned());
     }

@@ -37,7 +37,7 @@ const NO_NODES: &str = "it asks for TLS between nodes, and this node has no --pe
 #[derive(Debug, Default)]
 pub struct ShardTls {
     pub node: NodeTls,
-    /// After how many reloads the configurations were made.
+    /// The node's count of certificate reloads at the time when these configurations were built.
     made_after: Option<u64>,
     listeners: Vec<Option<ForClients>>,
     nodes: Option<Arc<ServerConfig>>,
@@ -72,7 +72,8 @@ impl ShardTls {
             if !listener.asks_for_certificates
                 && let Ok(ticketer) = Ticketer::new()
             {
-                (config.ticketer, config.send_tls13_tickets) = (ticketer, 1);
+                config.ticketer = ticketer;
+                config.send_tls13_tickets = 1;
             }
         }
     }
@@ -82,17 +83,17 @@ impl ShardTls {
 #[derive(Default)]
 pub struct NameReader {
     acceptor: Acceptor,
-    /// All that it has got. The handshake must read it again.
+    /// All bytes that the reader has received. The handshake must read them again.
     pub bytes: Vec<u8>,
 }
 
-/// What a client has asked for.
+/// The kind of connection that a client's first TLS message asks for.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Asked {
-    /// This name, in lower case.
+    /// The client asks for this host name (SNI), here in lower case.
     Name(String),
     Nothing,
-    /// It doesn't begin a valid handshake. The handshake itself will say why.
+    /// The bytes don't begin a valid handshake. The handshake itself will report why.
     Nonsense,
 }
 
@@ -122,7 +123,7 @@ pub struct Handshake {
     clients: Option<ForClients>,
     nodes: Option<Arc<ServerConfig>>,
     first_message: Acceptor,
-    /// What `first_message` has got. The negotiation reads it again.
+    /// The bytes that `first_message` has received. The negotiation reads them again.
     first_bytes: Vec<u8>,
     /// Set once the first message is complete.
     negotiation: Option<Negotiation>,
@@ -136,18 +137,20 @@ impl Handshake {
         Handshake { clients, nodes, first_message, first_bytes, negotiation: None, is_node: false }
     }
 
-    /// Whether all work with public keys is done. That is so after the first step of TLS 1.3,
-    /// unless the key exchange has to be asked for again, or a certificate is still to come.
+    /// Whether the expensive public-key work of the handshake is done. That is so after the first
+    /// step of TLS 1.3, unless the key exchange must be repeated or a client certificate is still
+    /// to come.
     pub fn is_nearly_done(&self) -> bool {
         let Some(tls) = self.negotiation.as_ref().map(Negotiation::state) else { return false };
         !self.is_node
-            && self.clients.as_ref().is_some_and(|it| !it.asks_for_certificates)
+            && self.clients.as_ref().is_some_and(|clients| !clients.asks_for_certificates)
             && tls.protocol_version() == Some(ProtocolVersion::TLSv1_3)
             && tls.negotiated_key_exchange_group().is_some()
     }
 
-    /// Takes received bytes, and appends the reply to `reply`. That must also be sent after an
-    /// error, since it then holds the alert. The last step returns who is there.
+    /// Takes received bytes, and appends the reply to `reply`. The reply must also be sent after an
+    /// error, since it then holds the alert. The last step returns the session and the peer's
+    /// identity.
     pub fn step(
         &mut self,
         mut wire: &[u8],
@@ -165,14 +168,17 @@ impl Handshake {
         if let Some(negotiation) = &mut self.negotiation {
             negotiation.step(&[&std::mem::take(&mut self.first_bytes), wire].concat(), reply)?;
         }
-        let Some(negotiation) = self.negotiation.take_if(|it| it.is_done()) else {
+        let Some(negotiation) = self.negotiation.take_if(|negotiation| negotiation.is_done())
+        else {
             return Ok(None);
         };
         let certificate = negotiation.state().peer_certificates().and_then(<[_]>::first);
-        let mapping = self.clients.as_ref().and_then(|it| it.mapping.as_ref());
+        let mapping = self.clients.as_ref().and_then(|clients| clients.mapping.as_ref());
         let peer = match (certificate, mapping) {
             (Some(_), _) if self.is_node => TlsPeer::Node,
-            (Some(it), Some(rules)) => TlsPeer::User(user_of(it, rules).map_err(mistake)?),
+            (Some(certificate), Some(rules)) => {
+                TlsPeer::User(user_of(certificate, rules).map_err(mistake)?)
+            }
             _ => TlsPeer::Anonymous,
         };
         Ok(Some((negotiation.finish(), peer)))
@@ -185,12 +191,14 @@ impl Handshake {
             explained(error)
         });
         let Some(first) = first? else { return Ok(None) };
-        self.is_node =
-            first.client_hello().alpn().is_some_and(|mut it| it.any(|it| it == NODE_ALPN));
+        self.is_node = first
+            .client_hello()
+            .alpn()
+            .is_some_and(|mut names| names.any(|name| name == NODE_ALPN));
         // These two refusals have no alert, like those of a node that knows no TLS.
         let config = match self.is_node {
             true => self.nodes.as_ref().ok_or(NO_NODES),
-            false => self.clients.as_ref().map(|it| &it.config).ok_or(TLS_ON_PLAIN),
+            false => self.clients.as_ref().map(|clients| &clients.config).ok_or(TLS_ON_PLAIN),
         };
         let tls = ServerConnection::new(config.map_err(mistake)?.clone());
         Ok(Some(Negotiation::new(tls.map_err(explained)?.into())))

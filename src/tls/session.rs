@@ -15,13 +15,14 @@ use hutong_protocol::limits::{
 
 /// The most bytes of records that one read receives.
 const RECEIVE_BYTES: usize = 4 << 20;
-/// The most plain text that one write seals.
+/// The most bytes of plain text that one write encrypts.
 const SEAL_BYTES: usize = 256 << 10;
 const KEY_IS_WORN: &str = "its key has sealed as many records as is safe, and TLS 1.2 can't \
     change keys: connect again, or use TLS 1.3";
 
 thread_local! {
-    /// Where all sessions of a thread receive their records. It grows to the largest read.
+    /// The buffer into which all TLS sessions of a thread receive their records. It grows to the
+    /// largest read.
     static WIRE: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
@@ -33,17 +34,18 @@ pub struct Session {
     unopened: Vec<u8>,
     /// Plain text for which the last read had no room.
     unread: VecDeque<u8>,
-    /// Once a record was wrong, nothing behind it is trusted.
+    /// The error of the first invalid TLS record. Nothing that follows that record is trusted.
     failure: Option<Box<Error>>,
     /// How many records of the current read have brought no data.
     records_without_data: usize,
     unsent: usize,
-    /// How many plain bytes this side's key has sealed, and after how many it is changed.
+    /// How many bytes this side's current key has encrypted. The key is changed when they reach a
+    /// limit.
     key_bytes: u64,
     pub(super) key_bytes_max: u64,
     /// Whether the other side has said that it sends no more.
     has_ended: bool,
-    /// Whether this side's last record is sealed.
+    /// Whether this side has written its `close_notify` alert.
     is_closed: bool,
 }
 
@@ -74,13 +76,14 @@ impl Session {
         Some(format!("{suite:?} with {:?}", self.tls.negotiated_key_exchange_group()?.name()))
     }
 
-    /// How many sealed bytes of [`Session::write`] wait for [`Session::send`].
+    /// How many encrypted bytes from [`Session::write`] are waiting for [`Session::send`].
     pub fn unsent(&self) -> usize {
         self.unsent
     }
 
-    /// Reads plain text, and calls `receive` until there is some. Zero bytes mean the end. Many
-    /// clients close without a word, so that is no error: frames show whether something is missing.
+    /// Reads plain text, and calls `receive` until there is some. Zero bytes mean the end of the
+    /// connection. Many clients close without a `close_notify`, so that is no error: Kafka's
+    /// framing shows whether something is missing.
     ///
     /// If `into` has at least [`RECORD_BYTES_MAX`], no received plain text is held back.
     pub fn read(
@@ -106,7 +109,8 @@ impl Session {
         Ok(read)
     }
 
-    /// Receives no more bytes than `into` has, where any record fits. So all their plain text does.
+    /// Receives TLS records and decrypts them into `into`. It receives no more bytes than `into`
+    /// has room for, so all their plain text fits.
     fn fill(
         &mut self,
         into: &mut [u8],
@@ -141,7 +145,8 @@ impl Session {
                 Ok(used) => self.unopened = [&wire[used..end], &self.unopened[kept..]].concat(),
                 Err(error) => self.failure = Some(Box::new(error)),
             }
-            // The records before a wrong one count, as they would have in an earlier read.
+            // The data of the valid TLS records before an invalid one is still returned, as it
+            // would have been if it had arrived earlier.
             if filled > 0 {
                 return Ok(filled);
             }
@@ -151,23 +156,26 @@ impl Session {
         Err(explained(error))
     }
 
-    /// Opens the whole records of `wire`, joins their data in `into`, and counts it in `filled`.
-    /// Returns how many bytes the records had.
+    /// Decrypts the complete TLS records in `wire`, appends their data to `into`, and adds its size
+    /// to `filled`. Returns how many bytes of `wire` were used.
     fn open(&mut self, wire: &[u8], into: &mut [u8], filled: &mut usize) -> Result<usize, Error> {
         let mut used = 0;
-        // Whatever follows the other side's last word doesn't count.
+        // Any bytes after the other side's `close_notify` are ignored.
         while !self.has_ended
             && let Some(bytes) = whole_record(&wire[used..])?
         {
-            // rustls would answer a renegotiation with a warning, which no reader sends.
+            // A renegotiation is refused here. rustls would answer it with a warning, but the
+            // reading side never sends anything.
             if let got_type @ ContentType::Handshake = wire[used].into() {
                 return Err(Error::InappropriateMessage { expect_types: Vec::new(), got_type });
             }
             self.has_ended = hand_over(&mut self.tls, &wire[used..used + bytes])?.peer_has_closed();
-            // The only error says that there is no plain text.
+            // The only possible error of this read means that there is no plain text.
             let plain = self.tls.reader().read(&mut into[*filled..]).unwrap_or(0);
-            (used, *filled) = (used + bytes, *filled + plain);
-            // rustls only counts key updates in a row, and an empty record begins a new row.
+            used += bytes;
+            *filled += plain;
+            // TLS records without data are counted here, because rustls only limits consecutive key
+            // updates, and an empty record resets its count.
             self.records_without_data += usize::from(plain == 0 && !self.has_ended);
             let earned = *filled / TLS_DATA_BYTES_PER_KEY_MIN;
             if self.records_without_data > TLS_KEY_UPDATES_IN_A_READ_MAX + earned {
@@ -177,8 +185,8 @@ impl Session {
         Ok(used)
     }
 
-    /// Seals the first bytes of `pieces` into records, which wait for [`Session::send`]. Returns
-    /// how many bytes it has taken.
+    /// Encrypts the first bytes of `pieces` into TLS records, which wait for [`Session::send`].
+    /// Returns how many bytes it has taken.
     pub fn write(&mut self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
         if self.is_closed {
             return Err(ErrorKind::BrokenPipe.into());
@@ -201,12 +209,13 @@ impl Session {
         Ok(taken)
     }
 
-    /// No record waits in rustls, so this only asks for its state.
+    /// Asks rustls how many encrypted bytes wait to be sent. This processes no input, since no
+    /// received record is ever left in rustls.
     fn count_unsent(&mut self) -> io::Result<usize> {
         Ok(self.tls.process_new_packets().map_err(explained)?.tls_bytes_to_write())
     }
 
-    /// Writes all sealed bytes. After an error, the rest of them still wait.
+    /// Writes all encrypted bytes to `to`. After an error, the unwritten ones stay queued.
     pub fn send(&mut self, to: &mut dyn Write) -> io::Result<()> {
         while self.tls.wants_write() {
             match self.tls.write_tls(to)? {
@@ -217,8 +226,8 @@ impl Session {
         Ok(())
     }
 
-    /// Seals the record that says that this side sends no more. After a mistake of the other side,
-    /// the alert of rustls takes its place, if there is one.
+    /// Queues the `close_notify` alert, which says that this side sends no more. After a protocol
+    /// error of the other side, rustls's own alert is sent instead, if there is one.
     pub fn close(&mut self) {
         if !std::mem::replace(&mut self.is_closed, true) && self.failure.is_none() {
             self.tls.send_close_notify();

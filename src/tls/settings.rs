@@ -8,7 +8,7 @@ use hutong_protocol::security::names::{PeerSecurity, Protocol};
 /// The TLS of a node. The default is a node without any.
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
-    /// In the order of their ids.
+    /// The node's listeners, in the order of their ids.
     pub listeners: Vec<Listener>,
     pub peers: PeerSecurity,
     /// `None` if `peers` is off.

@@ -1,8 +1,8 @@
 //! The contents of a trust file. Each certificate in it is trusted as a CA, and as itself.
 //!
-//! The second matters for `openssl req -x509`, which marks its certificates as CAs. rustls refuses
-//! those at the end of a chain, while Java and OpenSSL take them if they are in the trust file.
-//! Such a certificate is known by its bytes, so there is no chain to check.
+//! Trusting a certificate as itself matters for `openssl req -x509`, which marks its certificates
+//! as CAs. rustls refuses those at the end of a chain, while Java and OpenSSL take them if they are
+//! in the trust file. Such a certificate is known by its bytes, so there is no chain to check.
 
 use std::time::Duration;
 
@@ -16,13 +16,14 @@ use super::facts::Facts;
 /// The certificates that one side trusts.
 pub(crate) struct Trusted {
     pub roots: RootCertStore,
-    /// Those that count as themselves, too. The system's CAs don't.
+    /// The certificates that are also trusted directly, when a peer presents exactly their bytes.
+    /// The system's CAs aren't among them.
     pub listed: Vec<Facts>,
 }
 
 /// The entry of exactly this certificate.
 pub fn find<'a>(listed: &'a [Facts], certificate: &[u8]) -> Option<&'a Facts> {
-    listed.iter().find(|it| it.der == certificate)
+    listed.iter().find(|listed| listed.der == certificate)
 }
 
 /// Checks that a listed certificate is valid for a client.

@@ -31,7 +31,8 @@ pub(crate) struct Servers {
     last_passed: Mutex<Option<Shown>>,
 }
 
-/// All that the check of a chain depends on. The time is in whole seconds.
+/// The certificates, the host name and the time in whole seconds: all inputs of the check of a
+/// chain.
 type Shown = (Vec<Vec<u8>>, ServerName<'static>, UnixTime);
 
 impl Servers {
@@ -58,7 +59,7 @@ impl ServerCertVerifier for Servers {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let whole_chain = std::iter::once(certificate).chain(chain).map(|it| it.to_vec());
+        let whole_chain = std::iter::once(certificate).chain(chain).map(|der| der.to_vec());
         let shown = Some((whole_chain.collect(), host.to_owned(), now));
         let last_passed = || self.last_passed.lock().unwrap_or_else(PoisonError::into_inner);
         if self.known.as_deref() != Some(&certificate[..]) && *last_passed() != shown {
@@ -68,7 +69,8 @@ impl ServerCertVerifier for Servers {
                 (chained, _) => chained.map(drop),
             };
             match checked {
-                // rustls looks at the host last, so everything else was right.
+                // rustls checks the host name last, so this error means that everything else about
+                // the certificate is valid.
                 Err(Error::InvalidCertificate(
                     CertificateError::NotValidForName
                     | CertificateError::NotValidForNameContext { .. },
@@ -129,16 +131,16 @@ impl Clients {
         Ok(Clients { chains, listed: trusted.listed, demand: None })
     }
 
-    /// Also asks this of a certificate.
+    /// Adds a further condition that a client's certificate must meet.
     pub(crate) fn demanding(self, demand: Option<Demand>) -> Clients {
         Clients { demand, ..self }
     }
 }
 
-/// What [`Clients`] may ask.
+/// The conditions that [`Clients`] can put on a client's certificate.
 #[derive(Clone, Debug)]
 pub enum Demand {
-    /// These rules must make a user's name of the subject.
+    /// These mapping rules must turn the certificate's subject into a user name.
     Name(Arc<MappingRules>),
     /// No listener may take the certificate as that of a client. The clients' CA may stand anywhere
     /// below the nodes' CA, which their files alone don't show.
@@ -165,7 +167,7 @@ impl ClientCertVerifier for Clients {
             Some(Demand::Name(rules)) => user_of(certificate, rules).err(),
             Some(Demand::NoClient(listeners)) => listeners
                 .iter()
-                .any(|it| it.verify_client_cert(certificate, chain, now).is_ok())
+                .any(|verifier| verifier.verify_client_cert(certificate, chain, now).is_ok())
                 .then(|| "it is valid for a client, too; give the nodes a CA of their own".into()),
         };
         let Some(why) = refusal else { return Ok(ClientCertVerified::assertion()) };
@@ -214,7 +216,9 @@ mod tests {
     #[test]
     fn a_passed_check_counts_for_no_other_certificate_host_or_time() {
         let make = || rcgen::generate_simple_self_signed(["here".into()]).unwrap().cert;
-        let (trusted, foreign, mut roots) = (make(), make(), RootCertStore::empty());
+        let trusted = make();
+        let foreign = make();
+        let mut roots = RootCertStore::empty();
         roots.add(trusted.der().clone()).unwrap();
         let servers = Servers::new(Trusted { roots, listed: Vec::new() }, false).unwrap();
         let passes = |(certificate, host, at): (&rcgen::Certificate, &str, UnixTime)| {

@@ -48,9 +48,12 @@ fn data_right_behind_the_handshake_is_read_first() {
 
 #[test]
 fn messages_and_tickets_may_come_in_tiny_records_and_byte_by_byte() {
-    for (suite, is_server) in both_versions().into_iter().flat_map(|it| [(it, true), (it, false)]) {
+    for (suite, is_server) in
+        both_versions().into_iter().flat_map(|suite| [(suite, true), (suite, false)])
+    {
         let mut configs = Configs::of(suite);
-        (configs.client.max_fragment_size, configs.server.max_fragment_size) = (Some(32), Some(32));
+        configs.client.max_fragment_size = Some(32);
+        configs.server.max_fragment_size = Some(32);
         for resumes in [false, true] {
             let (mut session, mut other) = configs.connect(is_server, 1, &[]);
             assert_eq!(session.is_resumed(), resumes, "{suite:?}");

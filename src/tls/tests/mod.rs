@@ -107,7 +107,8 @@ fn suites() -> Vec<SupportedCipherSuite> {
 
 /// The first suite of TLS 1.3, and the first of TLS 1.2.
 fn both_versions() -> [SupportedCipherSuite; 2] {
-    [true, false].map(|new| suites().into_iter().find(|it| it.tls13().is_some() == new).unwrap())
+    [true, false]
+        .map(|new| suites().into_iter().find(|suite| suite.tls13().is_some() == new).unwrap())
 }
 
 /// The other side.
@@ -134,7 +135,7 @@ impl Other {
         while !wire.is_empty() {
             assert!(self.0.read_tls(&mut wire).unwrap() > 0, "bytes follow the last record");
             self.0.process_new_packets()?;
-            // It ends with `WouldBlock`.
+            // The read always ends with `WouldBlock`, so its error is ignored.
             let _ = self.0.reader().read_to_end(&mut plain);
         }
         Ok(plain)

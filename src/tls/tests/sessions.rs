@@ -25,14 +25,16 @@ fn records(mut wire: &[u8]) -> Vec<&[u8]> {
 #[test]
 fn data_passes_with_each_suite_however_it_is_cut() {
     let sizes = [1, 16_383, 16_384, 16_385, 5, 70_000];
-    for (suite, is_server) in suites().into_iter().flat_map(|it| [(it, true), (it, false)]) {
+    for (suite, is_server) in suites().into_iter().flat_map(|suite| [(suite, true), (suite, false)])
+    {
         let (mut session, mut other) = Configs::of(suite).connect(is_server, 1000, &[]);
         for piece in [3, 1460, 16_406, 1 << 20] {
             for room in [7, RECORD_BYTES_MAX - 1, RECORD_BYTES_MAX, 256 << 10] {
                 assert_eq!(other.receive(&send(&mut session, &pattern(room))), Ok(pattern(room)));
                 let sizes = &sizes[..if piece < 10 { 2 } else { sizes.len() }];
-                let wire: Vec<u8> = sizes.iter().flat_map(|it| other.send(&pattern(*it))).collect();
-                let expected = (sizes.iter().flat_map(|it| pattern(*it)).collect(), End::Waits);
+                let wire: Vec<u8> =
+                    sizes.iter().flat_map(|size| other.send(&pattern(*size))).collect();
+                let expected = (sizes.iter().flat_map(|size| pattern(*size)).collect(), End::Waits);
                 let read = receive_in(&mut session, &wire, piece, room);
                 assert!(read == expected, "{suite:?}, {piece} bytes at a time into {room}");
             }
@@ -111,7 +113,8 @@ fn a_side_that_asks_for_keys_and_never_reads_is_owed_one_answer() {
 #[test]
 fn both_sides_change_their_keys_long_before_java_would_ask() {
     const { assert!(TLS_SENT_BYTES_PER_KEY_MAX <= (128 << 30) / 4) };
-    for (suite, is_server) in suites().into_iter().flat_map(|it| [(it, true), (it, false)]) {
+    for (suite, is_server) in suites().into_iter().flat_map(|suite| [(suite, true), (suite, false)])
+    {
         let (mut session, mut other) = Configs::of(suite).connect(is_server, 1000, &[]);
         session.key_bytes_max = 1000;
         let wire: Vec<u8> = (0..35).flat_map(|_| send(&mut session, &[7; 100])).collect();
@@ -141,15 +144,18 @@ fn one_read_brings_few_new_keys_unless_they_are_used() {
     }
 }
 
-/// The same suite, whose keys may only seal ten records.
+/// Returns a copy of a cipher suite whose keys may only encrypt ten records.
 fn short_lived(suite: SupportedCipherSuite) -> SupportedCipherSuite {
-    let common = |it: &CipherSuiteCommon| CipherSuiteCommon { confidentiality_limit: 10, ..*it };
+    let common =
+        |usual: &CipherSuiteCommon| CipherSuiteCommon { confidentiality_limit: 10, ..*usual };
     match suite {
-        SupportedCipherSuite::Tls13(it) => {
-            (&*Box::leak(Box::new(Tls13CipherSuite { common: common(&it.common), ..*it }))).into()
+        SupportedCipherSuite::Tls13(suite) => {
+            (&*Box::leak(Box::new(Tls13CipherSuite { common: common(&suite.common), ..*suite })))
+                .into()
         }
-        SupportedCipherSuite::Tls12(it) => {
-            (&*Box::leak(Box::new(Tls12CipherSuite { common: common(&it.common), ..*it }))).into()
+        SupportedCipherSuite::Tls12(suite) => {
+            (&*Box::leak(Box::new(Tls12CipherSuite { common: common(&suite.common), ..*suite })))
+                .into()
         }
     }
 }
@@ -298,7 +304,7 @@ proptest::proptest! {
     fn no_record_of_tls_itself_is_taken_for_data(
         records in vec((20..23_u8, vec(select(&[0_u8, 1, 2, 4, 24, 90][..]), 0..8)), 1..4),
     ) {
-        let records: Vec<_> = records.iter().map(|(kind, it)| ((*kind).into(), &it[..])).collect();
+        let records: Vec<_> = records.iter().map(|(kind, bytes)| ((*kind).into(), &bytes[..])).collect();
         let said = outcome(&records);
         assert!(said == "data Waits" || !said.ends_with(" Waits"), "{said:?}");
     }
