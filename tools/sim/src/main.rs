@@ -89,7 +89,9 @@ fn run_all(arguments: Arguments) -> ExitCode {
     survive_panics(work.clone());
     (0..jobs).for_each(|_| spawn_worker(work.clone()));
     let (began, all) = (Instant::now(), to - first.seed);
-    let (mut total, mut passed, mut told) = (Report::default(), 0, began);
+    let mut total = Report::default();
+    let mut passed = 0;
+    let mut told = began;
     let (mut failed, mut panics) = (Vec::new(), 0);
     for (seeds, (seed, result)) in (1..=all).zip(&finished) {
         match result {
@@ -187,8 +189,13 @@ fn tell(total: &Report, seeds: u64, nodes: usize, began: Instant) {
 }
 
 fn parse(arguments: &[String]) -> Result<Arguments, String> {
-    let (mut seeds, mut nodes, mut jobs) = (None, 3, 1);
-    let (mut keep_going, mut trace, mut settles, mut bucket) = (false, false, true, false);
+    let mut seeds = None;
+    let mut nodes = 3;
+    let mut jobs = 1;
+    let mut keep_going = false;
+    let mut trace = false;
+    let mut settles = true;
+    let mut bucket = false;
     let [mut transactions, mut queues, mut racks, mut small_steps, mut mirror] = [false; 5];
     let mut lasting = Lasting::default();
     let mut rest = arguments.iter();

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
-use crate::base::{Event, Fault, MS, Place, SECOND, lie};
+use crate::base::{Event, Fault, MS, SECOND, ShardAddress, lie};
 use crate::machine::BASE_PORT;
 use crate::machine::access::FIRST_LISTENER;
 use crate::world::World;
@@ -29,7 +29,7 @@ const DIAL_TIMEOUT: u64 = 2 * SECOND;
 #[derive(Debug, Default)]
 pub struct Network {
     links: BTreeMap<u64, Link>,
-    ends: BTreeMap<(Place, u64), (u64, usize)>,
+    ends: BTreeMap<(ShardAddress, u64), (u64, usize)>,
     next: u64,
     /// The time until which nothing arrives, by sender and receiver.
     silent: BTreeMap<(usize, usize), u64>,
@@ -47,7 +47,7 @@ struct Link {
 
 #[derive(Debug)]
 struct End {
-    place: Place,
+    place: ShardAddress,
     connection: u64,
     state: State,
     paused: bool,
@@ -103,7 +103,7 @@ impl Network {
     pub fn dial(
         &mut self,
         world: &mut World,
-        from: Place,
+        from: ShardAddress,
         connection: ConnectionId,
         host: &str,
         port: u16,
@@ -116,7 +116,7 @@ impl Network {
         let end =
             |place, connection| End { place, connection, state: State::Dialing, paused: false };
         let link = Link {
-            ends: [end(from, connection.0), end(Place { node, shard }, 0)],
+            ends: [end(from, connection.0), end(ShardAddress { node, shard }, 0)],
             flows: [Flow::default(), Flow::default()],
             stalled_until: 0,
         };
@@ -159,7 +159,14 @@ impl Network {
         self.ship(world, id, 0, Parcel::Opened);
     }
 
-    fn dial_failed(&mut self, world: &mut World, id: u64, from: Place, number: u64, why: &str) {
+    fn dial_failed(
+        &mut self,
+        world: &mut World,
+        id: u64,
+        from: ShardAddress,
+        number: u64,
+        why: &str,
+    ) {
         self.forget(id);
         let reason = why.to_string();
         world.input(from, Input::DialFailed { connection: ConnectionId(number), reason });
@@ -172,7 +179,7 @@ impl Network {
     pub fn send_to_node(
         &mut self,
         world: &mut World,
-        place: Place,
+        place: ShardAddress,
         connection: ConnectionId,
         bytes: Vec<u8>,
     ) -> Result<(), String> {
@@ -281,7 +288,7 @@ impl Network {
     pub fn pause_link(
         &mut self,
         world: &mut World,
-        place: Place,
+        place: ShardAddress,
         connection: ConnectionId,
         paused: bool,
     ) {
@@ -296,7 +303,7 @@ impl Network {
     }
 
     /// A shard closes a connection. The other end still gets everything that was sent before.
-    pub fn close_link(&mut self, world: &mut World, place: Place, connection: ConnectionId) {
+    pub fn close_link(&mut self, world: &mut World, place: ShardAddress, connection: ConnectionId) {
         let Some(&(id, side)) = self.ends.get(&(place, connection.0)) else { return };
         let Some(link) = self.links.get_mut(&id) else { return };
         if link.ends[side].state != State::Open {
@@ -420,12 +427,12 @@ impl Network {
     pub fn cut_off(&mut self, world: &mut World, nodes: &[usize], until: u64) {
         world.upset(until);
         let all = 0..world.hosts.len();
-        let pairs = all.clone().flat_map(|a| all.clone().map(move |b| (a, b)));
+        let pairs = all.clone().flat_map(|from| all.clone().map(move |to| (from, to)));
         let pairs = Vec::from_iter(pairs.filter(|(a, b)| nodes.contains(a) != nodes.contains(b)));
         self.silence(world, &pairs, until);
     }
 
-    /// Lets nothing get from these senders to their receivers.
+    /// Blocks all traffic from the first to the second node of each pair, until the time `until`.
     pub fn silence(&mut self, world: &mut World, pairs: &[(usize, usize)], until: u64) {
         world.trace.event(world.now, &[33, until], || {
             format!("nothing gets over {pairs:?} until {:.3}", until as f64 / 1e9)

@@ -14,16 +14,21 @@ impl Plan {
         self.calm_down();
         match lie {
             Lie::AcknowledgesEarly | Lie::DropsWritten | Lie::TearsWritten | Lie::LosesSegment => {
-                (self.crash_every, self.write) = (2 * SECOND, 30 * MS);
+                self.crash_every = 2 * SECOND;
+                self.write = 30 * MS;
             }
             Lie::KeepsOldCheckpoint => {
-                (self.segment_bytes, self.checkpoint_bytes) = (SEGMENT_BYTES_TINY, 1 << 20);
-                (self.retained_percent, self.think) = (100, 5 * MS);
+                self.segment_bytes = SEGMENT_BYTES_TINY;
+                self.checkpoint_bytes = 1 << 20;
+                self.retained_percent = 100;
+                self.think = 5 * MS;
             }
             Lie::ReadsWrong => self.journal_cache_bytes = 64 << 10,
             Lie::CountsVoteTwice | Lie::ForgetsVote => {
                 self.unseat_leaders();
-                (self.groups, self.power_percent, self.write) = (5, 50, 30 * MS);
+                self.groups = 5;
+                self.power_percent = 50;
+                self.write = 30 * MS;
                 self.vote_crash_percent = if lie == Lie::ForgetsVote { 40 } else { 0 };
             }
             Lie::SkipsTruncation | Lie::ReleasesEarly => {
@@ -32,38 +37,53 @@ impl Plan {
             }
             Lie::KeepsPlace => {
                 self.unseat_leaders();
-                (self.groups, self.wipe_at) = (3, 5 * SECOND);
+                self.groups = 3;
+                self.wipe_at = 5 * SECOND;
             }
             Lie::ForgetsGroups => self.faults_for = 30 * SECOND,
             Lie::ForgetsCommit | Lie::GivesTwice => {
-                (self.consumer_groups, self.modern_groups) = (2, 1);
+                self.consumer_groups = 2;
+                self.modern_groups = 1;
             }
             Lie::SaysAllIsWell => (self.mixed_groups, self.faults_for) = (2, 60 * SECOND),
             Lie::ForgetsDenseFile => self.settling.crash_percent = 10,
             Lie::DropsTombstonesAlone | Lie::ForgetsMembersThatAreDown => {
-                (self.crash_every, self.restart) = (20 * SECOND, 20 * SECOND);
-                (self.settling.topics, self.power_percent) = (2, 0);
+                self.crash_every = 20 * SECOND;
+                self.restart = 20 * SECOND;
+                self.settling.topics = 2;
+                self.power_percent = 0;
             }
             Lie::ErasesNeighbour | Lie::ErasesTooLittle | Lie::ErasesHeaderFirst => {
-                (self.settling.has_large_runs, self.settling.topics) = (true, 1);
-                (self.retained_percent, self.rot_every, self.faults_for) = (0, RARE, 30 * SECOND);
+                self.settling.has_large_runs = true;
+                self.settling.topics = 1;
+                self.retained_percent = 0;
+                self.rot_every = RARE;
+                self.faults_for = 30 * SECOND;
                 self.settling.crash_percent = if lie == Lie::ErasesHeaderFirst { 10 } else { 0 };
             }
             Lie::PullsTooLittle => {
-                (self.settling.damage_every, self.scrub_bytes_per_second) = (SECOND, 8 << 20);
+                self.settling.damage_every = SECOND;
+                self.scrub_bytes_per_second = 8 << 20;
             }
             Lie::BackdatesBlocks => {
                 // Records with a retention time must leave the journal early.
-                (self.retained_percent, self.settling.topics, self.think) = (100, 0, 5 * MS);
+                self.retained_percent = 100;
+                self.settling.topics = 0;
+                self.think = 5 * MS;
             }
             Lie::KeepsNoReserve => (self.full_every, self.retained_percent) = (4 * SECOND, 0),
             Lie::ConfirmsUnwritten => (self.groups, self.shards) = (3, 3),
             Lie::DecidesEarly => {
-                (self.crash_every, self.restart) = (SECOND / 2, 5 * MS);
-                (self.write, self.faults_for) = (30 * MS, 60 * SECOND);
+                self.crash_every = SECOND / 2;
+                self.restart = 5 * MS;
+                self.write = 30 * MS;
+                self.faults_for = 60 * SECOND;
             }
             Lie::CutsOnce => {
-                (self.groups, self.shards, self.producers, self.think) = (3, 3, 3, 20 * MS);
+                self.groups = 3;
+                self.shards = 3;
+                self.producers = 3;
+                self.think = 20 * MS;
                 self.consumer_groups = if self.share_groups == 0 { 3 } else { 0 };
             }
             Lie::CountsBytesTwice => (self.retained_percent, self.think) = (100, 10 * MS),
@@ -73,14 +93,17 @@ impl Plan {
     }
 
     fn provoke_while_lasting(&mut self, lie: Lie) {
-        (self.rot_every, self.settling.damage_every) = (RARE, RARE);
-        (self.settling.has_large_runs, self.retention_interval) = (false, SECOND);
+        self.rot_every = RARE;
+        self.settling.damage_every = RARE;
+        self.settling.has_large_runs = false;
+        self.retention_interval = SECOND;
         match lie {
             Lie::KeepsOldRetention | Lie::TrustsWrongClock => self.retained_percent = 100,
             Lie::KeepsCompacting => self.settling.topics = 3,
             Lie::NeedsAllVotes => (self.groups, self.topics) = (3, 4),
             Lie::SkipsRepair => {
-                (self.scrub_bytes_per_second, self.faults_for) = (8 << 20, 20 * SECOND);
+                self.scrub_bytes_per_second = 8 << 20;
+                self.faults_for = 20 * SECOND;
                 self.consumers = 0;
             }
             _ => self.retained_percent = 0,
@@ -92,28 +115,43 @@ impl Plan {
 
     fn provoke_in_bucket(&mut self, lie: Lie) {
         let Some(tiers) = &mut self.bucket else { return };
-        (tiers.request, self.think) = (300 * MS, 10 * MS);
+        tiers.request = 300 * MS;
+        self.think = 10 * MS;
         if matches!(lie, Lie::ConfirmsPutEarly | Lie::PacksTooLittle | Lie::CollectsUploads) {
             self.retained_percent = 0;
             return;
         }
-        (tiers.grace, tiers.erase_ms, self.retained_percent, self.consumers) =
-            (SECOND, 1000, 20, 3);
+        tiers.grace = SECOND;
+        tiers.erase_ms = 1000;
+        self.retained_percent = 20;
+        self.consumers = 3;
         self.crash_every = if lie == Lie::NamesWithoutToken { 3 * SECOND } else { RARE };
     }
 
     /// Leaves a light load on one group, and no faults of nodes, disks or the network.
     fn calm_down(&mut self) {
-        (self.consumer_groups, self.modern_groups, self.mixed_groups) = (0, 0, 0);
-        (self.producers, self.consumers, self.think, self.fat) = (1, 1, 50 * MS, false);
-        (self.groups, self.clean_percent, self.write, self.read) = (1, 0, MS, 2 * MS);
+        self.consumer_groups = 0;
+        self.modern_groups = 0;
+        self.mixed_groups = 0;
+        self.producers = 1;
+        self.consumers = 1;
+        self.think = 50 * MS;
+        self.fat = false;
+        self.groups = 1;
+        self.clean_percent = 0;
+        self.write = MS;
+        self.read = 2 * MS;
         self.without_brief_faults();
         self.settling.journal_bytes.fill(0);
     }
 
     /// Causes many elections, among nodes whose logs differ.
     fn unseat_leaders(&mut self) {
-        (self.crash_every, self.restart, self.faults_for) = (2 * SECOND, 5 * MS, 60 * SECOND);
-        (self.cut_every, self.cut_for, self.network) = (SECOND, SECOND, 3 * MS);
+        self.crash_every = 2 * SECOND;
+        self.restart = 5 * MS;
+        self.faults_for = 60 * SECOND;
+        self.cut_every = SECOND;
+        self.cut_for = SECOND;
+        self.network = 3 * MS;
     }
 }

@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use crate::base::ids::Place;
+use crate::base::ids::ShardAddress;
 use hutong_protocol::model::ids::ShardId;
 
 /// A future event. `life` is the number of a node's process. Events for an earlier process are
@@ -12,9 +12,9 @@ use hutong_protocol::model::ids::ShardId;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Event {
     /// Something happens to a shard.
-    Shard { place: Place, life: u64, event: ShardEvent },
+    Shard { place: ShardAddress, life: u64, event: ShardEvent },
     /// A disk operation that this shard has asked for is done.
-    Disk { place: Place, operation: u64 },
+    Disk { place: ShardAddress, operation: u64 },
     /// A node's dial has reached the other node, or has failed.
     Dial { link: u64, since: u64 },
     /// Something reaches one end of a connection between two nodes.
@@ -37,20 +37,20 @@ pub enum Event {
     Heal,
     /// The final checks run again.
     Check,
-    /// Something happens around the bucket.
+    /// An event of the simulated bucket, in a run with tiered storage.
     Bucket(BucketStep),
 }
 
-/// What happens around the bucket.
+/// The events of the simulated bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum BucketStep {
     /// The object of an upload begins to exist.
     Land { number: u64 },
-    /// A request ends.
+    /// A request to the bucket is answered, or fails.
     Answer { number: u64 },
-    /// One node or all can't reach it for a while.
+    /// One node or all nodes can't reach the bucket for a while.
     Outage,
-    /// The nodes look after it.
+    /// The nodes run their periodic maintenance of the bucket, such as garbage collection.
     Tick,
 }
 
@@ -100,11 +100,12 @@ pub enum Fault {
     Rack,
     /// A client loses its connection.
     Disconnect,
-    /// Links go down for long, or are back.
+    /// Links between nodes go down for tens of seconds, or come back.
     Links,
     /// A wall clock is set days off, or right again.
     Clock,
-    /// A write turns out to be lost or misdirected, or a segment to be old.
+    /// A write turns out to be lost or misdirected, or a segment is replaced by an older copy of
+    /// itself.
     Write,
 }
 

@@ -1,16 +1,17 @@
-//! The kinds of faults that last.
+//! The *lasting faults* that `--lasting` can turn on. Unlike crashes and pauses, they don't pass
+//! within seconds, so the nodes must keep working in spite of them.
 
 use std::fmt;
 use std::str::FromStr;
 
 const NAMES: [&str; 5] = ["links", "one-link", "clocks", "sectors", "writes"];
 
-/// Which of them a run has.
+/// The kinds of lasting faults that are turned on in a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Lasting {
     /// Any set of links between nodes is down, also in one direction.
     pub links: bool,
-    /// The same for a single link at a time.
+    /// A single link between two nodes is down at a time.
     pub one_link: bool,
     /// A wall clock is days off.
     pub clocks: bool,
@@ -26,7 +27,8 @@ impl Lasting {
         self.links || self.one_link
     }
 
-    /// Whether there is any. Then settings change, too, and a topic's name is used again.
+    /// Whether any kind of lasting fault is on. In such a run, clients also change the settings of
+    /// topics, and reuse the name of a deleted topic.
     pub fn is_on(self) -> bool {
         self != Lasting::default()
     }

@@ -69,11 +69,12 @@ pub enum Lie {
     KeepsWrongRun,
     /// A kept segment becomes a spare when it leaves the journal, and is overwritten.
     ReusesKeptSegment,
-    /// An erasure also hits the disk block in front of an extent.
+    /// Erasing a range of a file also overwrites the disk block in front of that range.
     ErasesNeighbour,
-    /// An erasure leaves out the last disk block of each extent.
+    /// Erasing a range of a file leaves out the last disk block of that range.
     ErasesTooLittle,
-    /// A kept segment counts as erased before it is, so a restart forgets the rest.
+    /// A journal segment that was kept as a dense file is marked as erased too early, so a restart
+    /// forgets to erase the rest of it.
     ErasesHeaderFirst,
     /// A bit flips in the head of a batch, and the checksum of its block doesn't show that.
     SealsWithoutHead,
@@ -119,61 +120,71 @@ pub enum Lie {
     DeliversEarly,
     /// Once the faults have stopped, a fetch that must wait is never woken.
     LosesWakeUp,
-    /// A queue that has reached a bound doesn't report it.
+    /// A queue that has stalled at one of its limits doesn't report that in its metrics.
     HidesBound,
     /// An ordered queue takes no notice of keys.
     IgnoresKeys,
-    /// A released record holds up its key no longer.
+    /// In a queue that is ordered by key, a released record no longer holds back later records with
+    /// the same key.
     FreesKeyAtRelease,
-    /// A renewal is confirmed, and ends the lock.
+    /// The renewal of a record's lock is confirmed, but releases the record.
     DropsRenewed,
-    /// A backup counts the progress of consumers up to the ends of its journals.
+    /// A backup includes the consumers' offsets up to the ends of its journals, even if it lacks
+    /// records from before those commits.
     CutsOnce,
     /// An upload is confirmed before its object exists.
     ConfirmsPutEarly,
-    /// Some packs lack their first blocks.
+    /// Some packs (the objects of tiered storage) lack their first blocks.
     PacksTooLittle,
-    /// A claim doesn't hold the objects whose records are still to come.
+    /// The bucket's garbage collector may delete an uploaded object whose journal record isn't
+    /// committed yet.
     CollectsUploads,
-    /// A file leaves the disk when its pack is sent, before the record about that is committed.
+    /// A file is deleted from the disk as soon as its records are uploaded, before the journal has
+    /// committed the upload.
     FreesBeforeAdded,
-    /// An index lacks its first pack.
+    /// An index object in the bucket lacks the first pack that it should list.
     IndexesTooLittle,
     /// Retention by size counts each byte twice.
     CountsBytesTwice,
-    /// A fetch that has waited for the bucket in vain is told that the partition ends there.
+    /// A fetch whose read from the bucket has timed out is told that the partition ends at its
+    /// offset.
     EndsAtTimeout,
-    /// A search by time finds nothing where a packed record fits.
+    /// A search by time finds nothing if the matching record is in the bucket.
     SearchesDiskAlone,
     /// The names of objects have no random token.
     NamesWithoutToken,
-    /// A restored twin has the owner of its original.
+    /// A cluster that was restored from a backup keeps the owner id under which the original
+    /// cluster writes to the bucket.
     KeepsOwner,
-    /// The collector takes no notice of a twin's claim.
+    /// The bucket's garbage collector ignores the objects that a restored copy of the cluster still
+    /// needs.
     IgnoresTwin,
-    /// The check of a pack passes without a look at the bucket.
+    /// The check that a pack is still in the bucket passes without reading the bucket.
     SkipsPackCheck,
-    /// An adoption takes any cluster for a successor.
+    /// `bucket adopt` lets any cluster take over a dead cluster's objects, even one that wasn't
+    /// restored from its newest backup.
     AdoptsStranger,
-    /// The newest backup is the one with the latest time in its name.
+    /// A restore chooses the newest backup by the time in its name, which a wrong clock may have
+    /// set.
     DatesBackupsByClock,
     /// A change that turns retention off is confirmed, and the nodes go on with the old one.
     KeepsOldRetention,
-    /// The same for compaction.
+    /// A change that turns compaction off is confirmed, and the nodes go on compacting.
     KeepsCompacting,
     /// All nodes believe a clock that is days ahead.
     TrustsWrongClock,
     /// The deletion of a topic is confirmed, and its leaders never learn of it.
     MissesDeletion,
-    /// The leader epochs of a topic that takes the name of a deleted one are just the terms.
+    /// A topic that reuses the name of a deleted one gets plain Raft terms as leader epochs, so its
+    /// epochs can be lower than the deleted topic's.
     ForgetsEpochBase,
     /// No election is won while a link is down.
     NeedsAllVotes,
     /// The repair of an entry is reported, and not written.
     SkipsRepair,
-    /// Nothing is settled while an entry is damaged.
+    /// No records are moved from the journal to dense files while a journal entry is damaged.
     StopsAtDamage,
-    /// A damaged entry takes the next one with it.
+    /// Damage to a journal entry also loses the intact entry after it.
     LosesNeighbour,
 }
 
@@ -216,7 +227,7 @@ pub fn served(lie: Lie, from: i64, batches: &[u8]) -> &[u8] {
     if lie == Lie::StopsAtGap && is_gap() { &[] } else { batches }
 }
 
-/// The `retention.bytes` with which a new topic reaches the node.
+/// The `retention.bytes` that the node is sent for a new topic. A planted bug halves it.
 pub fn retained(lie: Lie, bytes: u64) -> u64 {
     if lie == Lie::CountsBytesTwice { bytes / 2 } else { bytes }
 }
@@ -271,7 +282,9 @@ pub fn describe(bytes: &[u8]) -> String {
                 let word = message[at..].first_chunk().expect("a message has all its numbers");
                 u64::from_le_bytes(*word)
             };
-            let (term, index, commit) = (number(2), number(18), number(26));
+            let term = number(2);
+            let index = number(18);
+            let commit = number(26);
             let refused = if message[REJECT_AT] == 1 { " refused" } else { "" };
             let name = match message[TYPE_AT] {
                 3 => "append",

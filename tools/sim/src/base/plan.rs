@@ -43,13 +43,14 @@ pub struct Options {
     pub queues: bool,
     /// Whether the nodes are in three racks, which fail as a whole, and consumers name racks.
     pub racks: bool,
-    /// Whether upkeep takes many steps, as it does with very many partitions.
+    /// Whether checkpoints, retention and the results of jobs are spread over many turns of a
+    /// shard, as they are with very many partitions.
     pub small_steps: bool,
     /// Whether mirrors copy a made-up log. It doesn't go with `transactions`.
     pub mirror: bool,
-    /// Whether old records go to a bucket. It needs `settles`.
+    /// Whether tiered storage moves old records to a simulated bucket. It requires `settles`.
     pub bucket: bool,
-    /// The faults that last.
+    /// The kinds of lasting faults to inject, such as links that stay down.
     pub lasting: Lasting,
     /// Whether to print all events to standard error.
     pub print: bool,
@@ -89,7 +90,8 @@ impl Options {
             (self.bucket, " --bucket"),
             (self.lasting.is_on(), lasting.as_str()),
         ];
-        let load = String::from_iter(loads.iter().filter(|it| it.0).map(|it| it.1));
+        let load =
+            String::from_iter(loads.iter().filter(|(is_on, _)| *is_on).map(|(_, flag)| *flag));
         format!(
             "seed {seed} failed: {why}\n\
              replay it with: hutong-sim --nodes {nodes} --seed {seed} --trace{journals}{load}"
@@ -189,10 +191,11 @@ pub struct Plan {
     pub step_items: usize,
     /// Each node's rack. Empty in a run without racks.
     pub racks: Vec<&'static str>,
-    /// Set in a run with a bucket.
+    /// The parameters of tiered storage, or `None` in a run without a bucket.
     pub bucket: Option<Tiers>,
     pub lasting: Lasting,
-    /// The time between two checks of retention. A bucket has its own.
+    /// The nanoseconds between two checks of retention. A run with a bucket uses the interval in
+    /// [`Tiers`] instead.
     pub retention_interval: u64,
 }
 
@@ -349,8 +352,12 @@ impl Plan {
     /// Merges and tombstones take many rounds. With less other load, a run can be long enough for
     /// them at the same cost.
     fn dwells_on_settling(&mut self, random: &mut Random) {
-        (self.consumer_groups, self.modern_groups, self.mixed_groups) = (0, 0, 0);
-        (self.producers, self.consumers, self.think) = (1, 1, 50 * MS);
+        self.consumer_groups = 0;
+        self.modern_groups = 0;
+        self.mixed_groups = 0;
+        self.producers = 1;
+        self.consumers = 1;
+        self.think = 50 * MS;
         self.groups = random.pick(&[1, 1, 2]);
         self.segment_bytes = SEGMENT_BYTES_LEAST;
         self.faults_for *= 2;
@@ -380,17 +387,25 @@ impl Plan {
     /// Adds transactions over several groups, and takes most other load away.
     pub fn transacts(&mut self, random: &mut Random) {
         self.transactions = Some(Load::new(random));
-        (self.consumer_groups, self.modern_groups, self.mixed_groups) = (0, 0, 0);
-        (self.producers, self.consumers, self.think, self.fat) = (1, 1, 300 * MS, false);
-        (self.groups, self.topics) = (random.pick(&[1, 2, 2, 3, 3, 4]), self.topics.min(2));
+        self.consumer_groups = 0;
+        self.modern_groups = 0;
+        self.mixed_groups = 0;
+        self.producers = 1;
+        self.consumers = 1;
+        self.think = 300 * MS;
+        self.fat = false;
+        self.groups = random.pick(&[1, 2, 2, 3, 3, 4]);
+        self.topics = self.topics.min(2);
         self.settling.topics = self.settling.topics.min(1);
         self.checkpoint_bytes = random.pick(&[128 << 10, 1 << 20]);
         self.faults_for = random.between(20, 40) * SECOND;
         if self.is_brief() {
             self.faults_for /= 4;
-            (self.restart, self.cut_for) = (self.restart.min(SECOND), self.cut_for.min(SECOND));
+            self.restart = self.restart.min(SECOND);
+            self.cut_for = self.cut_for.min(SECOND);
             // These take minutes to come to an end.
-            (self.settling.awaits_compaction, self.settling.damage_every) = (false, RARE);
+            self.settling.awaits_compaction = false;
+            self.settling.damage_every = RARE;
         }
         if self.wipe_at < RARE {
             self.wipe_at %= self.faults_for;
@@ -400,9 +415,14 @@ impl Plan {
     /// Adds share groups, and takes most other load away.
     pub fn queues(&mut self, random: &mut Random) {
         self.share_groups = random.between(1, 2) as usize;
-        (self.consumer_groups, self.modern_groups, self.mixed_groups) = (0, 0, 0);
-        (self.producers, self.consumers, self.fat) = (1, 1, false);
-        (self.think, self.topics) = (self.think.max(200 * MS), self.topics.min(2));
+        self.consumer_groups = 0;
+        self.modern_groups = 0;
+        self.mixed_groups = 0;
+        self.producers = 1;
+        self.consumers = 1;
+        self.fat = false;
+        self.think = self.think.max(200 * MS);
+        self.topics = self.topics.min(2);
         self.settling.topics = 1;
         // An entry may have a full batch of dead letters besides its other records.
         self.segment_bytes = self.segment_bytes.max(SEGMENT_BYTES_TINY);
@@ -410,26 +430,32 @@ impl Plan {
         self.faults_for = self.faults_for.min(40 * SECOND);
         if !self.is_cluster() {
             // A queue can't get past records that nobody can repair.
-            (self.rot_every, self.settling.damage_every) = (RARE, RARE);
+            self.rot_every = RARE;
+            self.settling.damage_every = RARE;
         }
     }
 
-    /// Adds faults that last. Most of these runs have few other faults, so that progress is due.
+    /// Adds lasting faults to the plan. Most such runs get few other faults, because progress is
+    /// only checked in the quiet time after a brief fault.
     pub fn with_lasting(&mut self, lasting: Lasting, random: &mut Random) {
         self.lasting = lasting;
         self.faults_for = random.between(50, 80) * SECOND;
         self.retention_interval = random.pick(&[1, 3, 10]) * SECOND;
-        (self.groups, self.topics) = (random.pick(&[2, 2, 3]), self.topics.max(2));
+        self.groups = random.pick(&[2, 2, 3]);
+        self.topics = self.topics.max(2);
         if random.chance(70) {
             self.without_brief_faults();
-            (self.rot_every, self.settling.damage_every) = (RARE, RARE);
+            self.rot_every = RARE;
+            self.settling.damage_every = RARE;
         }
         if lasting.cuts_links() || lasting.clocks {
-            (self.retained_percent, self.think) = (70, self.think.max(100 * MS));
+            self.retained_percent = 70;
+            self.think = self.think.max(100 * MS);
         }
         if lasting.clocks {
             self.consumer_groups = random.pick(&[0, 0, 1]);
-            // Compaction may wait for days for what a wrong clock has dated ahead.
+            // A record that a wrong clock has dated ahead may not be compacted for days, so the run
+            // doesn't wait for compaction.
             self.settling.awaits_compaction = false;
         }
         if lasting.sectors {
@@ -437,13 +463,16 @@ impl Plan {
             self.settling.damage_every = or_rare(random, 40, 4, 15);
         }
         if lasting.sectors || lasting.writes {
-            (self.journal_cache_bytes, self.consumers) = (64 << 10, 2);
+            self.journal_cache_bytes = 64 << 10;
+            self.consumers = 2;
         }
         if (lasting.sectors || lasting.writes) && self.is_cluster() {
             self.scrub_bytes_per_second = 8 << 20;
-            // Followers catch up then, and new leaders replace entries.
+            // Network cuts and crashes make followers catch up and new leaders replace entries, so
+            // that damaged entries get read.
             if !lasting.cuts_links() {
-                (self.cut_every, self.cut_for) = (3 * SECOND, SECOND);
+                self.cut_every = 3 * SECOND;
+                self.cut_for = SECOND;
                 self.crash_every = self.crash_every.min(25 * SECOND);
             }
         }
@@ -451,11 +480,20 @@ impl Plan {
 
     /// Leaves out the faults of nodes, disks and the network that pass by themselves.
     pub fn without_brief_faults(&mut self) {
-        (self.spares, self.vote_crash_percent, self.scrub_bytes_per_second) = (0, 0, 0);
-        [self.crash_every, self.stall_every, self.full_every, self.fail_every] = [RARE; 4];
-        [self.step_every, self.cut_every, self.pause_every] = [RARE; 3];
-        [self.change_every, self.wipe_at] = [RARE; 2];
-        (self.settling.fail_percent, self.settling.crash_percent) = (0, 0);
+        self.spares = 0;
+        self.vote_crash_percent = 0;
+        self.scrub_bytes_per_second = 0;
+        self.crash_every = RARE;
+        self.stall_every = RARE;
+        self.full_every = RARE;
+        self.fail_every = RARE;
+        self.step_every = RARE;
+        self.cut_every = RARE;
+        self.pause_every = RARE;
+        self.change_every = RARE;
+        self.wipe_at = RARE;
+        self.settling.fail_percent = 0;
+        self.settling.crash_percent = 0;
     }
 
     /// Puts the first nodes into racks so that neighbours share one, and the others into any.

@@ -100,7 +100,7 @@ counts! {
         filling_votes: "votes during a snapshot",
         /// How many snapshots were offered so that a member could free its full disk.
         reliefs: "offers to full disks",
-        /// How often damage was found not to be over, because of a block of dead letters.
+        /// How often a check found a replica still damaged because of a block of dead letters.
         damaged_letters: "checks that met damaged dead letters",
         segments_removed: "segments removed",
         /// Acknowledged assignments and commits of members of consumer groups.
@@ -110,7 +110,7 @@ counts! {
         switches: "live switches of a group's protocol",
         /// How often the cluster's level rose.
         rises: "rises of the level",
-        /// Cuts of the whole cluster whose restored state was checked.
+        /// Backups of the whole cluster whose restored state was checked.
         backups: "backups checked",
         /// Logins by SASL that were accepted or refused.
         logins: "logins",
@@ -126,9 +126,10 @@ counts! {
         settled: "dense files settled",
         /// Segments that were kept as dense files.
         kept: "kept",
-        /// Runs of kept segments that had padding in front of them.
+        /// Runs of records that had padding in front of them, in journal segments that were kept as
+        /// dense files.
         padded: "padded runs",
-        /// Kept segments whose remains were erased.
+        /// Journal segments that were kept as dense files, and whose unused bytes were then erased.
         erased: "erased",
         torn: "erasures torn",
         merged: "merged",
@@ -226,14 +227,14 @@ counts! {
 }
 
 counts! {
-    /// What has happened in the bucket.
+    /// Counts of the events of tiered storage in a run.
     BucketCounts {
         packs: "packs",
         indexes: "indexes",
         repacks: "repacks",
         dropped: "objects dropped",
         collected: "collected",
-        /// Blocks that have left a disk while their records were kept.
+        /// Blocks of records that were deleted from a disk because the bucket has them.
         freed: "blocks freed",
         reads: "reads from the bucket",
         gets: "whole objects read",
@@ -245,7 +246,7 @@ counts! {
 }
 
 counts! {
-    /// The faults that last, and what clients have done meanwhile.
+    /// Counts of the lasting faults in a run, and of the clients' actions during them.
     LastingCounts {
         outages: "long outages of links",
         probes: "probes taken during them",

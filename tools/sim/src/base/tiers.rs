@@ -1,4 +1,5 @@
-//! The circumstances of a run with a bucket.
+//! The randomly chosen parameters of a run with tiered storage. A *pack* is an object in the bucket
+//! that holds records.
 
 use crate::base::plan::{MS, Plan, RARE, SECOND};
 use crate::base::random::Random;
@@ -7,22 +8,24 @@ use hutong_protocol::limits::PackSizes;
 /// The sizes and times of packs, and the faults of the bucket.
 #[derive(Clone, Copy, Debug)]
 pub struct Tiers {
-    /// They are tiny, so that there are many packs and indexes.
+    /// The sizes of packs and their indexes. They are tiny, so that a short run makes many.
     pub sizes: PackSizes,
     pub pack_ms: u64,
     pub erase_ms: u64,
-    /// Packs are only dropped and freed at this pace.
+    /// The nanoseconds between two checks of retention, which also drop packs and free their
+    /// records from the disk.
     pub retention_interval: u64,
-    /// How long a claim holds its objects.
+    /// How long an old claim still protects its objects from the garbage collector, in nanoseconds.
     pub grace: u64,
-    /// The mean time of a request.
+    /// The mean time that a request to the bucket takes, in nanoseconds.
     pub request: u64,
     /// The percentage of requests that are slow, and of those that fail.
     pub fault_percent: u64,
-    /// Whether as many downloads are short or have a flipped bit, and objects get lost.
+    /// Whether objects get lost, and `fault_percent` of the downloads are cut short or have a
+    /// flipped bit.
     pub spoils: bool,
     pub outage_every: u64,
-    /// The percentage of looks at a disk that find it short.
+    /// The percentage of checks of a node's free disk space that report a shortage.
     pub short_percent: u64,
 }
 
@@ -46,11 +49,18 @@ impl Plan {
             outage_every: random.pick(&[8 * SECOND, 20 * SECOND, RARE]),
             short_percent: random.pick(&[0, 0, 2]),
         });
-        self.transactions.iter_mut().for_each(|load| load.is_brief = false);
+        if let Some(load) = &mut self.transactions {
+            load.is_brief = false;
+        }
         self.faults_for = self.faults_for.max(40 * SECOND);
         self.consumers += 1;
-        // A leader with a large journal packs nothing. So most nodes have small ones.
-        self.settling.journal_bytes.iter_mut().take(1.max(self.nodes - 1)).for_each(|it| *it = 0);
+        // A leader with a large journal would upload nothing during the run, so most nodes get
+        // small journals.
+        self.settling
+            .journal_bytes
+            .iter_mut()
+            .take(1.max(self.nodes - 1))
+            .for_each(|bytes| *bytes = 0);
         self.settling.awaits_compaction &= random.chance(30);
         if self.share_groups == 0 && !self.settling.has_large_runs {
             self.think = self.think.min(15 * MS);

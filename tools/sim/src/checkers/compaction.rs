@@ -61,7 +61,7 @@ impl Checker<'_> {
         if offsets.end > history.records.len() as i64 {
             return wrong(format!("offsets {offsets:?} aren't all committed"));
         }
-        if !records.is_sorted_by(|a, b| a.offset < b.offset) {
+        if !records.is_sorted_by(|earlier, later| earlier.offset < later.offset) {
             return wrong(format!("the offsets in {offsets:?} don't rise"));
         }
         let committed = |record: &Record| history.records.get(record.offset as usize);
@@ -72,7 +72,8 @@ impl Checker<'_> {
         let mut there = records.iter().skip_while(|record| record.offset < first).peekable();
         let mut lacking = Vec::new();
         for record in &history.records[first as usize..offsets.end as usize] {
-            if there.next_if(|it| it.offset == record.offset).is_some() || record.role == Role::Gap
+            if there.next_if(|kept| kept.offset == record.offset).is_some()
+                || record.role == Role::Gap
             {
                 continue;
             }
@@ -84,7 +85,7 @@ impl Checker<'_> {
         Ok(lacking)
     }
 
-    /// Why compaction may not take a record, if it may not.
+    /// Returns the reason why compaction must not remove a record, or `None` if it may.
     pub fn must_stay(&self, topic: &Topic, history: &History, record: &Record) -> Option<&str> {
         let Some(rules) = topic.keyed.filter(|_| topic.policies.may_compact()) else {
             return Some("its topic isn't compacted");
@@ -106,14 +107,15 @@ impl Checker<'_> {
         reasons.into_iter().find_map(|(holds, why)| holds.then_some(why))
     }
 
-    /// Whether some node has written a file without this record, which was checked then.
+    /// Whether compaction has removed this record on some node. The removal was checked when that
+    /// node wrote the file.
     pub fn was_compacted(&self, key: PartitionKey, record: &Record) -> bool {
         let mut by_node =
             (0..self.hosts.len()).filter_map(|node| self.checks.compaction.gone.get(&(node, key)));
         by_node.any(|gone| gone.contains_key(&record.offset))
     }
 
-    /// The true time.
+    /// The time that a correct wall clock shows now, in milliseconds.
     pub fn wallclock_ms(&self) -> i64 {
         true_wallclock(self.now)
     }
@@ -210,7 +212,7 @@ impl Checker<'_> {
     ) -> Result<Vec<Record>, String> {
         let batches = self.hosts[node].disk.dense.batches(group, key, block);
         let records = wire::stored(&batches.ok_or_else(|| format!("{block:?} is damaged"))?)?;
-        if let Some(record) = records.iter().find(|it| it.timestamp > block.max_timestamp) {
+        if let Some(record) = records.iter().find(|record| record.timestamp > block.max_timestamp) {
             return Err(format!("{block:?} would expire before {record:?}"));
         }
         self.lacking(key, block.first.0..block.next.0, &records)
@@ -251,7 +253,7 @@ impl Checker<'_> {
             self.lacking(key, from..next, &records).map_err(wrong)?.len() as u64;
         let orphans = self.checks.compaction.orphans.get(&key);
         let orphaned_at = |record: &Record| orphans?.get(&record.offset).copied();
-        match records.iter().find(|it| orphaned_at(it).is_some_and(|at| at < sent_at)) {
+        match records.iter().find(|record| orphaned_at(record).is_some_and(|at| at < sent_at)) {
             Some(record) if self.stays_clean(node, RaftGroupId(group)) => {
                 Err(wrong(format!("{record:?} is back after its tombstone was dropped")))
             }

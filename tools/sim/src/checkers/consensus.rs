@@ -20,6 +20,14 @@ use hutong_protocol::model::ids::{NodeId, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::release::FeatureLevel;
 
+/// A journal entry that a node has flushed to its disk.
+#[derive(Clone, Copy, Debug)]
+pub struct FlushedEntry {
+    pub group: RaftGroupId,
+    pub position: Position,
+    pub bytes: u32,
+}
+
 /// More entries than can be in flight behind another one, or be replaced by a new leader.
 const ENTRIES_BEHIND: usize = 64;
 
@@ -139,7 +147,8 @@ impl Consensus {
             };
             let (entry, behind) = rest.split_at(bytes);
             self.wrote_entry(node, group, &head, entry);
-            (rest, position) = (behind, head.end());
+            rest = behind;
+            position = head.end();
         }
         Ok(())
     }
@@ -389,7 +398,7 @@ impl Consensus {
 
     /// When a group's last leader was elected.
     pub fn elected_at(&self, group: u32) -> u64 {
-        self.leaders.range((group, 0)..=(group, u64::MAX)).next_back().map_or(0, |(_, it)| it.1)
+        self.leaders.range((group, 0)..=(group, u64::MAX)).next_back().map_or(0, |(_, (_, at))| *at)
     }
 
     /// Whether a node has led a partition's group in any term.
@@ -410,30 +419,33 @@ impl Consensus {
         })
     }
 
-    /// Chooses one of a node's safe entries.
-    pub fn safe_entry(&self, node: usize, chance: u64) -> Option<(RaftGroupId, Position, u32)> {
+    /// Picks one of the entries that [`Self::safe_entries`] returns, by the random number `chance`.
+    pub fn safe_entry(&self, node: usize, chance: u64) -> Option<FlushedEntry> {
         let all = self.safe_entries(node);
         (!all.is_empty()).then(|| all[chance as usize % all.len()])
     }
 
-    /// The entries that are on a node's disk for sure. So many entries follow them that no crash
-    /// can excuse their loss. Each has its group, position and size.
-    pub fn safe_entries(&self, node: usize) -> Vec<(RaftGroupId, Position, u32)> {
+    /// Returns the journal entries that are certainly on a node's disk. So many entries follow each
+    /// of them that no crash can excuse its loss.
+    pub fn safe_entries(&self, node: usize) -> Vec<FlushedEntry> {
         self.flushed_entries(node, ENTRIES_BEHIND)
     }
 
-    /// The entries that a node has flushed, and that have at least so many `behind` them.
-    pub fn flushed_entries(&self, node: usize, behind: usize) -> Vec<(RaftGroupId, Position, u32)> {
+    /// Returns the journal entries that a node has flushed, and that are followed by at least
+    /// `behind` further entries.
+    pub fn flushed_entries(&self, node: usize, behind: usize) -> Vec<FlushedEntry> {
         let mut found = Vec::new();
         for ((_, group), written) in self.written.range((node, 0)..(node + 1, 0)) {
             let flushed = self.flushed.get(&(node, *group)).copied().unwrap_or(0);
             let safe = written.len().saturating_sub(behind);
             let on_disk = written[..safe].iter().flatten();
-            found.extend(
-                on_disk
-                    .filter(|entry| entry.end() <= flushed)
-                    .map(|entry| (RaftGroupId(*group), Position(entry.position), entry.bytes)),
-            );
+            found.extend(on_disk.filter(|entry| entry.end() <= flushed).map(|entry| {
+                FlushedEntry {
+                    group: RaftGroupId(*group),
+                    position: Position(entry.position),
+                    bytes: entry.bytes,
+                }
+            }));
         }
         found
     }

@@ -1,12 +1,13 @@
-//! Checks that a leader epoch never falls under one topic name, from the level on that promises it.
+//! Checks that the leader epoch of a partition never falls when a deleted topic's name is used
+//! again, at the feature levels that promise this.
 
 use std::collections::BTreeMap;
 
 use crate::base::PartitionId;
 use crate::checkers::placement::Placement;
 
-/// The lowest and the highest epoch that any node has told, for the partitions of all topics that
-/// have had one name.
+/// The lowest and the highest leader epoch that any node has reported, for the partitions of all
+/// topics that have had the reused name.
 #[derive(Debug, Default)]
 pub struct Epochs(BTreeMap<PartitionId, Told>);
 
@@ -17,8 +18,8 @@ struct Told {
 }
 
 impl Epochs {
-    /// A node has told the epoch of a partition. A node that is behind may still tell that of a
-    /// deleted topic, so the topics are compared in the order of their keys.
+    /// Records a leader epoch that a node has reported for a partition. A lagging node may still
+    /// report that of a deleted topic, so the topics are compared in the order of their creation.
     ///
     /// # Errors
     /// If a later topic has had an epoch that isn't above all those of an earlier one.

@@ -1,7 +1,9 @@
-//! Checks that removed values leave the disks. When the faults have stopped, all remains are erased
-//! in the end, and no file has a value that its node has compacted out of a topic with a deadline.
+//! Checks that values which compaction has removed really leave the disks. Once the faults have
+//! stopped, the unused bytes of all kept journal segments must get erased. No file may then hold a
+//! value that its node has compacted out of a topic with `max.compaction.lag.ms`.
 //!
-//! The search trusts no directory and no entry. It tries each byte as the beginning of a batch.
+//! The search for such values relies on no file format. It tries each byte of each file as the
+//! beginning of a record batch.
 
 use crate::checkers::Checker;
 use crate::kafka::{Record, wire};
@@ -10,13 +12,16 @@ use hutong_protocol::kafka::record_batch;
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::release::FeatureLevel;
 
-/// The place of the byte that has the version of a batch's format, and that version.
-const MAGIC: (usize, u8) = (16, 2);
+/// The position of the magic byte in a record batch, which has the version of its format.
+const MAGIC_AT: usize = 16;
+const MAGIC: u8 = 2;
 
 impl Checker<'_> {
-    /// The first thing that a node has yet to erase.
+    /// Describes the first data that some node has yet to erase, or returns `None` if all is
+    /// erased.
     pub fn unerased(&self) -> Option<String> {
-        // The wait is long, so only the runs that keep segments pay for it.
+        // Waiting for erasure takes long, so only the runs that keep journal segments as dense
+        // files are checked.
         if !self.plan.settling.has_large_runs || self.checks.consensus.level() < FeatureLevel(3) {
             return None;
         }
@@ -29,14 +34,16 @@ impl Checker<'_> {
     fn with_remains(&self, group: &Replica) -> Option<String> {
         let first = group.log.journal.start().0 / self.plan.segment_bytes;
         let mut files = group.log.settled.manifest.files().iter();
-        let (id, _) = files.find(|(_, file)| file.unerased.is_some_and(|it| it.0 < first))?;
+        let (id, _) =
+            files.find(|(_, file)| file.unerased.is_some_and(|segment| segment.0 < first))?;
         Some(format!("dense file {id} has its remains"))
     }
 
     fn search(&self, node: usize, group: &Replica) -> Option<String> {
-        let removed = Some(self.removed_values(node, group)).filter(|it| !it.is_empty())?;
+        let removed = Some(self.removed_values(node, group)).filter(|values| !values.is_empty())?;
         self.hosts[node].disk.contents(group.log.id).find_map(|(name, bytes)| {
-            let value = records_in(&bytes).find(|it| it.key.is_some() && removed.contains(it))?;
+            let value = records_in(&bytes)
+                .find(|record| record.key.is_some() && removed.contains(record))?;
             Some(format!("{name} has the removed value {value:?}"))
         })
     }
@@ -44,8 +51,9 @@ impl Checker<'_> {
     fn removed_values(&self, node: usize, group: &Replica) -> Vec<Record> {
         let (manifest, mut removed) = (&group.log.settled.manifest, Vec::new());
         for (key, _) in manifest.partitions() {
-            let found =
-                self.history(key).filter(|(it, _)| it.keyed.is_some_and(|it| it.has_deadline));
+            let found = self
+                .history(key)
+                .filter(|(topic, _)| topic.keyed.is_some_and(|keyed| keyed.has_deadline));
             let Some((_, history)) = found else { continue };
             for block in manifest.blocks_from(key, Offset(history.log_start)) {
                 removed
@@ -57,11 +65,11 @@ impl Checker<'_> {
     }
 }
 
-/// The records of all intact batches, wherever they lie.
+/// Finds the records of all intact batches in the bytes of a file, at any position.
 fn records_in(bytes: &[u8]) -> impl Iterator<Item = Record> {
-    // No offset of a run needs more than four bytes.
-    let may_begin = |head: &[u8]| head[MAGIC.0] == MAGIC.1 && head[..4] == [0; 4];
-    let starts = bytes.windows(MAGIC.0 + 1).enumerate().filter(move |(_, head)| may_begin(head));
+    // A batch begins with its base offset, whose first four bytes are zero in every simulated run.
+    let may_begin = |head: &[u8]| head[MAGIC_AT] == MAGIC && head[..4] == [0; 4];
+    let starts = bytes.windows(MAGIC_AT + 1).enumerate().filter(move |(_, head)| may_begin(head));
     let batches = starts.filter_map(|(at, _)| {
         let (range, _) = record_batch::batches(&bytes[at..]).next()?;
         wire::stored(&bytes[at..][range]).ok()

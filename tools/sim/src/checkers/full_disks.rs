@@ -22,7 +22,8 @@ impl Checker<'_> {
         }
         let until = self.now + PATIENCE + 10 * SECOND;
         for host in self.hosts.iter_mut().filter(|host| host.full_until > self.now) {
-            (host.full_until, host.full_last) = (until, until);
+            host.full_until = until;
+            host.full_last = until;
             host.disk.has_room_for_checkpoints = true;
             host.disk.dense.reserve = self.plan.segment_bytes + MARGIN_BYTES;
         }

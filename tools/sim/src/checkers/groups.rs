@@ -17,7 +17,7 @@ use hutong_core::coordinator::modern::ModernState;
 use hutong_core::coordinator::{Store, StoredGroup};
 
 /// The name of a group, and a partition.
-type Place = (String, PartitionId);
+type GroupPartition = (String, PartitionId);
 /// The partitions that each member got, by generation or epoch.
 type Generations = BTreeMap<i32, BTreeMap<String, BTreeSet<PartitionId>>>;
 
@@ -40,10 +40,10 @@ pub struct Groups {
     /// member got and hasn't given up.
     held: BTreeMap<String, BTreeMap<String, BTreeSet<PartitionId>>>,
     doubts: Vec<Doubt>,
-    commits: BTreeMap<Place, Commits>,
+    commits: BTreeMap<GroupPartition, Commits>,
     /// The latest offset that each node has reported. It must not report an earlier one, even if it
     /// isn't the leader any more.
-    told: BTreeMap<(Place, usize), i64>,
+    told: BTreeMap<(GroupPartition, usize), i64>,
     /// The number of acknowledged assignments. `acknowledged` counts the acknowledged commits.
     pub assignments: u64,
     pub acknowledged: u64,
@@ -370,7 +370,8 @@ impl Groups {
 /// Members that have left own nothing. If only classic members are left, epochs that only the
 /// others knew can be used again. That may last only until the next member joins, so it can't be
 /// seen from outside. Nor can it be seen whether a static member with a new id had left before.
-/// That only matters in a group that `switches` its protocol, since no other uses an epoch again.
+/// Static members only matter here in a group that `switches` its protocol, since no other group
+/// uses an epoch twice.
 fn forget_the_gone(
     given: &mut Generations,
     stored: &StoredGroup,
@@ -381,7 +382,8 @@ fn forget_the_gone(
     if known.iter().eq(ids()) {
         return;
     }
-    let stayed = |id: &str| !switches || known.is_empty() || known.iter().any(|it| it == id);
+    let stayed =
+        |id: &str| !switches || known.is_empty() || known.iter().any(|known_id| known_id == id);
     let owners: BTreeSet<&str> =
         members(stored).filter_map(|(id, owner)| stayed(id).then_some(owner)).collect();
     *known = ids().map(str::to_owned).collect();

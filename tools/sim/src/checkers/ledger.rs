@@ -15,7 +15,7 @@ use hutong_protocol::model::position::Position;
 /// The committed records of all partitions.
 #[derive(Debug, Default)]
 pub struct Ledger {
-    /// The time of the turn that is being checked.
+    /// The simulated time of the shard's turn that is being checked, in nanoseconds.
     pub now: u64,
     journals: BTreeMap<RaftGroupId, Journal>,
     partitions: BTreeMap<PartitionKey, History>,
@@ -28,7 +28,7 @@ pub struct Ledger {
     pub has_letters: bool,
     /// Whether a mirror may leave offsets out.
     pub has_gaps: bool,
-    /// Records about packs that weren't checked yet.
+    /// The committed journal records about objects in the bucket that weren't checked yet.
     pub about_packs: Vec<(RaftGroupId, packs::Record)>,
 }
 
@@ -39,9 +39,11 @@ pub struct History {
     pub records: Vec<Record>,
     /// The position of each record's entry.
     pub entries: Vec<Position>,
-    /// When any node first wrote each of these entries.
+    /// For each journal entry with records of this partition, the time at which any node first
+    /// wrote it.
     entry_times: BTreeMap<Position, u64>,
-    /// The size of each run, by its last offset.
+    /// The size in bytes of each run (the partition's records in one journal entry), by its last
+    /// offset.
     run_bytes: BTreeMap<i64, u64>,
     /// The offsets of each key's records, ascending. Those of a transaction come when it commits.
     keys: BTreeMap<u32, Vec<i64>>,
@@ -84,7 +86,8 @@ impl History {
         }
     }
 
-    /// When a record was first written. No durable acknowledgement is earlier.
+    /// The time at which a record was first written to any journal. No durable acknowledgement of
+    /// it can be earlier.
     pub fn written_at(&self, record: &Record) -> u64 {
         self.entry_times[&self.entries[record.offset as usize]]
     }
@@ -105,7 +108,10 @@ impl History {
     pub fn aborted(&self, markers: Range<i64>) -> impl Iterator<Item = (i64, i64)> {
         let aborts =
             |marker: i64| self.records[marker as usize].role == Role::Marker { commit: false };
-        self.ended.iter().copied().filter(move |(_, it)| markers.contains(it) && aborts(*it))
+        self.ended
+            .iter()
+            .copied()
+            .filter(move |(_, marker)| markers.contains(marker) && aborts(*marker))
     }
 
     /// Whether a reader of committed records shows a record.
@@ -124,7 +130,7 @@ impl History {
         self.outcomes.get(&record.offset) == Some(&false)
     }
 
-    /// The size of the runs that have records from this offset on.
+    /// The size in bytes of the partition's records from this offset on, counted in whole runs.
     pub fn bytes_from(&self, offset: i64) -> u64 {
         self.run_bytes.range(offset..).map(|(_, bytes)| bytes).sum()
     }
@@ -162,7 +168,7 @@ struct Written {
     at: u64,
     position: Position,
     previous_crc: u32,
-    /// The records of each run, and its size.
+    /// For each partition in the journal entry, its records and their size in bytes.
     records: Vec<(PartitionKey, Vec<Record>, usize)>,
     log_starts: Vec<(PartitionKey, i64)>,
     letters: Vec<Letter>,
@@ -171,7 +177,9 @@ struct Written {
 
 impl Written {
     fn of(entry: &Entry<'_>, at: u64, has_letters: bool) -> Written {
-        let (mut records, mut log_starts, mut dead) = (Vec::new(), Vec::new(), Vec::new());
+        let mut records = Vec::new();
+        let mut log_starts = Vec::new();
+        let mut dead = Vec::new();
         let mut about_packs = Vec::new();
         for (run, data) in entry.runs() {
             match run.kind {
@@ -215,7 +223,8 @@ impl Ledger {
 
     /// This entry and all before it are committed.
     pub fn committed(&mut self, group: RaftGroupId, index: u64, mut crc: u32) {
-        let Some(journal) = self.journals.get_mut(&group).filter(|it| it.applied < index) else {
+        let Some(journal) = self.journals.get_mut(&group).filter(|journal| journal.applied < index)
+        else {
             return;
         };
         let later = journal.written.split_off(&(index + 1, 0));
@@ -229,11 +238,13 @@ impl Ledger {
         journal.applied = index;
         for entry in chain.into_iter().rev() {
             self.letters.extend(entry.letters);
-            self.about_packs.extend(entry.about_packs.into_iter().map(|it| (group, it)));
+            self.about_packs.extend(entry.about_packs.into_iter().map(|record| (group, record)));
             for (partition, records, bytes) in entry.records {
                 let history = self.partitions.entry(partition).or_default();
                 history.entry_times.insert(entry.position, entry.at);
-                history.run_bytes.extend(records.last().map(|it| (it.offset, bytes as u64)));
+                history
+                    .run_bytes
+                    .extend(records.last().map(|record| (record.offset, bytes as u64)));
                 for record in records {
                     for offset in
                         (history.records.len() as i64..record.offset).filter(|_| self.has_gaps)

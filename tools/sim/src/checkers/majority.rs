@@ -55,7 +55,8 @@ impl Majority {
                     ));
                 }
             }
-            (known.leads, known.committed) = (leads, committed);
+            known.leads = leads;
+            known.committed = committed;
             if known.members.version != members.version {
                 known.members = members.clone();
             }

@@ -10,7 +10,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::base::{Place, RARE};
+use crate::base::{RARE, ShardAddress};
 use crate::checkers::Checker;
 use crate::machine::{Replica, replicas};
 use hutong_core::dense::Block;
@@ -22,7 +22,10 @@ use hutong_protocol::model::release::FeatureLevel;
 
 impl Checker<'_> {
     /// Checks those groups of a shard whose files have changed.
-    pub fn check_manifests(&mut self, Place { node, shard }: Place) -> Result<(), String> {
+    pub fn check_manifests(
+        &mut self,
+        ShardAddress { node, shard }: ShardAddress,
+    ) -> Result<(), String> {
         let host = &mut self.hosts[node];
         let Some(process) = host.node.as_ref().filter(|_| !host.unchecked.is_empty()) else {
             return Ok(());
@@ -33,7 +36,8 @@ impl Checker<'_> {
 
     fn check_manifest(&mut self, node: usize, id: RaftGroupId) -> Result<(), String> {
         if !self.plan.is_cluster() && self.hosts[node].has_rotten(id) {
-            // Settling passes over the damaged entries.
+            // A single node skips damaged journal entries when it writes dense files, so their
+            // records may be missing.
             self.hurt(node, id);
         }
         let host = &self.hosts[node];
@@ -72,7 +76,11 @@ impl Checker<'_> {
     fn has_directories(&self, node: usize, group: &Replica) -> bool {
         let (dense, manifest) = (&self.hosts[node].disk.dense, &group.log.settled.manifest);
         manifest.files().keys().all(|file| dense.directory((group.log.id, *file)).is_some())
-            && group.log.partitions.iter().all(|it| group.log.settled.missing(it).is_empty())
+            && group
+                .log
+                .partitions
+                .iter()
+                .all(|partition| group.log.settled.missing(partition).is_empty())
     }
 
     /// The first records of a partition that a node should have and hasn't.
@@ -104,7 +112,7 @@ impl Checker<'_> {
         if let Some(block) = blocks.clone().find(is_gone) {
             return Some(format!("{block:?} isn't on the disk"));
         }
-        let mut next = history.map_or(known, |it| Offset(it.log_start));
+        let mut next = history.map_or(known, |history| Offset(history.log_start));
         next = next.max(self.checks.packs.end(key));
         for block in blocks {
             if block.first <= next && group.log.settled.manifest.flaw(block).is_none() {
@@ -119,13 +127,21 @@ impl Checker<'_> {
         is_lost.then(|| format!("offset {next} is neither in a block nor in the journal"))
     }
 
-    fn check_deleted(&self, node: usize, group: &Replica, it: &Partition) -> Result<(), String> {
-        let found = self.checks.compaction.orphans.get(&it.key).zip(self.history(it.key));
-        let found = found.filter(|_| group.log.settled.missing(it).is_empty());
+    fn check_deleted(
+        &self,
+        node: usize,
+        group: &Replica,
+        partition: &Partition,
+    ) -> Result<(), String> {
+        let found =
+            self.checks.compaction.orphans.get(&partition.key).zip(self.history(partition.key));
+        let found = found.filter(|_| group.log.settled.missing(partition).is_empty());
         let Some((orphans, (_, history))) = found else { return Ok(()) };
         let mut gone = BTreeSet::new();
-        for block in group.log.settled.manifest.blocks_from(it.key, Offset(history.log_start)) {
-            let lacking = self.check_block(node, group.log.id, it.key, block)?;
+        for block in
+            group.log.settled.manifest.blocks_from(partition.key, Offset(history.log_start))
+        {
+            let lacking = self.check_block(node, group.log.id, partition.key, block)?;
             gone.extend(lacking.iter().map(|record| record.offset));
         }
         let kept = orphans.range(history.log_start..).filter(|(offset, _)| !gone.contains(*offset));
@@ -134,7 +150,7 @@ impl Checker<'_> {
             let is_for_good = history.last_of_key(value).is_some_and(|last| gone.contains(&last));
             if is_for_good || self.stays_clean(node, group.log.id) {
                 let how = if is_for_good { "here" } else { "on another node" };
-                let key = it.key;
+                let key = partition.key;
                 return Err(format!(
                     "{value:?} of partition key {key} is back, and its tombstone is gone {how}"
                 ));
@@ -195,7 +211,8 @@ impl Checker<'_> {
             .or_else(|| self.unerased())
     }
 
-    /// Whether something is still there that only goes if clocks are heard to agree.
+    /// Whether any node still has data that it only deletes once it knows that the nodes' clocks
+    /// agree.
     pub fn lacks_deletions(&self) -> bool {
         let lacks =
             |(_, group)| self.expired_file(group).is_some() || self.uncompacted(group).is_some();
@@ -239,8 +256,9 @@ impl Checker<'_> {
         (length > size && !waits).then(|| format!("the journal keeps {length} bytes"))
     }
 
-    /// A record that a single node lacks, though its entry was never damaged. Settled records share
-    /// a checksum, so this only holds in a run that harms no dense file.
+    /// Describes a record that a single node has lost although its journal entry was never damaged.
+    /// Records in dense files share a checksum, so this is only checked in a run that damages no
+    /// dense file.
     fn needless_loss(&self, group: &Replica) -> Option<String> {
         let (dense, plan) = (self.report.dense, self.plan);
         if dense.rotten + dense.lost + plan.settling.fail_percent > 0 || plan.fail_every < RARE {

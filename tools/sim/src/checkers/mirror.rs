@@ -32,10 +32,10 @@ impl Checker<'_> {
     /// Checks the records that were committed since the last call.
     pub fn check_mirror(&mut self) -> Result<(), String> {
         let (source, consensus) = (&mut self.checks.mirror, &self.checks.consensus);
-        let key = source.partition.and_then(|it| consensus.placement.keys.get(&it));
+        let key = source.partition.and_then(|partition| consensus.placement.keys.get(&partition));
         let history = key.and_then(|key| consensus.ledger.history(*key));
-        let records = history.map_or(&[][..], |it| &it.records);
-        let content = |it: &Record| (it.key, it.value, it.timestamp, it.role);
+        let records = history.map_or(&[][..], |history| &history.records);
+        let content = |record: &Record| (record.key, record.value, record.timestamp, record.role);
         for record in &records[std::mem::replace(&mut source.checked, records.len())..] {
             let original = source.records.get(&record.offset);
             let is_right = if record.producer.id >= 0 {
@@ -43,7 +43,7 @@ impl Checker<'_> {
                 self.report.mirror.produced += 1;
                 source.may_be_promoted
             } else {
-                let copy = Some(record).filter(|it| it.role != Role::Gap);
+                let copy = Some(record).filter(|record| record.role != Role::Gap);
                 source.produced_from.is_none() && copy.map(content) == original.map(content)
             };
             if !is_right {

@@ -43,7 +43,7 @@ pub mod visibility;
 
 use std::collections::BTreeMap;
 
-use crate::base::{Lie, PartitionId, Place, Plan, Report, Trace};
+use crate::base::{Lie, PartitionId, Plan, Report, ShardAddress, Trace};
 use crate::kafka::{Fetched, FetchedPart, Topics};
 use crate::machine::Host;
 use hutong_core::shard::Shard;
@@ -70,7 +70,8 @@ pub struct Checks {
     /// When each node began to serve each Raft group after its last election.
     pub serves_since: BTreeMap<(usize, u32), u64>,
     pub transactions: transactions::Transactions,
-    /// When a process, a link or a clock last changed, or a brief cut of the network ends.
+    /// The time at which a process, a link or a clock last changed, or at which a brief network cut
+    /// ends. The checks of progress count their deadlines from here.
     pub upset_until: u64,
 }
 
@@ -92,7 +93,7 @@ impl Checks {
     /// terms.
     pub fn turned(
         &mut self,
-        place: Place,
+        place: ShardAddress,
         shard: &Shard,
         now: u64,
     ) -> Result<Vec<(u32, u64)>, String> {

@@ -30,8 +30,10 @@ impl Order {
         let sequence = fetched.record.sequence;
         let offsets = self.producers.entry((partition, fetched.record.producer)).or_default();
         let connections = self.connections.get(&fetched.record.producer);
-        let first = connections.and_then(|it| it.range(..=sequence).next_back()).unwrap_or(&0);
-        let end = connections.and_then(|it| it.range(sequence + 1..).next()).unwrap_or(&u64::MAX);
+        let first =
+            connections.and_then(|starts| starts.range(..=sequence).next_back()).unwrap_or(&0);
+        let end =
+            connections.and_then(|starts| starts.range(sequence + 1..).next()).unwrap_or(&u64::MAX);
         let before = offsets.range(first..&sequence).next_back().map(|(_, offset)| *offset);
         let after = offsets.range(sequence + 1..*end).next().map(|(_, offset)| *offset);
         offsets.insert(sequence, fetched.offset);

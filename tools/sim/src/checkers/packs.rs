@@ -1,11 +1,15 @@
-//! Checks the bucket against the committed records about packs, without the core's store or list:
+//! Checks tiered storage. A *pack* is an object in the bucket that holds records, and a *twin* is a
+//! cluster that was restored from a backup and shares the bucket. The bucket is compared with the
+//! committed journal records, without using the core's own bookkeeping:
 //!
-//! - An object exists for as long as it counts in the cluster or a twin, and no name is sent twice.
+//! - An object exists for as long as it is live in the cluster or a twin, and no name is sent
+//!   twice.
 //! - A pack has exactly the committed records.
 //! - Packs cover each partition from its log start to its packed end, as their indexes list them.
 //! - A search by time skips no packed record.
 //!
-//! When the faults have stopped, all settled records get packed, and deleted ones leave the packs.
+//! Once the faults have stopped, all records in dense files must get uploaded, and deleted records
+//! must leave the bucket.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,39 +26,43 @@ use hutong_core::packs::{Name, Record};
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Offset;
 
-/// Sweeps go by wall clocks. After larger steps than this, a run can't wait for the next one.
+/// The largest step of the clocks after which a run still waits for deleted records to leave the
+/// bucket. Their removal is scheduled by the wall clock, so a larger step delays it too long.
 const CLOCK_SLACK_MS_MAX: i64 = 100_000;
 
 /// The objects in the bucket, and what the journals say of them.
 #[derive(Debug, Default)]
 pub struct Packs {
     pub objects: BTreeMap<Name, Bytes>,
-    /// Those that restored twins need.
+    /// The objects that clusters restored from a backup still need.
     pub of_twins: BTreeSet<Name>,
     sent: BTreeSet<Name>,
-    groups: BTreeMap<RaftGroupId, BTreeMap<u32, Counting>>,
+    groups: BTreeMap<RaftGroupId, BTreeMap<u32, LiveObject>>,
     ends: BTreeMap<PartitionKey, (RaftGroupId, Offset)>,
-    /// The packed ends by the times at which they were committed.
+    /// The offset up to which each partition was in the bucket, by the time at which that was
+    /// committed.
     ends_at: BTreeMap<(PartitionKey, u64), Offset>,
 }
 
-/// An object that counts. An index has no blocks.
+/// A pack or an index that the committed journal still refers to. An index has no blocks.
 #[derive(Debug)]
-struct Counting {
+struct LiveObject {
     name: Name,
     written: Vec<(PartitionKey, Block)>,
-    /// The blocks that a new leader would learn of, and the index that tells it.
+    /// The blocks of this pack that a new leader would learn of, from the journal or from the index
+    /// with the number `index`.
     listed: Vec<(PartitionKey, Block)>,
     index: Option<u32>,
 }
 
 impl Packs {
-    /// The highest packed end that was committed for a partition, or 0.
+    /// The offset up to which a partition's records are committed as being in the bucket, or 0.
     pub fn end(&self, key: PartitionKey) -> Offset {
         self.ends.get(&key).map_or(Offset(0), |(_, end)| *end)
     }
 
-    /// The same at an earlier time.
+    /// The offset up to which a partition's records were committed as being in the bucket before
+    /// `time`, or 0.
     pub fn end_before(&self, key: PartitionKey, time: u64) -> Offset {
         self.ends_at.range((key, 0)..(key, time)).next_back().map_or(Offset(0), |(_, end)| *end)
     }
@@ -64,15 +72,15 @@ impl Packs {
         !self.ends.is_empty()
     }
 
-    /// A node begins an upload.
+    /// Records that a node begins an upload, and fails if that name was used before.
     pub fn sends(&mut self, name: Name) -> Result<(), String> {
         self.sent.insert(name).then_some(()).ok_or_else(|| format!("packs: {name} is sent twice"))
     }
 
-    /// The collector deletes an object.
+    /// Deletes an object for the garbage collector, and fails if the object is still live.
     pub fn delete(&mut self, name: Name) -> Result<(), String> {
         self.objects.remove(&name);
-        match self.of(name.group).any(|it| it.name == name) {
+        match self.of(name.group).any(|object| object.name == name) {
             true => Err(format!("packs: {name} is collected while it counts")),
             false if self.of_twins.contains(&name) => Err(format!("packs: a twin needs {name}")),
             false => Ok(()),
@@ -85,13 +93,13 @@ impl Packs {
         for &group in self.groups.keys() {
             let blocks = |is_lost| {
                 self.of(group)
-                    .filter(move |it| lost.contains(&it.name) == is_lost)
-                    .flat_map(|it| &it.written)
+                    .filter(move |object| lost.contains(&object.name) == is_lost)
+                    .flat_map(|object| &object.written)
             };
             for (key, block) in blocks(true) {
                 let last = Offset(block.next.0 - 1);
                 if !blocks(false)
-                    .any(|(other, it)| other == key && (it.first..it.next).contains(&last))
+                    .any(|(other, block)| other == key && (block.first..block.next).contains(&last))
                 {
                     found.push((group, *key, last));
                 }
@@ -100,12 +108,12 @@ impl Packs {
         found
     }
 
-    fn of(&self, group: RaftGroupId) -> impl Iterator<Item = &Counting> {
+    fn of(&self, group: RaftGroupId) -> impl Iterator<Item = &LiveObject> {
         self.groups.get(&group).into_iter().flat_map(BTreeMap::values)
     }
 
     fn add(&mut self, name: Name, blocks: &[(PartitionKey, Block)]) -> Result<Bytes, String> {
-        let new = Counting { name, written: blocks.into(), listed: blocks.into(), index: None };
+        let new = LiveObject { name, written: blocks.into(), listed: blocks.into(), index: None };
         if self.groups.entry(name.group).or_default().insert(name.number, new).is_some() {
             return Err(format!("the number of {name} counts twice"));
         }
@@ -115,7 +123,9 @@ impl Packs {
     fn remove(&mut self, group: RaftGroupId, numbers: &[u32]) {
         let all = self.groups.entry(group).or_default();
         all.retain(|number, _| !numbers.contains(number));
-        for pack in all.values_mut().filter(|it| it.index.is_some_and(|it| numbers.contains(&it))) {
+        for pack in
+            all.values_mut().filter(|pack| pack.index.is_some_and(|index| numbers.contains(&index)))
+        {
             pack.listed.clear();
         }
     }
@@ -146,7 +156,7 @@ impl Checker<'_> {
                 }
                 pack.blocks
                     .iter()
-                    .try_for_each(|(key, it)| self.check_packed(&object, *key, it))?;
+                    .try_for_each(|(key, block)| self.check_packed(&object, *key, block))?;
             }
             Record::Indexed { name, replaces, index } => {
                 counts.indexes += 1;
@@ -154,8 +164,8 @@ impl Checker<'_> {
                 let lines = decode_index(*name, &packs.add(*name, &[])?).ok_or("it is damaged")?;
                 let all = packs.groups.entry(group).or_default();
                 for (number, pack) in all.range_mut(index.packs.clone()) {
-                    let own = lines.iter().filter(|it| it.number == *number);
-                    pack.listed = own.flat_map(|it| it.blocks.clone()).collect();
+                    let own = lines.iter().filter(|line| line.number == *number);
+                    pack.listed = own.flat_map(|line| line.blocks.clone()).collect();
                     pack.index = Some(name.number);
                 }
             }
@@ -174,10 +184,11 @@ impl Checker<'_> {
     }
 
     fn check_packed(&self, object: &[u8], key: PartitionKey, block: &Block) -> Result<(), String> {
-        let extent = object.get(block.extent().0 as usize..).filter(|it| block.is_intact(key, it));
+        let extent =
+            object.get(block.extent().0 as usize..).filter(|bytes| block.is_intact(key, bytes));
         let extent = extent.ok_or_else(|| format!("{block:?} is damaged"))?;
         let records = wire::stored(&extent[block.batches(extent)])?;
-        if let Some(record) = records.iter().find(|it| it.timestamp > block.max_timestamp) {
+        if let Some(record) = records.iter().find(|record| record.timestamp > block.max_timestamp) {
             return Err(format!("{block:?} would expire before {record:?}"));
         }
         self.lacking(key, block.first.0..block.next.0, &records).map(drop)
@@ -187,9 +198,11 @@ impl Checker<'_> {
         let packs = &self.checks.packs;
         for (key, (_, end)) in packs.ends.iter().filter(|(_, (of, _))| *of == group) {
             let Some((_, history)) = self.history(*key) else { continue };
-            let own = packs.of(group).flat_map(|it| &it.listed).filter(|it| it.0 == *key);
+            let own = packs.of(group).flat_map(|pack| &pack.listed).filter(|(of, _)| *of == *key);
             let mut next = Offset(history.log_start);
-            for (first, until) in BTreeSet::from_iter(own.map(|(_, it)| (it.first, it.next))) {
+            for (first, until) in
+                BTreeSet::from_iter(own.map(|(_, block)| (block.first, block.next)))
+            {
                 if first <= next {
                     next = next.max(until);
                 }
@@ -201,33 +214,39 @@ impl Checker<'_> {
         Ok(())
     }
 
-    /// A search for a timestamp has passed over the offsets before this one.
+    /// Checks the result of a search by timestamp: no record in the bucket before the offset
+    /// `found` may match it.
     pub fn check_search(&self, id: &PartitionId, timestamp: i64, found: i64) -> Result<(), String> {
         let Some(&key) = self.checks.consensus.placement.keys.get(id) else { return Ok(()) };
         let Some((_, history)) = self.history(key) else { return Ok(()) };
         let until = found.clamp(0, self.checks.packs.end(key).0);
         let passed = history.records.get(history.log_start as usize..until as usize);
-        let mut plain = passed.into_iter().flatten().filter(|it| it.role == Role::Plain);
-        match plain.find(|it| it.timestamp >= timestamp) {
-            Some(it) => Err(format!("packs: a search for {timestamp} finds {found}, not {it:?}")),
+        let mut plain = passed.into_iter().flatten().filter(|record| record.role == Role::Plain);
+        match plain.find(|record| record.timestamp >= timestamp) {
+            Some(record) => {
+                Err(format!("packs: a search for {timestamp} finds {found}, not {record:?}"))
+            }
             None => Ok(()),
         }
     }
 
-    /// Counts the blocks of a file that is about to go, if only the bucket has their records then.
+    /// Counts the blocks of a dense file that is about to be deleted, if afterwards only the bucket
+    /// has their records.
     pub fn count_freed(&mut self, node: usize, name: dense::Name) {
         let host = &self.hosts[node];
         let Some(group) = host.held(name.0).filter(|_| self.checks.packs.has_any()) else { return };
-        let blocks = host.disk.dense.directory(name).into_iter().flat_map(|it| it.blocks);
+        let blocks =
+            host.disk.dense.directory(name).into_iter().flat_map(|directory| directory.blocks);
         let freed = blocks.filter(|(key, block)| {
             block.next <= self.checks.packs.end(*key)
-                && self.history(*key).is_some_and(|(_, it)| it.log_start <= block.first.0)
+                && self.history(*key).is_some_and(|(_, history)| history.log_start <= block.first.0)
                 && group.log.settled.manifest.find(*key, block.first).is_none()
         });
         self.report.bucket.freed += freed.count() as u64;
     }
 
-    /// The faults have stopped. Returns what a leader has yet to do in the bucket.
+    /// Describes an upload or a deletion in the bucket that a leader has yet to do. It is called
+    /// after the faults have stopped.
     pub fn packs_unfinished(&self, group: &Replica) -> Option<String> {
         self.plan.bucket.filter(|_| group.log.is_serving())?;
         let packs = &self.checks.packs;
@@ -241,12 +260,16 @@ impl Checker<'_> {
             }
         }
         let is_deleted = |(key, block): &&(PartitionKey, Block)| {
-            group.log.partitions.by_key(*key).is_none_or(|it| block.first < it.log_start())
+            group
+                .log
+                .partitions
+                .by_key(*key)
+                .is_none_or(|partition| block.first < partition.log_start())
         };
         let mut all = packs.of(group.log.id).filter(|_| self.clock_slack_ms() < CLOCK_SLACK_MS_MAX);
-        all.find_map(|it| {
-            let block = it.written.iter().find(is_deleted)?;
-            Some(format!("the pack {} keeps deleted records in {block:?}", it.name))
+        all.find_map(|pack| {
+            let block = pack.written.iter().find(is_deleted)?;
+            Some(format!("the pack {} keeps deleted records in {block:?}", pack.name))
         })
     }
 }

@@ -26,7 +26,8 @@ pub struct Placement {
     /// The keys under which journals and dense files have the partitions, and the reverse.
     pub keys: BTreeMap<PartitionId, PartitionKey>,
     pub ids: BTreeMap<PartitionKey, PartitionId>,
-    /// The topics that were deleted at a level at which later ones must have higher epochs.
+    /// The topics that were deleted at a feature level which promises higher leader epochs for a
+    /// later topic of the same name.
     pub deleted_with_floor: BTreeSet<[u8; 16]>,
 }
 
@@ -74,7 +75,8 @@ impl Placement {
         while index > self.applied && self.committed.insert(index, crc).is_none() {
             let Some((position, bytes)) = self.written.get(&(index, crc)) else { break };
             let Some(head) = EntryHead::read(bytes, *position) else { break };
-            (index, crc) = (index - 1, head.header.previous_crc);
+            index -= 1;
+            crc = head.header.previous_crc;
         }
         while let Some(crc) = self.committed.remove(&(self.applied + 1)) {
             self.applied += 1;

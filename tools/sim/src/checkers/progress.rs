@@ -56,10 +56,11 @@ impl ProgressCheck {
         Ok(())
     }
 
-    /// A replica that is being filled isn't checked. When it is complete, it is at least as far
-    /// as before. But its journal then begins where its leader's did, which may keep more.
+    /// Notes that a replica is being filled from a snapshot, during which it isn't checked.
+    /// Afterwards it is at least as far as before, but its journal begins where the leader's did,
+    /// which may be earlier.
     fn fills(&mut self, node: usize, id: RaftGroupId) {
-        self.last.entry((node, id)).and_modify(|it| it.start = Position(0));
+        self.last.entry((node, id)).and_modify(|positions| positions.start = Position(0));
     }
 
     fn moved(

@@ -19,7 +19,8 @@ pub fn all_repaired(hosts: &[Host]) -> Result<(), String> {
             return Err(format!("liveness: node {node} isn't mended, and can't start"));
         }
         for &(group, position) in &host.rotten {
-            // Old bytes may be a valid entry, so the checksums are compared.
+            // Stale bytes on the disk may form a valid entry, so the checksums of the replicas'
+            // entries are compared.
             let crc =
                 |host: &Host| Some(Entry::read(&host.disk.entry(group, position)?, position)?.crc);
             let has_better = |other: &Host| {

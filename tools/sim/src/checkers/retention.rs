@@ -1,4 +1,5 @@
-//! Checks that a log start only passes records that may go, whether settled, packed or neither.
+//! Checks that a partition's log start only passes records that may be deleted, whether they are in
+//! the journal, in dense files or in the bucket.
 //!
 //! The check asks no node for its settings or its clock. A record may go if a client has asked for
 //! that, or if a policy allows it that may have been in force after the record was written. Its
@@ -14,7 +15,7 @@ impl Checker<'_> {
     /// Checks the log starts that were committed since the last call.
     ///
     /// # Errors
-    /// A record that no policy lets go.
+    /// Fails if a log start has passed a record that no retention policy allows to be deleted.
     pub fn check_retention(&mut self) -> Result<(), String> {
         while let Some((key, offsets)) = self.checks.consensus.ledger.deleted.pop() {
             let Some((topic, history)) = self.history(key) else { continue };
@@ -22,8 +23,8 @@ impl Checker<'_> {
             let first = offsets.start.max(self.checks.visibility.deletable(partition));
             let left = history.bytes_from(offsets.end);
             let passed = history.records.get(first as usize..offsets.end as usize);
-            // A node that has lost settled records only knows that they are no younger than
-            // later ones.
+            // A node that has lost records from its dense files doesn't know their timestamps. It
+            // may then assume that they are no younger than later records.
             let group = self.checks.consensus.group_of(partition);
             let may_guess =
                 self.checks.compaction.repaired.iter().any(|(_, of)| Some(of.0) == group);

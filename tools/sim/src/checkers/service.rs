@@ -5,9 +5,9 @@
 //! - A node acknowledges no durable record into a topic that was deleted [`STEP_BACK`] ago, if it
 //!   reaches a node that knows of that.
 //!
-//! Both times count from when the faults last changed, since each change may cost an election.
-//! They don't run while a link is down beside a node of a release that sends no news, since the
-//! manual promises neither then.
+//! Both deadlines count from when the faults last changed, since each change may cost an election.
+//! They don't apply while a link is down and a node runs a release without the peer protocol's
+//! `News` request, since the manual promises neither then.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,8 @@ use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId};
 
 /// How long a node may act on a catalog that is out of date.
 const STEP_BACK: u64 = 10 * SECOND;
-/// That time, and as much again for an election and for the client to find the leader.
+/// How long a partition may refuse records: [`STEP_BACK`], and as long again for an election and
+/// for the client to find the leader.
 const PROGRESS: u64 = 2 * STEP_BACK;
 
 /// A durable record that a node has acknowledged for a topic's name.
@@ -29,13 +30,13 @@ pub struct Taken {
     pub node: usize,
     pub partition: i32,
     pub offset: i64,
-    /// The checksum of its value.
+    /// The checksum of the record's value.
     pub value: Option<u32>,
     pub sent_at: u64,
 }
 
 impl Checker<'_> {
-    /// The time from which there are only faults that last, and always the same ones.
+    /// The time since which no brief fault has happened, and the lasting faults haven't changed.
     fn steady_since(&self) -> u64 {
         let mut shards = self.hosts.iter().flat_map(Host::running);
         let sends_no_news =
@@ -62,7 +63,8 @@ impl Checker<'_> {
         found
     }
 
-    /// The newest catalog among these nodes.
+    /// The version of the newest catalog among the nodes that this node reaches, directly or
+    /// through others.
     fn newest_catalog_near(&self, node: usize) -> Option<u64> {
         self.connected(node)
             .into_iter()
@@ -70,11 +72,12 @@ impl Checker<'_> {
             .max()
     }
 
-    /// Whether these nodes are a majority of intact replicas.
+    /// Whether a node has an intact replica of a Raft group, and reaches a majority of the group's
+    /// intact replicas.
     fn reaches_majority(&self, node: usize, group: RaftGroupId) -> bool {
         let connected = self.connected(node);
         let Some(layout) = self.checks.consensus.layouts().last() else { return false };
-        let counts = |other: usize| {
+        let is_usable = |other: usize| {
             let host = &self.hosts[other];
             connected.contains(&other)
                 && host.is_up()
@@ -82,13 +85,14 @@ impl Checker<'_> {
                 && host.held(group).is_some_and(|replica| !replica.is_filling())
         };
         let holders = layout.holders(group);
-        let reached = holders.iter().filter(|holder| counts(holder.0 as usize));
-        counts(node) && 2 * reached.count() > holders.len()
+        let reached = holders.iter().filter(|holder| is_usable(holder.0 as usize));
+        is_usable(node) && 2 * reached.count() > holders.len()
     }
 
-    /// Whether a partition must take records. Among more than three nodes, the majority of its
-    /// group may be a minority of group 0. Such a replica can't get a catalog. So it must already
-    /// serve, know the topic, and hear of no newer catalog.
+    /// Whether a partition must accept records now. With more than three nodes, a majority of its
+    /// Raft group may be cut off from the majority of group 0, and so can't get a new catalog. Such
+    /// a replica only has to accept records if it already serves, knows the topic, and hears of no
+    /// newer catalog.
     pub fn owes_progress(&self, partition: &PartitionId) -> bool {
         let consensus = &self.checks.consensus;
         let Some(group) = consensus.group_of(partition) else { return false };
@@ -102,7 +106,8 @@ impl Checker<'_> {
         })
     }
 
-    /// A partition has owed progress since this time, and a client has tried in vain.
+    /// Fails if a partition that should have accepted a record since the time `since` has refused
+    /// it for longer than [`PROGRESS`].
     pub fn check_progress(&self, partition: &PartitionId, since: u64) -> Result<(), String> {
         if self.now <= since.max(self.steady_since()) + PROGRESS {
             return Ok(());
@@ -118,7 +123,8 @@ impl Checker<'_> {
         ))
     }
 
-    /// Checks an acknowledgement against all topics that have had its name.
+    /// Fails if an acknowledged record was written to a topic that had been deleted long before,
+    /// instead of the current topic of that name.
     pub fn check_taken(&self, taken: Taken) -> Result<(), String> {
         let consensus = &self.checks.consensus;
         let late_for = |topic: &Topic| {

@@ -21,10 +21,11 @@ use hutong_core::shard::report::queues::QueuesFrom;
 use hutong_protocol::kafka::share::Verdict;
 use hutong_protocol::model::time::Wallclock;
 
-/// How long after the faults all elections, locks and backoffs from their time are over.
+/// How long after the last fault the elections, locks and backoffs that it has caused are certainly
+/// over.
 const CALM: u64 = 15 * SECOND;
 
-/// How long a record that is due may wait beside a fetch.
+/// How long a queue's record that is due may stay undelivered while a consumer's fetch is waiting.
 pub const TURN: u64 = 2 * SECOND;
 
 /// All that is known about share groups.
@@ -41,7 +42,8 @@ pub struct Shares {
     pub terms: BTreeMap<(usize, u32), u64>,
     /// The latest time that any node's wall clock has shown.
     pub latest_clock: i64,
-    /// When a leader has last reported a bound for each group and topic.
+    /// For each share group and topic, when a leader last reported that the queue is stalled at one
+    /// of its limits.
     stalled_at: BTreeMap<(String, String), u64>,
     fates: BTreeMap<(usize, PartitionId), BTreeMap<i64, Fate>>,
 }
@@ -54,7 +56,7 @@ struct Fate {
     /// For each connection that has got it, the term of the last such delivery.
     holders: BTreeMap<u64, u64>,
     delivered_at: u64,
-    /// When a consumer has last got it, or sent a verdict on it.
+    /// When a consumer last received the record, or sent an acknowledgement for it.
     touched_at: u64,
     lock: Option<Lock>,
     /// Whether any consumer has sent such a verdict.
@@ -87,7 +89,8 @@ impl Fate {
         self.lock = Some(lock);
         self.deliveries.push((lock.term, lock.count));
         self.holders.insert(lock.connection, lock.term);
-        (self.delivered_at, self.touched_at) = (now, now);
+        self.delivered_at = now;
+        self.touched_at = now;
     }
 
     /// Whether a connection's last lock is of an earlier term. A lock ends with its term, even if
@@ -114,9 +117,9 @@ impl Shares {
     /// Reads a shard's metrics of queues.
     pub fn note_stalls(&mut self, shard: &Shard, clock: Wallclock, now: u64) {
         for (names, sum) in shard.queues(QueuesFrom::START, clock).sums {
-            let group = self.groups.iter().find(|it| it.name() == names.0);
+            let group = self.groups.iter().find(|group| group.name() == names.0);
             if sum.state.stalled > 0
-                || group.is_some_and(|it| sum.state.locked >= i64::from(it.locks))
+                || group.is_some_and(|group| sum.state.locked >= i64::from(group.locks))
             {
                 self.stalled_at.insert(names, now);
             }
@@ -157,18 +160,21 @@ impl Checker<'_> {
                 let own = fate
                     .lock
                     .iter_mut()
-                    .filter(|it| it.connection == ask.connection && it.count == count);
+                    .filter(|lock| lock.connection == ask.connection && lock.count == count);
                 own.for_each(|lock| lock.until = ask.group.locked_until(asked.sent_at));
                 self.report.queues.renewed += 1;
                 continue;
             }
-            let has_ended = fate.confirmed.is_some_and(|it| it.verdict != Verdict::Release);
+            let has_ended =
+                fate.confirmed.is_some_and(|confirmed| confirmed.verdict != Verdict::Release);
             // The answer to a release may come late, with the records of its fetch.
             let is_second = has_ended || fate.has_letter && verdict == Verdict::Accept;
             if is_kept && is_second && verdict != Verdict::Release {
                 return Err(format!("shares: {ask:?} ends {offset} a second time: {fate:?}"));
             }
-            let is_newer = fate.confirmed.is_none_or(|it| (it.term, it.count) < (term, count));
+            let is_newer = fate
+                .confirmed
+                .is_none_or(|confirmed| (confirmed.term, confirmed.count) < (term, count));
             if !has_ended && (is_newer || verdict != Verdict::Release) {
                 fate.confirmed = Some(Confirmed { verdict, count, term, at });
             }
@@ -180,7 +186,8 @@ impl Checker<'_> {
     /// How many offsets of a partition are committed.
     pub fn committed_end(&self, partition: PartitionId) -> u64 {
         let key = self.checks.consensus.placement.keys.get(&partition);
-        key.and_then(|key| self.history(*key)).map_or(0, |(_, it)| it.records.len() as u64)
+        key.and_then(|key| self.history(*key))
+            .map_or(0, |(_, history)| history.records.len() as u64)
     }
 
     /// Whether a record hasn't been deleted. A verdict on a deleted one is confirmed, and ignored.
@@ -197,7 +204,9 @@ impl Checker<'_> {
         Delivery { count, until, .. }: Delivery,
         is_open: impl Fn(u64) -> bool,
     ) -> Result<(), String> {
-        let (group, partition, offset) = (ask.group, ask.partition, record.offset);
+        let group = ask.group;
+        let partition = ask.partition;
+        let offset = record.offset;
         let wrong = |why: &str| {
             let (group, partition) = (group.name(), name(&partition));
             Err(format!("shares: {group} gets {offset} of {partition} as delivery {count}: {why}"))
@@ -205,7 +214,7 @@ impl Checker<'_> {
         let key = self.checks.consensus.placement.keys[&partition];
         let Some((_, history)) = self.history(key) else { return Ok(()) };
         let known = history.records.get(offset as usize);
-        if known.map(|it| (it.key, it.value)) != Some((record.key, record.value)) {
+        if known.map(|known| (known.key, known.value)) != Some((record.key, record.value)) {
             return wrong(&format!("it was committed as {known:?}"));
         }
         if !wants(&group, record) || group.committed && !history.is_visible(record) {
@@ -226,17 +235,20 @@ impl Checker<'_> {
         }
         let fate = shares.fate(group.number, partition, offset);
         // A change of leaders ends no record, so a new leader delivers at least once.
-        let is_over = count > group.limit && fate.deliveries.iter().any(|it| it.0 == term);
+        let is_over =
+            count > group.limit && fate.deliveries.iter().any(|(in_term, _)| *in_term == term);
         if count < 1 || is_over || fate.deliveries.contains(&(term, count)) {
             return wrong(&format!("the count is wrong: {fate:?}"));
         }
-        if let Some(it) = fate.confirmed.filter(|it| it.term <= term && it.at < asked.sent_at)
-            && (it.verdict != Verdict::Release || count <= it.count)
+        if let Some(confirmed) = fate
+            .confirmed
+            .filter(|confirmed| confirmed.term <= term && confirmed.at < asked.sent_at)
+            && (confirmed.verdict != Verdict::Release || count <= confirmed.count)
         {
-            return wrong(&format!("it comes again after {it:?}"));
+            return wrong(&format!("it comes again after {confirmed:?}"));
         }
-        let is_held = |it: &Lock| it.term == term && it.count < count && now < it.until;
-        if let Some(lock) = fate.lock.filter(|it| is_held(it) && is_open(it.connection)) {
+        let is_held = |lock: &Lock| lock.term == term && lock.count < count && now < lock.until;
+        if let Some(lock) = fate.lock.filter(|lock| is_held(lock) && is_open(lock.connection)) {
             return wrong(&format!("it has two locks: {lock:?}"));
         }
         fate.deliver(Lock { connection: ask.connection, term, count, until }, now);
@@ -247,7 +259,9 @@ impl Checker<'_> {
         Ok(())
     }
 
-    /// An earlier record with the same key that hasn't ended, or a later one that has come before.
+    /// Checks the delivery of a record in a queue that is ordered by key. Returns the offset of an
+    /// earlier record with the same key that isn't finished, or of a later one that was already
+    /// delivered.
     fn out_of_order(&self, asked: &Asked, ask: &ShareAsk, record: &Record) -> Option<i64> {
         let (shares, key) =
             (&self.checks.shares, self.checks.consensus.placement.keys[&ask.partition]);
@@ -255,22 +269,25 @@ impl Checker<'_> {
         let fates = shares.fates.get(&(ask.group.number, ask.partition));
         let start = shares.start(ask.group.number, ask.partition).max(history.log_start);
         let may_compact = topic.policies.may_compact();
-        // The records of transactions have no headers, so their priority is another.
-        let mut others =
-            history.of_key(record).filter(|it| it.offset >= start && it.role == record.role);
+        // Order only holds within one priority. The records of transactions have no priority
+        // header, so they are only compared with each other.
+        let mut others = history
+            .of_key(record)
+            .filter(|other| other.offset >= start && other.role == record.role);
         let found = others.find(|other| {
             let fate = fates.and_then(|fates| fates.get(&other.offset));
             match other.offset.cmp(&record.offset) {
                 Ordering::Less => {
-                    !may_compact && !fate.is_some_and(|it| it.may_be_accepted || it.has_letter)
+                    !may_compact
+                        && !fate.is_some_and(|fate| fate.may_be_accepted || fate.has_letter)
                 }
                 Ordering::Equal => false,
                 Ordering::Greater => {
-                    fate.is_some_and(|it| (1..asked.sent_at).contains(&it.delivered_at))
+                    fate.is_some_and(|fate| (1..asked.sent_at).contains(&fate.delivered_at))
                 }
             }
         });
-        found.map(|it| it.offset)
+        found.map(|other| other.offset)
     }
 
     /// Checks the dead letters that were committed since the last call.
@@ -284,7 +301,7 @@ impl Checker<'_> {
     }
 
     fn check_letter(&mut self, letter: &Letter) -> Result<(), String> {
-        let group = self.checks.shares.groups.iter().find(|it| it.name() == letter.group);
+        let group = self.checks.shares.groups.iter().find(|group| group.name() == letter.group);
         let topic = self.topics.by_name.get(&letter.topic).and_then(|topic| topic.id);
         let (&group, topic) = group.zip(topic).ok_or("comes from nowhere")?;
         let partition = (topic, letter.partition);
@@ -296,7 +313,8 @@ impl Checker<'_> {
             return Err("has the wrong value".into());
         }
         let fate = self.checks.shares.fate(group.number, partition, letter.offset);
-        let is_accepted = fate.confirmed.is_some_and(|it| it.verdict == Verdict::Accept);
+        let is_accepted =
+            fate.confirmed.is_some_and(|confirmed| confirmed.verdict == Verdict::Accept);
         let has_cause = match letter.is_rejected {
             true => fate.may_be_rejected,
             false => letter.count >= group.limit,
@@ -310,7 +328,7 @@ impl Checker<'_> {
         Ok(())
     }
 
-    /// The offsets of a queue that haven't come to an end.
+    /// The offsets of a queue whose records have neither been accepted nor become dead letters.
     pub fn owed(&self, (group, partition): (usize, PartitionId)) -> impl Iterator<Item = i64> {
         let shares = &self.checks.shares;
         let (fates, group) = (shares.fates.get(&(group, partition)), shares.groups[group]);
@@ -324,18 +342,23 @@ impl Checker<'_> {
                 let stays =
                     !may_compact || record.value.is_some() && history.is_last_of_key(record);
                 let is_owed = stays && wants(&group, record) && history.is_visible(record);
-                let is_rejected =
-                    |it: &Fate| it.confirmed.is_some_and(|it| it.verdict == Verdict::Reject);
-                let has_ended =
-                    fate.is_some_and(|it| it.has_letter || it.may_be_accepted && !is_rejected(it));
+                let is_rejected = |fate: &Fate| {
+                    fate.confirmed.is_some_and(|confirmed| confirmed.verdict == Verdict::Reject)
+                };
+                let has_ended = fate.is_some_and(|fate| {
+                    fate.has_letter || fate.may_be_accepted && !is_rejected(fate)
+                });
                 (is_owed && !has_ended).then_some(record.offset)
             })
         })
     }
 
-    /// A fetch has waited for a whole [`TURN`], and the faults have stopped at `healed_at`.
+    /// Checks a fetch that has waited for a whole [`TURN`] without getting a record: no record may
+    /// have been due meanwhile. The faults have stopped at `healed_at`.
     pub fn waited(&self, asked: &Asked, ask: &ShareAsk, healed_at: u64) -> Result<(), String> {
-        let (shares, group, slack_ms) = (&self.checks.shares, ask.group, self.clock_slack_ms());
+        let shares = &self.checks.shares;
+        let group = ask.group;
+        let slack_ms = self.clock_slack_ms();
         let key = self.checks.consensus.placement.keys[&ask.partition];
         let Some((topic, history)) = self.history(key) else { return Ok(()) };
         let stalled_at = shares.stalled_at.get(&(group.name(), topic.name.clone()));
@@ -350,12 +373,13 @@ impl Checker<'_> {
         let busy = (group.lock_ms + BACKOFF_MAX_MS) * MS + TURN;
         let may_wait = |record: &Record| {
             let fate = fates.and_then(|fates| fates.get(&record.offset));
-            record.due > Some(latest) || fate.is_some_and(|it| it.touched_at + busy > self.now)
+            record.due > Some(latest) || fate.is_some_and(|fate| fate.touched_at + busy > self.now)
         };
         let late = self.owed((group.number, ask.partition)).find(|offset| {
             let record = &history.records[*offset as usize];
-            let mut before =
-                history.of_key(record).filter(|it| group.is_ordered && it.offset < *offset);
+            let mut before = history
+                .of_key(record)
+                .filter(|earlier| group.is_ordered && earlier.offset < *offset);
             !may_wait(record) && !before.any(may_wait)
         });
         late.map_or(Ok(()), |offset| Err(format!("shares: {ask:?} waits in vain beside {offset}")))
@@ -365,8 +389,12 @@ impl Checker<'_> {
     pub fn queues_unfinished(&self) -> Option<String> {
         self.checks.shares.queues.iter().find_map(|&(group, partition)| {
             let offset = self.owed((group, partition)).next()?;
-            let fate =
-                self.checks.shares.fates.get(&(group, partition)).and_then(|it| it.get(&offset));
+            let fate = self
+                .checks
+                .shares
+                .fates
+                .get(&(group, partition))
+                .and_then(|fates| fates.get(&offset));
             let (group, partition) = (self.checks.shares.groups[group], name(&partition));
             Some(format!("shares: {offset} of {partition} is forgotten by {group:?}: {fate:?}"))
         })

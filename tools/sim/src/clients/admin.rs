@@ -14,7 +14,8 @@ use crate::clients::requests::{BROKER, GROUP, alter, create_topic, topic_of};
 use crate::kafka::{Policies, Policy, What, text};
 use crate::world::World;
 
-/// A week. It holds where only `retention.bytes` is set.
+/// The default of `retention.ms`, one week. It applies to the topics for which only
+/// `retention.bytes` is set.
 const DEFAULT_RETENTION_MS: i64 = 7 * 86_400_000;
 
 /// The administrator.
@@ -32,7 +33,7 @@ impl Admin {
 
     /// Sets the session timeout of consumer groups. A second group of the new protocol gets
     /// heartbeats of its own, unless the level of the cluster refuses that.
-    /// A bucket gets its short times.
+    /// In a run with a bucket, the intervals of tiered storage are shortened too.
     fn configure(&mut self, world: &mut World, id: u64) {
         let session = world.plan.modern_session / MS;
         let settings: [(&str, &str); 2] = [
@@ -79,7 +80,8 @@ impl Admin {
         }
         let timeout_ms = world.random.pick(&[1, 50, 5000]);
         let topic = create_topic(world, id, &name, partitions, &settings, timeout_ms);
-        (topic.retained, topic.is_tiered) = (retained, is_tiered);
+        topic.retained = retained;
+        topic.is_tiered = is_tiered;
         let retention_ms = retention_ms.or(retention_bytes.map(|_| DEFAULT_RETENTION_MS));
         topic.policies = Policies::new(Policy { retention_ms, retention_bytes, compacts: false });
     }
@@ -110,7 +112,8 @@ impl Admin {
         let end = world.checks.visibility.end(&partition);
         let offset =
             if world.random.chance(30) { end } else { world.random.below(end as u64 + 1) as i64 };
-        // The oldest records are those in packs.
+        // With a bucket, mostly the oldest records are deleted, because those are the ones in the
+        // bucket.
         let offset = if world.plan.bucket.is_some() && world.random.chance(85) {
             offset / 3
         } else {
@@ -154,13 +157,15 @@ impl Behaviour for Admin {
         } else if !world.plan.settling.dwells || world.random.chance(percent) {
             // Records that are deleted soon are never settled.
             match world.random.below(100) {
-                // Packs are only written anew after some of their records were deleted.
+                // With a bucket, records are deleted more often, because an object is only
+                // rewritten after some of its records were deleted.
                 80.. if world.plan.bucket.is_some() => self.delete_records(world, id),
                 0..2 => self.delete(world, id),
                 2..6 => self.delete_records(world, id),
                 6..12 => self.metadata(world, id),
                 12..13 => self.create(world, id),
-                // A leader that misses a new topic takes no records for it.
+                // Topics are created while links are down, to catch a leader that misses a new
+                // topic and so refuses its records.
                 13..18 if world.has_links_down() && live < 8 => self.create(world, id),
                 _ => {}
             }

@@ -113,7 +113,8 @@ impl Behaviour for Auditor {
                 }
                 if code == ErrorCode::OFFSET_OUT_OF_RANGE {
                     // Retention has deleted old records in the meantime.
-                    (audit.log_start, audit.end) = (None, None);
+                    audit.log_start = None;
+                    audit.end = None;
                     audit.records.clear();
                 }
                 for part in parts {

@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::fmt::Debug;
 
-use crate::base::{PartitionId, Place};
+use crate::base::{PartitionId, ShardAddress};
 use crate::kafka::{Connection, Reply};
 use crate::world::World;
 
@@ -40,7 +40,7 @@ impl Link {
     }
 
     /// The shard that it is connected to.
-    pub fn place(&self, world: &World) -> Option<Place> {
+    pub fn place(&self, world: &World) -> Option<ShardAddress> {
         self.open(world).map(|connection| connection.place)
     }
 
@@ -49,7 +49,8 @@ impl Link {
         self.open(world).is_some_and(Connection::is_waiting)
     }
 
-    /// The same for a client that hangs up at this time.
+    /// Whether the client is still waiting for a response. Once `deadline` has passed, it hangs up
+    /// instead.
     pub fn waits_until(&mut self, world: &mut World, deadline: u64) -> bool {
         if world.now > deadline && self.is_waiting(world) {
             self.hang_up(world);
@@ -65,13 +66,13 @@ impl Link {
     }
 
     /// Returns the connection. Without one, it tries to connect to this shard.
-    pub fn connect(&mut self, world: &mut World, place: Place) -> Option<u64> {
+    pub fn connect(&mut self, world: &mut World, place: ShardAddress) -> Option<u64> {
         self.connection = self.connection.or_else(|| world.connect(self.client, place));
         self.connection
     }
 
     /// Returns a connection to this shard and no other, if it accepts one.
-    pub fn follow(&mut self, world: &mut World, place: Place) -> Option<u64> {
+    pub fn follow(&mut self, world: &mut World, place: ShardAddress) -> Option<u64> {
         if self.place(world) != Some(place) {
             self.hang_up(world);
         }

@@ -29,7 +29,8 @@ impl Consumer {
             rack: "",
         };
         if !world.plan.racks.is_empty() && random.chance(80) {
-            (fetch.rack, fetch.version) = (random.pick(&RACKS), fetch.version.max(11));
+            fetch.rack = random.pick(&RACKS);
+            fetch.version = fetch.version.max(11);
         }
         Consumer { fetch, positions: BTreeMap::new(), session: FetchSession::default() }
     }

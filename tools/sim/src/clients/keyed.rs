@@ -76,7 +76,8 @@ impl Writer {
             ("message.timestamp.type", random.pick(&["CreateTime", "LogAppendTime"]).to_string()),
         ];
         let topic = create_topic(world, id, &name, partitions, &configs, (CREATION / MS) as i32);
-        (topic.retained, topic.keyed) = (retained, Some(keyed));
+        topic.retained = retained;
+        topic.keyed = Some(keyed);
         topic.policies = Policies::new(policy);
         self.topic = Some((name, world.now));
     }
@@ -128,8 +129,9 @@ impl Behaviour for Writer {
         if !world.is_loaded() {
             return Ok(None);
         }
-        // Transactions write most of the records in their runs. So must large runs, or no segment
-        // would be kept.
+        // This client is slow in runs with transactions or with large produce requests, which
+        // should write most of the records. Otherwise no journal segment would be kept as a dense
+        // file.
         let is_slow = world.plan.transactions.is_some() || world.plan.settling.has_large_runs;
         let think = if is_slow { 300 * MS } else { self.think };
         let again = Ok(Some(world.random.around(think)));
@@ -137,7 +139,7 @@ impl Behaviour for Writer {
             return again;
         }
         let topic = self.topic.as_ref().map(|(name, _)| &world.topics.by_name[name]);
-        let known = topic.and_then(|it| Some((it.name.clone(), it.id?, it.partitions)));
+        let known = topic.and_then(|topic| Some((topic.name.clone(), topic.id?, topic.partitions)));
         let Some((name, topic, partitions)) = known else {
             if self.topic.as_ref().is_none_or(|(_, since)| since + CREATION < world.now) {
                 let place = world.random_place();
@@ -153,7 +155,7 @@ impl Behaviour for Writer {
         let partition = (topic, self.partition);
         let Some(id) = link.follow_leader(world, &partition) else { return again };
         let percent = if self.compacts { u64::from(self.changes_policy) } else { 5 };
-        // While faults last, `steward` changes the policies.
+        // In a run with lasting faults, only the `steward` client changes the policies of topics.
         if !world.plan.lasting.is_on()
             && world.checks.consensus.level() > FeatureLevel::FIRST
             && world.random.chance(percent)

@@ -42,8 +42,8 @@ pub struct Owner {
 impl Owner {
     fn create(&mut self, world: &mut World, link: &mut Link) {
         let Some(id) = link.roam(world, 50) else { return };
-        let shard = link.place(world).and_then(|it| world.running(it));
-        if shard.is_none_or(|it| it.shard.catalog().level() < FeatureLevel::QUEUES) {
+        let shard = link.place(world).and_then(|address| world.running(address));
+        if shard.is_none_or(|running| running.shard.catalog().level() < FeatureLevel::QUEUES) {
             return;
         }
         let name = format!("mirror-{}", world.topics.by_name.len());
@@ -51,7 +51,8 @@ impl Owner {
         let settings = [
             (MIRROR_SOURCE, "made up"),
             ("cleanup.policy", if may_compact { "compact" } else { "delete" }),
-            // It must delete nothing before the promotion, which takes it away.
+            // This retention must delete nothing while the topic is mirrored. The promotion turns
+            // it off.
             ("retention.ms", "1000"),
             ("delete.retention.ms", "3000"),
             ("segment.ms", "1000"),
@@ -86,8 +87,8 @@ fn make_up(world: &mut World) -> Result<(), String> {
         next += random.pick(&[0, 0, 1, 20]);
         set_base_offset_and_epoch(&mut whole, next, 40);
         next += keys.len() as i64;
-        retain(&whole, &mut Vec::new(), &mut batch, |it| {
-            it.offset + 1 == next || random.chance(80)
+        retain(&whole, &mut Vec::new(), &mut batch, |record| {
+            record.offset + 1 == next || random.chance(80)
         });
         excerpt.add(&batch);
     }
@@ -96,7 +97,9 @@ fn make_up(world: &mut World) -> Result<(), String> {
         excerpt.add_marker(next - 1, timestamp);
     }
     let bytes = excerpt.finish();
-    source.records.extend(wire::stored(&bytes[FROM_BYTES..])?.iter().map(|it| (it.offset, *it)));
+    source
+        .records
+        .extend(wire::stored(&bytes[FROM_BYTES..])?.iter().map(|record| (record.offset, *record)));
     source.excerpts.insert(from, (bytes, next));
     Ok(())
 }
@@ -108,7 +111,8 @@ impl Behaviour for Owner {
             return again;
         }
         let topic = self.topic.as_ref().map(|(name, _)| &world.topics.by_name[name]);
-        let Some((name, partition)) = topic.and_then(|it| Some((it.name.clone(), (it.id?, 0))))
+        let Some((name, partition)) =
+            topic.and_then(|topic| Some((topic.name.clone(), (topic.id?, 0))))
         else {
             if self.topic.as_ref().is_none_or(|(_, since)| since + 2 * TIMEOUT < world.now) {
                 self.create(world, link);
@@ -156,7 +160,7 @@ impl Behaviour for Mirror {
             list_offsets(world, id, &[partition], LATEST, false);
             return again;
         };
-        let next = world.checks.mirror.excerpts.range(end..).map(|(_, it)| it.clone());
+        let next = world.checks.mirror.excerpts.range(end..).map(|(_, excerpt)| excerpt.clone());
         let mut next = Vec::from_iter(next.take(4));
         if world.random.chance(5) {
             next.reverse();
@@ -176,7 +180,10 @@ impl Behaviour for Mirror {
     fn told(&mut self, world: &mut World, reply: Reply) {
         match (reply, self.sent.pop_front()) {
             (Reply::ListOffsets(listed, _), _) => {
-                self.end = listed.first().filter(|it| it.1.is_none()).map(|it| it.2);
+                self.end = listed
+                    .first()
+                    .filter(|(_, code, _)| code.is_none())
+                    .map(|(_, _, offset)| *offset);
             }
             (Reply::Told { code: ErrorCode::NONE }, Some(end)) => {
                 let source = &mut world.checks.mirror;

@@ -226,7 +226,11 @@ impl Clients {
     /// Data that was sent together reaches the client.
     pub fn deliver_response(&mut self, world: &mut World, id: u64) {
         self.hand_over(world, id);
-        if world.connections.get(&id).is_some_and(|it| it.closing && it.to_client.is_empty()) {
+        if world
+            .connections
+            .get(&id)
+            .is_some_and(|connection| connection.closing && connection.to_client.is_empty())
+        {
             self.disconnect(world, id);
         }
     }
@@ -264,7 +268,9 @@ impl Clients {
 
     /// Tells a client that this connection is closed.
     pub fn disconnected(&mut self, number: usize, id: u64) {
-        if let Some(client) = self.0[number].as_mut().filter(|it| it.link.connection == Some(id)) {
+        if let Some(client) =
+            self.0[number].as_mut().filter(|client| client.link.connection == Some(id))
+        {
             client.link.connection = None;
             client.behaviour.disconnected();
         }

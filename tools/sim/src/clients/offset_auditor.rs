@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::base::{MS, PartitionId, Place};
+use crate::base::{MS, PartitionId, ShardAddress};
 use crate::clients::behaviour::{Behaviour, Link, Next};
 use crate::clients::requests::{fetch_offsets, find_coordinator};
 use crate::kafka::Reply;
@@ -13,7 +13,7 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 #[derive(Debug)]
 pub struct OffsetAuditor {
     todo: VecDeque<(String, Vec<PartitionId>)>,
-    coordinator: Option<Place>,
+    coordinator: Option<ShardAddress>,
 }
 
 impl OffsetAuditor {

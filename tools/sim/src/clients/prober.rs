@@ -1,31 +1,41 @@
-//! Writes a record to one partition after the other, and insists where progress is promised. After
-//! each failure it asks the next node for the leaders. `checkers/service` judges how long it takes.
+//! A client that writes a record to one partition after the other, and keeps retrying where the
+//! cluster must make progress. After each failure it asks the next node for the leaders.
+//! `checkers/service` checks how long a write takes.
 
 use kafka_protocol::messages::MetadataRequest;
 
-use crate::base::{MS, PartitionId, Place, SECOND};
+use crate::base::{MS, PartitionId, SECOND, ShardAddress};
 use crate::clients::behaviour::{Behaviour, Link, Next};
 use crate::clients::requests::{Produce, lone_record};
 use crate::kafka::{RecordId, Reply, What};
 use crate::world::World;
 use hutong_protocol::model::ids::RaftGroupId;
 
-/// Its number as a producer.
+/// The number by which the checkers know this client's records.
 const PRODUCER: u32 = 900_000;
-/// How long it waits for a response.
-const PATIENCE: u64 = 2 * SECOND;
+/// How long the client waits for a response, in nanoseconds.
+const RESPONSE_TIMEOUT: u64 = 2 * SECOND;
 
-/// The client that probes.
+/// The client that checks whether partitions accept records during lasting faults.
 #[derive(Debug, Default)]
 pub struct Prober {
-    /// The partition that it writes to, and since when.
-    target: Option<(PartitionId, u64)>,
-    /// Whether it has tried the leader that it knows.
+    /// The partition that the client is trying to write to.
+    target: Option<Target>,
+    /// Whether the client has tried the leader that it knows, so that it must refresh its metadata
+    /// next.
     has_tried: bool,
-    /// The node that it has last asked for the leaders.
+    /// The node that the client last asked for the leaders.
     informant: usize,
     sent_at: u64,
     sequence: u64,
+}
+
+/// A partition that hasn't accepted the client's record yet.
+#[derive(Clone, Copy, Debug)]
+struct Target {
+    partition: PartitionId,
+    /// The time of the first attempt to write to the partition.
+    since: u64,
 }
 
 fn owes_progress(world: &mut World, partition: &PartitionId) -> bool {
@@ -41,22 +51,24 @@ impl Behaviour for Prober {
             return Ok(None);
         }
         let again = Ok(Some(150 * MS));
-        self.target.take_if(|(partition, _)| !owes_progress(world, partition));
-        if let Some((partition, since)) = &self.target {
+        self.target.take_if(|target| !owes_progress(world, &target.partition));
+        if let Some(Target { partition, since }) = &self.target {
             world.checker().check_progress(partition, *since)?;
         }
-        if link.waits_until(world, self.sent_at + PATIENCE) {
+        if link.waits_until(world, self.sent_at + RESPONSE_TIMEOUT) {
             return again;
         }
         let all = Vec::from_iter(world.topics.partitions());
         if all.is_empty() {
             return again;
         }
-        let (partition, _) = *self.target.get_or_insert((world.random.pick(&all), world.now));
-        (self.sent_at, self.has_tried) = (world.now, !self.has_tried);
+        let next = Target { partition: world.random.pick(&all), since: world.now };
+        let partition = self.target.get_or_insert(next).partition;
+        self.sent_at = world.now;
+        self.has_tried = !self.has_tried;
         if !self.has_tried {
             self.informant = (self.informant + 1) % world.hosts.len();
-            if let Some(id) = link.follow(world, Place { node: self.informant, shard: 0 }) {
+            if let Some(id) = link.follow(world, ShardAddress { node: self.informant, shard: 0 }) {
                 let request = MetadataRequest::default().with_topics(None);
                 world.ask(id, 12, What::Metadata, Some(0), &request);
             }
@@ -71,7 +83,8 @@ impl Behaviour for Prober {
 
     fn told(&mut self, world: &mut World, reply: Reply) {
         if matches!(reply, Reply::Produce(outcomes) if outcomes[0].1.is_none()) {
-            (self.target, self.has_tried) = (None, false);
+            self.target = None;
+            self.has_tried = false;
             world.report.lasting.probes += u64::from(world.has_links_down());
         }
     }

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use kafka_protocol::messages::{InitProducerIdRequest, ProducerId};
 
-use crate::base::{MS, PartitionId, Place, Random};
+use crate::base::{MS, PartitionId, Random, ShardAddress};
 use crate::clients::behaviour::{Behaviour, Link, Next};
 use crate::clients::requests::Produce;
 use crate::kafka::{Batch, RecordId, Reply, SentBatch, What, wire};
@@ -41,7 +41,7 @@ const REFUSED_MAX: u32 = 50;
 #[derive(Clone, Debug)]
 struct Target {
     partitions: Vec<PartitionId>,
-    place: Place,
+    place: ShardAddress,
 }
 
 #[derive(Clone, Debug)]
@@ -90,7 +90,8 @@ impl Producer {
             }
         }
         let led = |partition| Some((partition, world.topics.leader(&partition)?));
-        let all: Vec<(PartitionId, Place)> = world.topics.partitions().filter_map(led).collect();
+        let all: Vec<(PartitionId, ShardAddress)> =
+            world.topics.partitions().filter_map(led).collect();
         let before = self.target.take();
         if all.is_empty() {
             return false;

@@ -217,7 +217,8 @@ pub fn alter(kind: i8, name: &str, settings: &[(&str, &str)]) -> IncrementalAlte
     IncrementalAlterConfigsRequest::default().with_resources(vec![resource])
 }
 
-/// Changes what a topic deletes. With a planted bug, the change is confirmed but `is_ignored`.
+/// Sends a request that changes a topic's retention and compaction. With `is_ignored`, which
+/// simulates a planted bug, the change is confirmed but not applied.
 pub fn change_policy(
     world: &mut World,
     connection: u64,
@@ -227,7 +228,9 @@ pub fn change_policy(
 ) {
     let topic = world.topics.named(name);
     let what = What::ChangePolicy { name: name.into(), number: topic.policies.send(policy) };
-    topic.keyed.iter_mut().for_each(|keyed| keyed.has_deadline = false);
+    if let Some(keyed) = &mut topic.keyed {
+        keyed.has_deadline = false;
+    }
     if let Some(id) = topic.id.filter(|_| policy.has_retention()) {
         world.checks.visibility.retains(id);
     }
@@ -250,9 +253,12 @@ pub fn find_coordinator(world: &mut World, connection: u64, group: &str) {
 
 /// OffsetFetch for one group, in the old form or the new one.
 pub fn fetch_offsets(world: &mut World, connection: u64, group: &str, wanted: &[PartitionId]) {
-    let topics: Vec<_> = wanted.iter().map(|it| (topic_of(world, it), it.1)).collect();
-    let bounds =
-        wanted.iter().map(|it| (*it, world.checks.groups.acknowledged(group, it))).collect();
+    let topics: Vec<_> =
+        wanted.iter().map(|partition| (topic_of(world, partition), partition.1)).collect();
+    let bounds = wanted
+        .iter()
+        .map(|partition| (*partition, world.checks.groups.acknowledged(group, partition)))
+        .collect();
     let id = GroupId(text(group));
     let (version, request) = if world.random.chance(50) {
         let topics = topics.into_iter().map(|(name, number)| {

@@ -7,7 +7,7 @@ use kafka_protocol::messages::*;
 use kafka_protocol::protocol::Encodable;
 use uuid::Uuid;
 
-use crate::base::{Lie, MS, PartitionId, Place, SECOND, lie};
+use crate::base::{Lie, MS, PartitionId, SECOND, ShardAddress, lie};
 use crate::clients::behaviour::{Behaviour, Link, Next};
 use crate::clients::requests::{GROUP, TOPIC, alter, find_coordinator, new_topic};
 use crate::kafka::shares::{Delivery, LETTERS, LONG_POLL, ShareAsk, ShareGroup, VERSION};
@@ -31,7 +31,7 @@ enum Stage {
     ConfigureGroup,
     ChooseTopic,
     ConfigureTopic(String),
-    Subscribe(String, Option<Place>),
+    Subscribe(String, Option<ShardAddress>),
 }
 
 /// Sets up one group.
@@ -57,8 +57,8 @@ impl Subscriber {
         }
         if let Stage::ChooseTopic = self.stage {
             let mut topics =
-                world.topics.by_name.values().filter(|it| it.id.is_some() && !it.doomed);
-            let topic = topics.find(|it| !self.subscribed.contains(&it.name))?;
+                world.topics.by_name.values().filter(|topic| topic.id.is_some() && !topic.doomed);
+            let topic = topics.find(|topic| !self.subscribed.contains(&topic.name))?;
             // A longest delay would add to the retention, which another check knows.
             self.stage = match topic.keyed.is_some() && !topic.retained {
                 true => Stage::ConfigureTopic(topic.name.clone()),
@@ -70,8 +70,9 @@ impl Subscriber {
             _ => link.roam(world, 30),
         };
         // Below this level, a shard drops the setting that allows dead letters.
-        let level =
-            link.place(world).and_then(|it| Some(world.running(it)?.shard.catalog().level()));
+        let level = link
+            .place(world)
+            .and_then(|address| Some(world.running(address)?.shard.catalog().level()));
         let id = id.filter(|_| level >= Some(FeatureLevel::QUEUES));
         match (&mut self.stage, id) {
             (Stage::Subscribe(_, coordinator), None) => *coordinator = None,
@@ -140,7 +141,8 @@ impl Subscriber {
                 let answer: AlterShareGroupOffsetsResponse =
                     response(0, frame).expect("a response");
                 let codes = answer.responses.iter().flat_map(|topic| &topic.partitions);
-                let code = codes.map(|it| it.error_code).chain([answer.error_code]).max();
+                let code =
+                    codes.map(|partition| partition.error_code).chain([answer.error_code]).max();
                 if UNALTERED.contains(&ErrorCode(answer.error_code)) {
                     self.starts = None;
                     return Some(Stage::Subscribe(name.clone(), None));
@@ -157,7 +159,7 @@ impl Subscriber {
                 let answer: ShareGroupHeartbeatResponse =
                     response(VERSION, frame).expect("a response");
                 let topic = world.topics.named(name);
-                if answer.assignment.is_none_or(|it| it.topic_partitions.is_empty())
+                if answer.assignment.is_none_or(|assignment| assignment.topic_partitions.is_empty())
                     && !topic.doomed
                 {
                     return (answer.error_code != 0).then(|| Stage::Subscribe(name.clone(), None));
@@ -174,7 +176,9 @@ impl Subscriber {
 /// For each partition of a topic, an offset that its committed records have reached.
 fn some_offsets(world: &mut World, name: &str) -> Vec<i64> {
     let partitions = Vec::from_iter(world.topics.named(name).partition_ids());
-    let ends = Vec::from_iter(partitions.into_iter().map(|it| world.checker().committed_end(it)));
+    let ends = Vec::from_iter(
+        partitions.into_iter().map(|partition| world.checker().committed_end(partition)),
+    );
     ends.into_iter().map(|end| world.random.below(end + 1) as i64).collect()
 }
 
@@ -220,7 +224,7 @@ pub struct Worker {
     /// Its partition, connection and next epoch.
     session: Option<(PartitionId, u64, i32)>,
     held: Vec<Delivery>,
-    /// The partition of these records.
+    /// The partition from which the worker got the records in `held`.
     last: Option<PartitionId>,
 }
 
@@ -235,16 +239,21 @@ impl Worker {
 
         let is_loaded = world.is_loaded();
         let checker = world.checker();
-        let own = checker.checks.shares.queues.iter().filter(|it| it.0 == self.group.number);
+        let own =
+            checker.checks.shares.queues.iter().filter(|(group, _)| *group == self.group.number);
         let live = own.filter(|(_, partition)| checker.topics.is_live(&partition.0));
         let open = live.filter(|queue| is_loaded || checker.owed(**queue).next().is_some());
         let partitions = Vec::from_iter(open.map(|(_, partition)| *partition));
         let partition = (!partitions.is_empty()).then(|| world.random.pick(&partitions))?;
-        // It may go on with its jobs, and claim their locks from a new leader.
-        let same = self.last.filter(|it| partitions.contains(it) && !self.held.is_empty());
+        // After reconnecting, a worker may go on with its jobs, and try to use their locks at a new
+        // leader.
+        let same =
+            self.last.filter(|partition| partitions.contains(partition) && !self.held.is_empty());
         let same = same.filter(|_| world.random.chance(70));
-        self.held.retain(|_| same.is_some());
-        self.held.iter_mut().for_each(|it| it.until = 0);
+        if same.is_none() {
+            self.held.clear();
+        }
+        self.held.iter_mut().for_each(|delivery| delivery.until = 0);
         let partition = *self.last.insert(same.unwrap_or(partition));
         Some((partition, link.follow_leader(world, &partition)?, 0))
     }
@@ -252,14 +261,14 @@ impl Worker {
     /// Decides about its records. It keeps some for later, which may be too late.
     fn judge(&mut self, world: &mut World) -> Vec<(Delivery, Verdict)> {
         if world.random.chance(15) {
-            self.held.sort_by_key(|it| it.offset);
-            return self.held.iter().map(|it| (*it, Verdict::Renew)).collect();
+            self.held.sort_by_key(|delivery| delivery.offset);
+            return self.held.iter().map(|delivery| (*delivery, Verdict::Renew)).collect();
         }
         let failing = world.random.pick(&[0, 10, 50, 100]);
         let (is_loaded, random) = (world.is_loaded(), &mut world.random);
         let kept = if is_loaded { random.pick(&[0, 0, 20]) } else { 0 };
         let mut done = Vec::from_iter(self.held.extract_if(.., |_| !random.chance(kept)));
-        done.sort_by_key(|it| it.offset);
+        done.sort_by_key(|delivery| delivery.offset);
         let mut verdict = || match random.chance(failing) {
             true => random.pick(&[Verdict::Release, Verdict::Release, Verdict::Reject]),
             false => Verdict::Accept,
@@ -299,7 +308,9 @@ impl Behaviour for Worker {
             !verdicts.is_empty() && (renews || !is_loaded || world.random.chance(30));
         let records = if only_acknowledges { 0 } else { world.random.pick(&[1, 3, 20, 500]) };
         let wait = if is_loaded { world.random.pick(&[0, 50 * MS, 500 * MS]) } else { LONG_POLL };
-        let (group, partition, connection) = (self.group, *partition, *connection);
+        let group = self.group;
+        let partition = *partition;
+        let connection = *connection;
         send(world, *epoch, ShareAsk { group, partition, connection, verdicts, records, wait });
         *epoch += 1;
         // A long job outlasts its first lock.
@@ -322,13 +333,13 @@ impl Behaviour for Worker {
 }
 
 fn send(world: &mut World, epoch: i32, mut ask: ShareAsk) {
-    let is_skipped = |it: &Delivery| world.lie == Lie::SkipsDelayed && it.is_delayed;
-    let told = Vec::from_iter(ask.verdicts.iter().map(|(it, verdict)| {
+    let is_skipped = |delivery: &Delivery| world.lie == Lie::SkipsDelayed && delivery.is_delayed;
+    let told = Vec::from_iter(ask.verdicts.iter().map(|(delivery, verdict)| {
         let verdict =
-            if is_skipped(it) { Verdict::Accept } else { lie::verdict(world.lie, *verdict) };
-        (it.offset, vec![verdict as i8])
+            if is_skipped(delivery) { Verdict::Accept } else { lie::verdict(world.lie, *verdict) };
+        (delivery.offset, vec![verdict as i8])
     }));
-    ask.verdicts.retain(|(it, _)| !is_skipped(it));
+    ask.verdicts.retain(|(delivery, _)| !is_skipped(delivery));
     world.checks.shares.sent(&ask, world.now);
     let (id, (topic, number)) = (ask.connection, ask.partition);
     let (group, member) =
@@ -365,7 +376,8 @@ fn send(world: &mut World, epoch: i32, mut ask: ShareAsk) {
             .with_max_bytes(world.random.pick(&[1, 5000, 50 << 20]))
             .with_max_records(ask.records as i32)
             .with_topics(vec![topic]);
-        // Verdicts, order and the beginning of a queue wait for a majority, however long it takes.
+        // A fetch that carries acknowledgements, reads an ordered queue or begins a queue must wait
+        // for a majority, so no deadline is checked for it.
         let has_begun = world.checks.shares.has_delivered(ask.group.number, ask.partition);
         let timeout =
             (ask.verdicts.is_empty() && has_begun && !ask.group.is_ordered).then_some(ask.wait);

@@ -6,23 +6,31 @@ use crate::clients::requests::change_policy;
 use crate::kafka::{Policy, Reply};
 use crate::world::World;
 
-/// How long it waits for a response.
-const PATIENCE: u64 = 2 * SECOND;
-/// The mean time between two changes of one topic. Old settings need a while to do harm.
+/// How long the client waits for a response, in nanoseconds.
+const RESPONSE_TIMEOUT: u64 = 2 * SECOND;
+/// The mean time between two changes of one topic. It is long, because a node that wrongly keeps
+/// old settings needs a while to delete anything.
 const CHANGE_EVERY: u64 = 15 * SECOND;
 
-/// The client that changes policies.
+/// The client that changes the retention and compaction settings of topics.
 #[derive(Debug, Default)]
 pub struct Steward {
-    /// The topic that it is changing, and whether that shall delete records afterwards.
-    task: Option<(String, bool)>,
-    /// Whether its last request was confirmed.
+    task: Option<Task>,
+    /// Whether a node has confirmed the client's last request.
     is_confirmed: bool,
     sent_at: u64,
     rests_until: u64,
 }
 
-/// A policy that deletes records.
+/// The change of one topic's policy that the client is making.
+#[derive(Debug)]
+struct Task {
+    name: String,
+    /// Whether the topic's new policy shall delete records.
+    deletes: bool,
+}
+
+/// Chooses a random policy that deletes records.
 fn deleting(has_keys: bool, random: &mut Random) -> Policy {
     let by_age = random.chance(if has_keys { 20 } else { 70 });
     Policy {
@@ -40,24 +48,26 @@ impl Steward {
             return;
         }
         let topic = world.random.pick(&topics);
-        self.task = Some((topic.name.clone(), topic.policies.last() == Policy::default()));
+        let deletes = topic.policies.last() == Policy::default();
+        self.task = Some(Task { name: topic.name.clone(), deletes });
         self.is_confirmed = false;
         self.rests_until = world.now + world.random.below(2 * CHANGE_EVERY / topics.len() as u64);
     }
 }
 
 impl Behaviour for Steward {
-    /// A policy that deletes and gets no answer excuses deletions for good. So each change first
-    /// asks to keep everything, until a node confirms that.
+    /// An unanswered request for a policy that deletes records might be applied at any later time,
+    /// so the checkers must then allow deletions for good. So each change first asks to keep all
+    /// records, until a node confirms that.
     fn step(&mut self, world: &mut World, link: &mut Link) -> Next {
         if !world.is_loaded() {
             return Ok(None);
         }
         let again = Ok(Some(100 * MS));
-        if link.waits_until(world, self.sent_at + PATIENCE) {
+        if link.waits_until(world, self.sent_at + RESPONSE_TIMEOUT) {
             return again;
         }
-        let Some((name, deletes)) = self.task.take() else {
+        let Some(Task { name, deletes }) = self.task.take() else {
             self.choose(world);
             return again;
         };
@@ -70,7 +80,7 @@ impl Behaviour for Steward {
             policy = deleting(has_keys, &mut world.random);
         } else {
             link.hang_up(world);
-            self.task = Some((name.clone(), deletes));
+            self.task = Some(Task { name: name.clone(), deletes });
         }
         if let Some(id) = link.roam(world, 0) {
             let bug = if has_keys { Lie::KeepsCompacting } else { Lie::KeepsOldRetention };

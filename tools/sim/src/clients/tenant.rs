@@ -11,7 +11,7 @@ use kafka_protocol::messages::{
 };
 use uuid::Uuid;
 
-use crate::base::{Lie, MS, Place, SECOND};
+use crate::base::{Lie, MS, SECOND, ShardAddress};
 use crate::checkers::service::Taken;
 use crate::clients::behaviour::{Behaviour, Link, Next};
 use crate::clients::requests::{Fetch, lone_record, new_topic, produce_request};
@@ -21,21 +21,21 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 
 const NAME: &str = "reused";
 const PARTITIONS: usize = 3;
-/// Its number as a producer.
+/// The number by which the checkers know this client's records.
 const PRODUCER: u32 = 900_001;
 const TIMEOUT_MS: i32 = 1000;
-/// How long it waits for a response.
-const PATIENCE: u64 = 2 * SECOND;
-/// This version names a topic by its id.
+/// How long the client waits for a response, in nanoseconds.
+const RESPONSE_TIMEOUT: u64 = 2 * SECOND;
+/// The client's Fetch request. Version 13 names a topic by its id.
 const FETCH: Fetch = Fetch { version: 13, wait_ms: 0, bytes_max: 5000, committed: false, rack: "" };
 
-/// The client that uses a name again.
+/// The client that deletes a topic and creates another of the same name, again and again.
 #[derive(Debug, Default)]
 pub struct Tenant {
-    /// The topic that seems to have the name.
+    /// The id of the topic that has the name now, as far as the client knows.
     current: Option<[u8; 16]>,
-    leaders: [Place; PARTITIONS],
-    /// When it next creates or deletes the topic.
+    leaders: [ShardAddress; PARTITIONS],
+    /// When the client next creates or deletes the topic.
     changes_at: u64,
     asked: Option<Request>,
     answer: Option<Bytes>,
@@ -51,8 +51,8 @@ enum Request {
     Produce(Taken),
 }
 
-/// The topic with this id. Without a confirmed creation, its policy is unknown, so its records may
-/// vanish.
+/// Returns the checkers' entry for the topic with this id, and adds one if needed. Until its
+/// creation is confirmed, the topic's policy is unknown, so its records are allowed to vanish.
 fn topic(world: &mut World, id: [u8; 16]) -> &mut Topic {
     let all = &mut world.topics.reused;
     let at = all.iter().position(|topic| topic.id == Some(id)).unwrap_or(all.len());
@@ -87,8 +87,10 @@ impl Tenant {
     fn deleted(&mut self, world: &mut World, id: [u8; 16]) {
         let (now, version) = (world.now, world.checks.consensus.placement.version());
         let topic = topic(world, id);
-        (topic.deleted_at, topic.deleted_by_version) = (Some(now), version);
-        (self.current, self.changes_at) = (None, now + world.random.pick(&[0, 0, 12 * SECOND]));
+        topic.deleted_at = Some(now);
+        topic.deleted_by_version = version;
+        self.current = None;
+        self.changes_at = now + world.random.pick(&[0, 0, 12 * SECOND]);
     }
 
     fn ask(&mut self, world: &mut World, link: &mut Link) -> Option<Request> {
@@ -130,7 +132,8 @@ impl Tenant {
                         world.checks.visibility.retains(id);
                     }
                     let topic = topic(world, id);
-                    (topic.policies, topic.doomed) = (Policies::new(policy), false);
+                    topic.policies = Policies::new(policy);
+                    topic.doomed = false;
                     self.current = Some(id);
                     self.changes_at = world.now + world.random.between(5, 20) * SECOND;
                 }
@@ -163,7 +166,7 @@ impl Tenant {
             self.current.get_or_insert(id);
         }
         for part in found.partitions.iter().filter(|part| part.leader_id.0 >= 0) {
-            self.leaders[part.partition_index as usize] = Place::of_broker(part.leader_id.0);
+            self.leaders[part.partition_index as usize] = ShardAddress::of_broker(part.leader_id.0);
             let (partition, checks) = ((id, part.partition_index), &mut world.checks);
             let placement = &checks.consensus.placement;
             let lost = match world.lie {
@@ -181,11 +184,12 @@ impl Behaviour for Tenant {
         if !world.is_loaded() {
             return Ok(None);
         }
-        if !link.waits_until(world, self.sent_at + PATIENCE) {
+        if !link.waits_until(world, self.sent_at + RESPONSE_TIMEOUT) {
             if let Some((asked, frame)) = self.asked.zip(self.answer.take()) {
                 self.read(world, asked, &frame)?;
             }
-            (self.asked, self.sent_at) = (self.ask(world, link), world.now);
+            self.asked = self.ask(world, link);
+            self.sent_at = world.now;
         }
         Ok(Some(200 * MS))
     }

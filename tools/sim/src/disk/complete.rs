@@ -178,7 +178,7 @@ impl Disk {
         let usable = files.spares.iter().position(|(number, _)| is_whole && *number < segment.0);
         let spare = usable.and_then(|at| files.spares.remove(at)).map(|(_, file)| file);
         let mut file = spare.unwrap_or_else(|| Segment::new(blocks));
-        file.write(0, &Page::copy_of(&header));
+        file.write(0, &Page::copy_of(header));
         file.replaced.clear();
         file.space = part.end;
         files.segments.insert(segment.0, file);

@@ -152,7 +152,7 @@ pub struct JobDisk<'a> {
     pub erased: Option<Erased>,
 }
 
-/// The effect of a step that has erased bytes.
+/// The effect of a job's step that has erased bytes of a dense file.
 pub struct Erased {
     pub file: DenseId,
     pub is_torn: bool,
@@ -286,7 +286,7 @@ impl Storage for JobDisk<'_> {
         }
         let (name, lie) = ((group, file), self.disk.lie);
         let intact = self.disk.dense.intact_blocks(name);
-        // The writes and the sync.
+        // An erasure makes one disk call for each extent and one for the sync, and each may fail.
         let result = (0..=extents.len()).try_for_each(|_| self.call());
         let bytes = self.disk.dense.files.get_mut(&name);
         let bytes = bytes.ok_or(IoFailure::Failed("no such file".into()))?;
@@ -301,12 +301,14 @@ impl Storage for JobDisk<'_> {
                 _ => {}
             }
             assert_aligned(start as u64, &bytes[start..end]);
-            self.disk.dense.bad.entry(name).or_default().mend(extent);
+            self.disk.dense.bad.entry(name).or_default().repair(extent);
             // A torn write leaves each sector as it was, erased, or with other bytes.
             let fates: &[_] =
                 if result.is_ok() { &[Some(0)] } else { &[None, Some(0), Some(0xEE)] };
             for sector in bytes[start..end].chunks_mut(SECTOR_BYTES) {
-                random.pick(fates).into_iter().for_each(|byte| sector.fill(byte));
+                if let Some(byte) = random.pick(fates) {
+                    sector.fill(byte);
+                }
             }
         }
         let has_hit_block = self.disk.dense.intact_blocks(name) < intact;

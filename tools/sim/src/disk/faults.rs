@@ -18,7 +18,10 @@ pub(super) const SECTOR_BYTES: usize = 512;
 impl Disk {
     /// Reports a journal write before it is done, if the disk lies about that.
     pub fn early_report(&self, number: u64) -> Option<Input> {
-        self.report(self.operations.get(&number).filter(|it| self.reports_early(it))?, Ok(()))
+        self.report(
+            self.operations.get(&number).filter(|operation| self.reports_early(operation))?,
+            Ok(()),
+        )
     }
 
     pub(super) fn reports_early(&self, operation: &Operation) -> bool {

@@ -1,5 +1,5 @@
-//! Faults that stay in a journal until the place is written again: unreadable sectors, and bytes
-//! from another time or place.
+//! Disk faults that stay in a journal until the same bytes are written again: unreadable sectors,
+//! and stale or misdirected bytes.
 
 use crate::disk::segment::Segment;
 use crate::disk::{Disk, Journal};
@@ -25,12 +25,13 @@ impl Disk {
         let Some((file, at)) = self.locate(group, position) else { return false };
         let mut before = vec![0; bytes.len()];
         file.read(at, &mut before);
-        file.write(at, &Page::copy_of(&bytes));
+        file.write(at, &Page::copy_of(bytes));
         file.replaced.remove(&at);
         before != bytes
     }
 
-    /// The beginning and a copy of the segment with this position.
+    /// Copies the segment that contains this journal position, and returns the copy with the
+    /// segment's start position.
     pub fn segment_at(&self, group: RaftGroupId, at: Position) -> Option<(Position, Vec<u8>)> {
         let segment = at.0 / self.segment_bytes;
         let file = self.groups.get(&group.0)?.segments.get(&segment)?;
@@ -54,7 +55,8 @@ impl Disk {
         }
     }
 
-    /// The first `count` of each row of entries that were replaced, with their place.
+    /// Returns the bytes of journal entries that a later write has replaced, with their group and
+    /// position. Of each series of adjacent entries, only the first `count` are returned.
     pub fn replaced_entries(&self, count: usize) -> Vec<(RaftGroupId, Position, Vec<u8>)> {
         let mut found = Vec::new();
         for (group, files) in &self.groups {

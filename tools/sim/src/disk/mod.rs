@@ -47,9 +47,10 @@ pub struct Disk {
     /// Whether checkpoints fit on the full disk. A node leaves room for them, but other programs
     /// may take it.
     pub has_room_for_checkpoints: bool,
-    /// Whether it has ever refused anything for lack of space.
+    /// Whether the disk has ever refused an operation for lack of space.
     pub has_refused: bool,
-    /// Whether it keeps the entries that are overwritten, so that they can come back.
+    /// Whether the disk remembers the journal entries that are overwritten, so that a fault can
+    /// bring them back.
     pub remembers_replaced: bool,
     /// The nodes of the cluster, as this node last stored them.
     known_nodes: Vec<NodeAddress>,
@@ -70,7 +71,8 @@ struct Files {
     segments: BTreeMap<u64, Segment>,
     /// Removed segments with their former numbers.
     spares: VecDeque<(u64, Segment)>,
-    /// Whether the running process keeps no spares.
+    /// Whether removed segment files are deleted at once, instead of being kept as spares for
+    /// reuse.
     is_erasing: bool,
     vote: Vec<u8>,
     checkpoint: Option<Vec<u8>>,
@@ -159,7 +161,8 @@ impl Disk {
     /// Replaces a group's vote and checkpoint while no process runs. The group may be new.
     pub fn replace(&mut self, group: RaftGroupId, vote: Vec<u8>, checkpoint: Vec<u8>) {
         let files = self.groups.entry(group.0).or_default();
-        (files.vote, files.checkpoint) = (vote, Some(checkpoint));
+        files.vote = vote;
+        files.checkpoint = Some(checkpoint);
     }
 
     /// Whether any group has no segment at all.
@@ -170,7 +173,7 @@ impl Disk {
     /// Writes an entry at once and for good, because the node's process doesn't run yet.
     pub fn repair(&mut self, group: RaftGroupId, segment: SegmentId, at: u64, bytes: &[u8]) {
         if let Some(file) = self.files(group).segments.get_mut(&segment.0) {
-            file.write(at, &Page::copy_of(&bytes));
+            file.write(at, &Page::copy_of(bytes));
             file.space = file.space.max(at + bytes.len() as u64);
         }
     }

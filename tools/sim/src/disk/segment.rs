@@ -11,7 +11,7 @@ use hutong_protocol::model::position::Position;
 /// The error of a read that meets a bad sector.
 pub const BAD_SECTOR: &str = "Input/output error (os error 5)";
 
-/// What a copy of an unreadable sector has in its place.
+/// The bytes that stand in for an unreadable sector when its file is copied.
 pub const RUINED: [u8; ENTRY_ALIGN_BYTES] = [0xEE; ENTRY_ALIGN_BYTES];
 
 /// The unreadable sectors of a file, each by its first byte.
@@ -26,12 +26,12 @@ impl BadSectors {
         start
     }
 
-    /// These bytes are written, which mends their sectors.
-    pub fn mend(&mut self, bytes: &Range<u64>) {
+    /// Makes the sectors in this range of bytes readable again, as writing them does.
+    pub fn repair(&mut self, bytes: &Range<u64>) {
         self.0.retain(|start| !bytes.contains(start));
     }
 
-    /// Fails if a read of so many bytes meets one.
+    /// Fails if a read of `bytes` bytes from the position `at` touches an unreadable sector.
     pub fn check(&self, at: u64, bytes: usize) -> Result<(), String> {
         match self.0.range(at..at + bytes as u64).next() {
             Some(_) => Err(BAD_SECTOR.into()),
@@ -47,7 +47,7 @@ pub struct Segment {
     /// How many of its first bytes have space on disk.
     pub space: u64,
     pub bad: BadSectors,
-    /// Entries that were overwritten by others, by their first bytes.
+    /// The journal entries that later writes have replaced, by their positions in the segment.
     pub replaced: BTreeMap<u64, Vec<u8>>,
 }
 
@@ -66,7 +66,7 @@ impl Segment {
     pub fn clear(&mut self, bytes: &Range<u64>) {
         let block = |byte: u64| byte as usize / ENTRY_ALIGN_BYTES;
         self.blocks[block(bytes.start)..block(bytes.end)].fill(None);
-        self.bad.mend(bytes);
+        self.bad.repair(bytes);
     }
 
     /// Makes the sector with this byte unreadable.
@@ -82,7 +82,7 @@ impl Segment {
 
     /// Writes a page at byte `at`, which must be aligned.
     pub fn write(&mut self, at: u64, page: &Page) {
-        self.bad.mend(&(at..at + page.bytes().len() as u64));
+        self.bad.repair(&(at..at + page.bytes().len() as u64));
         let first = at as usize / ENTRY_ALIGN_BYTES;
         for number in 0..page.bytes().len() / ENTRY_ALIGN_BYTES {
             self.blocks[first + number] = Some((page.clone(), number as u32));

@@ -60,9 +60,11 @@ impl World {
             let file = &self.hosts[node].disk.dense.files[&name];
             let words = file[line..].as_chunks().0;
             let [start, bytes] = [0, 1].map(|nth| u64::from(u32::from_le_bytes(words[nth])));
-            // Earlier damage may have hit this line.
+            // Earlier damage may have hit this line of the file's directory, so its numbers are
+            // checked.
             if bytes >= 16 && start + bytes <= file.len() as u64 {
-                (at, sealed) = (start, bytes);
+                at = start;
+                sealed = bytes;
             }
         }
         let (end, size) = match random.below(10) {
@@ -90,6 +92,7 @@ impl World {
                 && host.held(group).is_none_or(|group| !group.is_filling())
         };
         let mut others = self.hosts.iter().enumerate().filter(|(other, _)| *other != node);
-        !self.is_cluster() || self.copies_at_rest(group) > 2 && others.all(|(_, it)| is_intact(it))
+        !self.is_cluster()
+            || self.copies_at_rest(group) > 2 && others.all(|(_, other)| is_intact(other))
     }
 }

@@ -53,7 +53,8 @@ impl Losses {
     pub fn new(seed: u64, lie: Lie, plan: &Plan) -> Losses {
         let mut random = Random::new(seed ^ 0x6c6f_7373_6573);
         let loses = lie == Lie::ForgetsGroups || (lie == Lie::Honest && random.chance(33));
-        // Each loss is a crash, and progress is only due in the time between crashes.
+        // Each loss of files needs a crash, and progress during lasting faults is only checked
+        // between crashes. So such a run only loses files if it has crashes anyway.
         let loses = loses && (!plan.lasting.is_on() || plan.crash_every < RARE);
         Losses { random, every: if loses { 4 * SECOND } else { RARE }, old: None }
     }
@@ -114,8 +115,9 @@ impl World {
     /// Whether the other replicas of a group can elect a leader without a snapshot.
     fn can_spare(&self, node: usize, group: RaftGroupId) -> bool {
         let replicas = || self.hosts.iter().filter_map(|host| host.held(group));
-        let applied = replicas().map(|it| it.log.applied().end).max();
-        let are_even = replicas().all(|it| Some(it.log.journal.flush_position()) >= applied);
+        let applied = replicas().map(|replica| replica.log.applied().end).max();
+        let are_even =
+            replicas().all(|replica| Some(replica.log.journal.flush_position()) >= applied);
         let has_others = self.copies_at_rest(group) > 2 && are_even;
         self.hosts[node].held(group).is_some() && (!self.is_cluster() || has_others)
     }

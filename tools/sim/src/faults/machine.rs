@@ -1,7 +1,7 @@
 //! Faults of a machine: its process is stopped or gets no CPU time, its disk hangs, is full or
 //! fails, or its clock is changed.
 
-use crate::base::{Event, Fault, MS, Place, SECOND};
+use crate::base::{Event, Fault, MS, SECOND, ShardAddress};
 use crate::world::World;
 use hutong_core::shard::input::Input;
 
@@ -97,7 +97,7 @@ impl World {
         let Some(process) = &mut host.node else { return };
         process.stopping = true;
         for shard in 0..process.shards.len() as u16 {
-            self.input(Place { node, shard }, Input::Shutdown);
+            self.input(ShardAddress { node, shard }, Input::Shutdown);
         }
     }
 
@@ -112,7 +112,8 @@ impl World {
             self.step_clock(node, 2000);
         }
         // While one node stays away for long, the others settle and trim what it lacks.
-        let is_only = self.hosts.iter().filter(|it| it.node.is_none() && !it.is_gone).count() == 1;
+        let is_only =
+            self.hosts.iter().filter(|host| host.node.is_none() && !host.is_gone).count() == 1;
         let may_stay =
             self.plan.settling.dwells && self.is_cluster() && self.is_loaded() && is_only;
         let stays = may_stay && self.random.chance(15);

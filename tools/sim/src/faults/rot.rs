@@ -11,6 +11,7 @@
 //! snapshot counts as one of them.
 
 use crate::base::{Event, Fault, Lie};
+use crate::checkers::consensus::FlushedEntry;
 use crate::machine::Host;
 use crate::world::World;
 use hutong_core::journal::format::Entry;
@@ -23,17 +24,20 @@ impl World {
         self.after(self.plan.rot_every, Event::Fault(Fault::Rot));
         let (node, chance) = (self.random_node(), self.random.next());
         let entry = self.checks.consensus.safe_entry(node, chance);
-        entry.into_iter().for_each(|entry| self.rot_entry(node, entry));
+        if let Some(entry) = entry {
+            self.rot_entry(node, entry);
+        }
     }
 
-    /// A node of a cluster was killed. Sometimes damages one of the last entries that it had
-    /// flushed, which it must not take for a torn tail.
+    /// After a node of a cluster was killed, sometimes damages one of the last journal entries that
+    /// it had flushed. At its next start, the node must not mistake that for an incomplete last
+    /// write.
     pub fn rot_tail(&mut self, node: usize) {
         if !self.plan.lasting.sectors || !self.is_cluster() || !self.is_loaded() {
             return;
         }
         let entries = self.checks.consensus.flushed_entries(node, 0);
-        let groups = entries.chunk_by(|one, next| one.0 == next.0);
+        let groups = entries.chunk_by(|one, next| one.group == next.group);
         let last = Vec::from_iter(groups.flat_map(|group| group.iter().rev().take(2).copied()));
         if !last.is_empty() && self.random.chance(50) {
             let entry = self.random.pick(&last);
@@ -41,7 +45,8 @@ impl World {
         }
     }
 
-    fn rot_entry(&mut self, node: usize, (group, position, bytes): (RaftGroupId, Position, u32)) {
+    fn rot_entry(&mut self, node: usize, entry: FlushedEntry) {
+        let FlushedEntry { group, position, bytes } = entry;
         if !self.may_rot(node, group, position) {
             return;
         }
@@ -79,7 +84,7 @@ impl World {
         });
     }
 
-    /// An entry was damaged.
+    /// Records that a node's journal entry was damaged, so that the checkers allow for it.
     pub(super) fn note_rotten(&mut self, node: usize, group: RaftGroupId, position: Position) {
         self.hosts[node].rotten.push((group, position));
         self.hosts[node].ever_rotten.insert((group, position));
@@ -132,7 +137,8 @@ mod tests {
     #[test]
     fn damage_in_different_groups_never_lets_a_majority_wait_at_its_start() {
         let mut world = World::new(&Options::new(1, 3));
-        (world.plan.spares, world.plan.change_every) = (0, RARE);
+        world.plan.spares = 0;
+        world.plan.change_every = RARE;
         assert!(world.may_rot(0, RaftGroupId(0), Position(4096)));
         world.hosts[1].rotten.push((RaftGroupId(1), Position(8192)));
         assert!(!world.may_rot(0, RaftGroupId(0), Position(4096)));

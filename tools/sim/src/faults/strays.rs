@@ -1,7 +1,7 @@
 //! Loses, repeats and delays the messages between coordinators and participants. The network does
 //! that, too, but seldom at the moments that matter.
 
-use crate::base::{MS, Place, SECOND, ShardEvent, lie};
+use crate::base::{MS, SECOND, ShardAddress, ShardEvent, lie};
 use crate::world::World;
 use hutong_core::shard::input::Input;
 use hutong_core::shard::message::ShardMessage;
@@ -10,7 +10,12 @@ use hutong_protocol::model::ids::ShardId;
 
 impl World {
     /// A shard sends a message to another one. Returns whether it fails to arrive in its order.
-    pub fn goes_astray(&mut self, place: Place, to: ShardId, message: &ShardMessage) -> bool {
+    pub fn goes_astray(
+        &mut self,
+        place: ShardAddress,
+        to: ShardId,
+        message: &ShardMessage,
+    ) -> bool {
         let ShardMessage::Transactions { group, messages } = message else { return false };
         self.trace.event(self.now, &[26], || {
             format!("  for group {group}: {:?}", Envelope::decode_all(messages).collect::<Vec<_>>())
@@ -26,12 +31,12 @@ impl World {
         let mean = self.random.pick(&[5 * MS, 100 * MS, SECOND]);
         let (at, number) = (self.now + self.random.around(mean), self.strays.len());
         self.strays.push((ShardId(place.shard), message.clone()));
-        self.schedule(at, Place { shard: to.0, ..place }, ShardEvent::Stray { number });
+        self.schedule(at, ShardAddress { shard: to.0, ..place }, ShardEvent::Stray { number });
         self.random.chance(50)
     }
 
     /// Such a message arrives after all.
-    pub fn deliver_stray(&mut self, place: Place, number: usize) {
+    pub fn deliver_stray(&mut self, place: ShardAddress, number: usize) {
         let (from, message) = self.strays[number].clone();
         self.input(place, Input::FromShard { from, message });
     }

@@ -17,7 +17,8 @@ impl World {
         };
         self.trace.event(self.now, &[63, node as u64], || format!("node {node} loses its disk"));
         self.report.counts.wipes += 1;
-        (self.hosts[node].is_gone, self.hosts[node].is_used_up) = (true, true);
+        self.hosts[node].is_gone = true;
+        self.hosts[node].is_used_up = true;
         Some(node)
     }
 
@@ -31,7 +32,8 @@ impl World {
             let groups = (0..self.plan.groups).map(RaftGroupId);
             let first = groups.filter(|group| holds(&self.plan, node, *group)).collect::<Vec<_>>();
             self.hosts[node].disk.begin_with(&first);
-            (self.hosts[node].is_gone, self.hosts[node].is_used_up) = (false, false);
+            self.hosts[node].is_gone = false;
+            self.hosts[node].is_used_up = false;
         }
     }
 
@@ -40,9 +42,10 @@ impl World {
     fn may_need_a_snapshot(&self) -> bool {
         let segment = |at: Position| at.0 / self.plan.segment_bytes;
         replicas(&self.hosts).any(|(_, behind)| {
-            let mut others = replicas(&self.hosts).filter(|(_, it)| it.log.id == behind.log.id);
-            others.any(|(_, it)| {
-                segment(it.log.applied().end) > segment(behind.log.journal.flush_position())
+            let mut others =
+                replicas(&self.hosts).filter(|(_, other)| other.log.id == behind.log.id);
+            others.any(|(_, other)| {
+                segment(other.log.applied().end) > segment(behind.log.journal.flush_position())
             })
         })
     }

@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use crate::base::{PartitionId, Place};
+use crate::base::{PartitionId, ShardAddress};
 use crate::kafka::fetch_session::FetchSession;
-use crate::kafka::groups::{Claim, Speaker};
+use crate::kafka::groups::{OwnedPartitions, Speaker};
 use crate::kafka::shares::{Delivery, ShareAsk};
 use crate::kafka::transactions::{Answer, Question};
 use crate::kafka::wire::{FetchedPart, SentBatch};
@@ -55,14 +55,16 @@ pub enum What {
         name: String,
     },
     Configure,
-    /// Changes what a topic deletes. `number` counts the topic's policies.
+    /// Changes a topic's retention and compaction. `number` is the change's index among the topic's
+    /// policies.
     ChangePolicy {
         name: String,
         number: usize,
     },
     /// Makes a mirror topic an ordinary one.
     Promote,
-    /// A request about the topic whose name is used again.
+    /// A request of the `tenant` client, which deletes a topic and creates another of the same
+    /// name.
     Reuse,
     /// A step of a login, or a request about users, ACLs or quotas.
     Access,
@@ -110,7 +112,7 @@ pub enum What {
 /// A request that waits for its response.
 #[derive(Clone, Debug)]
 pub struct Asked {
-    pub place: Place,
+    pub place: ShardAddress,
     pub correlation: i32,
     pub version: i16,
     pub what: What,
@@ -147,7 +149,7 @@ pub enum Reply {
     /// An error code and the producer id.
     ProducerId(ErrorCode, i64),
     /// The coordinator of a consumer group, if it is known.
-    Coordinator(Option<Place>),
+    Coordinator(Option<ShardAddress>),
     /// An error code, or the member's id and generation. If the member is the leader, it must
     /// assign partitions, unless `skips` is set.
     Joined {
@@ -157,7 +159,7 @@ pub enum Reply {
         /// Whether a member leads the group and assigns. Otherwise, the coordinator does.
         is_led: bool,
         /// All members with the partitions that they report, if this one is the leader.
-        members: Option<Vec<Claim>>,
+        members: Option<Vec<OwnedPartitions>>,
         skips: bool,
     },
     /// An error code, or the member's partitions.
@@ -184,7 +186,7 @@ pub enum Reply {
 #[derive(Debug, Default)]
 pub struct Connection {
     pub client: usize,
-    pub place: Place,
+    pub place: ShardAddress,
     /// Whether the client sends random bytes. Its connection may be closed, and it needs no
     /// responses.
     pub vandal: bool,

@@ -37,10 +37,11 @@ impl FetchSession {
         for topic in &mut request.topics {
             topic.partitions.retain(|asked| {
                 let name = (topic.topic.clone(), topic.topic_id, asked.partition);
-                let known = old.iter().position(|it| it.name == name).map(|at| old.remove(at));
+                let known =
+                    old.iter().position(|known| known.name == name).map(|at| old.remove(at));
                 let offset = asked.fetch_offset;
-                let is_changed = known.as_ref().is_none_or(|it| it.offset != offset);
-                partitions.push(Known { name, offset, told: known.and_then(|it| it.told) });
+                let is_changed = known.as_ref().is_none_or(|known| known.offset != offset);
+                partitions.push(Known { name, offset, told: known.and_then(|known| known.told) });
                 is_changed
             });
         }
@@ -50,7 +51,8 @@ impl FetchSession {
             forgotten.with_partitions(vec![partition])
         };
         request.forgotten_topics_data = old.into_iter().map(forget).collect();
-        (request.session_id, request.session_epoch) = (self.id, self.epoch);
+        request.session_id = self.id;
+        request.session_epoch = self.epoch;
         FetchSession { asked_on: connection, partitions, ..*self }
     }
 
@@ -79,13 +81,16 @@ impl FetchSession {
         }
         let mut news: Vec<_> = (response.responses.iter())
             .flat_map(|topic| topic.partitions.iter().map(move |part| (topic, part)))
-            .map(|(it, part)| ((it.topic.clone(), it.topic_id, part.partition_index), part))
+            .map(|(topic, part)| {
+                ((topic.topic.clone(), topic.topic_id, part.partition_index), part)
+            })
             .collect();
         let epoch = next_session_epoch(self.epoch);
         let mut next = FetchSession { id, epoch, answered_on: self.asked_on, ..self.clone() };
         let mut all = Vec::new();
         for known in &mut next.partitions {
-            let new = news.iter().position(|it| it.0 == known.name).map(|at| news.remove(at).1);
+            let new =
+                news.iter().position(|(name, _)| *name == known.name).map(|at| news.remove(at).1);
             let Some(part) = new.cloned().or(known.told.take()) else {
                 return Err(format!("sessions: nothing is told of {:?}", known.name));
             };

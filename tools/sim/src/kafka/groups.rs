@@ -63,7 +63,7 @@ pub struct Speaker {
 }
 
 /// A member's id, and the partitions that it reports.
-pub type Claim = (String, Vec<PartitionId>);
+pub type OwnedPartitions = (String, Vec<PartitionId>);
 
 fn put_text(into: &mut BytesMut, text: &str) {
     into.put_i16(text.len() as i16);
@@ -94,7 +94,7 @@ pub fn subscription(topics: &Topics, keeps: Option<&[PartitionId]>) -> Bytes {
 ///
 /// # Errors
 /// If `subscription` hasn't created these bytes.
-pub fn claim(topics: &Topics, member: &str, said: &Bytes) -> Result<Claim, String> {
+pub fn claim(topics: &Topics, member: &str, said: &Bytes) -> Result<OwnedPartitions, String> {
     let broken = || format!("groups: what {member} has said can't be read: {said:?}");
     let mut rest = said.clone();
     let version = rest.try_get_i16().map_err(|_| broken())?;

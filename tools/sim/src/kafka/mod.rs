@@ -16,8 +16,10 @@ pub mod wire;
 
 pub use connection::{Asked, Connection, EARLIEST, LATEST, Reply, What};
 pub use fetch_session::FetchSession;
-pub use groups::{BOTH, Claim, Identity, Speaker, assigned, assignment, claim, subscription};
+pub use groups::{
+    BOTH, Identity, OwnedPartitions, Speaker, assigned, assignment, claim, subscription,
+};
 pub use policies::{Policies, Policy};
 pub use topics::{Keyed, Topic, Topics};
-pub use transactions::{Answer, Epoch, Gain, Grant, Question, Sender, Source, Step, Verdict};
+pub use transactions::{Answer, Epoch, Gain, Grant, Question, Reaction, Sender, Source, Step};
 pub use wire::{Batch, Fetched, FetchedPart, Record, RecordId, Role, SentBatch, response, text};

@@ -1,4 +1,5 @@
-//! What a topic may delete and when, as far as the clients that set it were told.
+//! The *policies* of a topic: the retention and compaction settings that clients have sent for it,
+//! and when each may have been in force.
 //!
 //! A policy may be in force from the moment at which it is sent. It has ended for sure once it was
 //! confirmed, and a change that was sent after that is confirmed, too. A change without an answer
@@ -13,12 +14,12 @@ pub struct Policy {
 }
 
 impl Policy {
-    /// Whether it moves log starts.
+    /// Whether the policy deletes records by age or by size, which moves a partition's log start.
     pub fn has_retention(self) -> bool {
         self.retention_ms.is_some() || self.retention_bytes.is_some()
     }
 
-    /// Its `cleanup.policy`.
+    /// The value of `cleanup.policy` for this policy.
     pub fn cleanup(self) -> &'static str {
         match (self.compacts, self.has_retention()) {
             (false, _) => "delete",
@@ -54,13 +55,14 @@ impl Policies {
         Policies(vec![Sent { policy, confirmed_at: Some(0), ended_at: None }])
     }
 
-    /// A change is sent. Returns its number.
+    /// Records that a client sends a new policy. Returns the number by which it is confirmed later.
     pub fn send(&mut self, policy: Policy) -> usize {
         self.0.push(Sent { policy, confirmed_at: None, ended_at: None });
         self.0.len() - 1
     }
 
-    /// A change is confirmed.
+    /// Records that the policy with this number was confirmed. That ends each policy that had been
+    /// confirmed before this one was sent.
     pub fn confirm(&mut self, number: usize, sent_at: u64, now: u64) {
         for earlier in &mut self.0[..number] {
             if earlier.confirmed_at.is_some_and(|at| at <= sent_at) {

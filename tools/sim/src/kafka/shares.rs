@@ -6,7 +6,8 @@ use hutong_protocol::kafka::record_batch::{NewHeader, batches};
 use hutong_protocol::kafka::share::Verdict;
 use hutong_protocol::kafka::unpack::{Record, Unpacked};
 
-/// The only version of the requests that the independent codec knows.
+/// The version of the share group requests that clients send. It is the only one that
+/// `kafka-protocol` knows.
 pub const VERSION: i16 = 1;
 /// The topic for the dead letters of all groups.
 pub const LETTERS: &str = "dlq.all";
@@ -56,7 +57,8 @@ impl ShareGroup {
         format!("workers-{}", self.number)
     }
 
-    /// Until when a lock holds that was asked for at a time. A node's clock may run a little fast.
+    /// The time until which a record's lock certainly holds, if it was requested at `sent_at`. One
+    /// percent is taken off, since a node's clock may run a little fast.
     pub fn locked_until(&self, sent_at: u64) -> u64 {
         sent_at + self.lock_ms * MS / 100 * 99
     }
@@ -123,7 +125,8 @@ pub fn headers(key: u32, now_ms: i64, random: &mut Random) -> Vec<NewHeader> {
     let all = [
         key.is_multiple_of(2).then(|| ("kind", "even".to_string())),
         random.chance(30).then(|| (DUE, due.to_string())),
-        // Order only holds within a priority.
+        // The priority is derived from the key, because order by key only holds within one
+        // priority.
         key.is_multiple_of(3).then(|| ("hutong.priority", (key % 4).to_string())),
     ];
     all.into_iter().flatten().map(|(name, value)| (name.into(), Some(value.into()))).collect()
@@ -142,15 +145,15 @@ fn find<T>(bytes: &[u8], read: impl Fn(&Record<'_>) -> Option<T>) -> Vec<T> {
 
 /// The dead letters among these batches.
 pub fn letters(bytes: &[u8]) -> Vec<Letter> {
-    find(bytes, |it| {
+    find(bytes, |record| {
         Some(Letter {
-            group: it.header("__dlq.errors.group")??.into(),
-            topic: it.header("__dlq.errors.topic")??.into(),
-            partition: it.header("__dlq.errors.partition")??.parse().ok()?,
-            offset: it.header("__dlq.errors.offset")??.parse().ok()?,
-            count: it.header("__dlq.errors.delivery.count")??.parse().ok()?,
-            is_rejected: it.header("__dlq.errors.message")??.contains("rejected"),
-            value: it.value.map(checksum),
+            group: record.header("__dlq.errors.group")??.into(),
+            topic: record.header("__dlq.errors.topic")??.into(),
+            partition: record.header("__dlq.errors.partition")??.parse().ok()?,
+            offset: record.header("__dlq.errors.offset")??.parse().ok()?,
+            count: record.header("__dlq.errors.delivery.count")??.parse().ok()?,
+            is_rejected: record.header("__dlq.errors.message")??.contains("rejected"),
+            value: record.value.map(checksum),
         })
     })
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::base::{PartitionId, Place};
+use crate::base::{PartitionId, ShardAddress};
 use crate::kafka::policies::Policies;
 
 /// A topic that a client wanted to create.
@@ -13,12 +13,12 @@ pub struct Topic {
     pub id: Option<[u8; 16]>,
     pub partitions: i32,
     /// The shard that leads each partition, if it is known. `terms` has the leaders' terms.
-    pub leaders: Vec<Option<Place>>,
+    pub leaders: Vec<Option<ShardAddress>>,
     pub terms: Vec<i32>,
     /// Whether old records may be deleted by retention.
     pub retained: bool,
     pub policies: Policies,
-    /// Whether its records go to the bucket.
+    /// Whether tiered storage moves the topic's records to the bucket.
     pub is_tiered: bool,
     /// Set if it belongs to `clients/keyed`.
     pub keyed: Option<Keyed>,
@@ -28,7 +28,8 @@ pub struct Topic {
     pub doomed: bool,
     /// When its deletion was acknowledged.
     pub deleted_at: Option<u64>,
-    /// The version of the catalog at that time. Only `clients/tenant` notes it.
+    /// The version of the catalog when the topic's deletion was confirmed. Only `clients/tenant`
+    /// sets it.
     pub deleted_by_version: u64,
 }
 
@@ -37,7 +38,7 @@ pub struct Topic {
 pub struct Keyed {
     pub delete_retention_ms: i64,
     pub min_lag_ms: i64,
-    /// Whether it is always compacted, and has `max.compaction.lag.ms`.
+    /// Whether the topic is always compacted, and has `max.compaction.lag.ms`.
     pub has_deadline: bool,
 }
 
@@ -52,7 +53,8 @@ impl Topic {
 #[derive(Debug, Default)]
 pub struct Topics {
     pub by_name: BTreeMap<String, Topic>,
-    /// Those of `clients/tenant`, which all have one name. No other name is used twice.
+    /// The topics that `clients/tenant` has created, which all have the same name. No other name is
+    /// used twice.
     pub reused: Vec<Topic>,
     /// A client has learned that its list of leaders is outdated.
     pub stale: bool,
@@ -74,7 +76,9 @@ impl Topics {
 
     /// The topics that clients may use, apart from those with keys.
     pub fn live(&self) -> impl Iterator<Item = &Topic> {
-        self.by_name.values().filter(|it| it.id.is_some() && !it.doomed && it.keyed.is_none())
+        self.by_name
+            .values()
+            .filter(|topic| topic.id.is_some() && !topic.doomed && topic.keyed.is_none())
     }
 
     /// The partitions of these topics.
@@ -83,7 +87,7 @@ impl Topics {
     }
 
     /// Those of them that a shard leads.
-    pub fn led_by(&self, place: Place) -> Vec<PartitionId> {
+    pub fn led_by(&self, place: ShardAddress) -> Vec<PartitionId> {
         self.partitions().filter(|partition| self.leader(partition) == Some(place)).collect()
     }
 
@@ -103,7 +107,7 @@ impl Topics {
     }
 
     /// The shard that leads a partition, if it is known.
-    pub fn leader(&self, partition: &PartitionId) -> Option<Place> {
+    pub fn leader(&self, partition: &PartitionId) -> Option<ShardAddress> {
         *self.by_id(&partition.0)?.leaders.get(partition.1 as usize)?
     }
 

@@ -1,6 +1,6 @@
 //! What transactional producers ask, and what they are answered.
 
-use crate::base::{PartitionId, Place};
+use crate::base::{PartitionId, ShardAddress};
 use crate::kafka::groups::Identity;
 use crate::kafka::wire::Batch;
 
@@ -77,7 +77,7 @@ impl Sender {
 
 /// What an error code means for a producer, from the best to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Verdict {
+pub enum Reaction {
     Done,
     /// The producer asks again.
     Retry,
@@ -93,7 +93,7 @@ pub enum Verdict {
 #[derive(Clone, Debug)]
 pub enum Gain {
     Nothing,
-    Coordinator(Place),
+    Coordinator(ShardAddress),
     Grant(Grant),
     Offset(i64),
     /// The partitions that have taken their batches.
@@ -104,6 +104,6 @@ pub enum Gain {
 #[derive(Clone, Debug)]
 pub struct Answer {
     pub correlation: i32,
-    pub verdict: Verdict,
+    pub verdict: Reaction,
     pub gain: Gain,
 }

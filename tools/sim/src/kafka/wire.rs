@@ -79,7 +79,8 @@ pub struct Record {
     /// The checksum of its value. A tombstone has none.
     pub value: Option<u32>,
     pub timestamp: i64,
-    /// The time of delivery that its header names.
+    /// The time from the record's `hutong.deliver.at` header, before which it must not be
+    /// delivered.
     pub due: Option<i64>,
     pub role: Role,
     /// Whether it had the first offset of its batch.
@@ -156,11 +157,11 @@ pub fn batch(
     producer: Producer,
 ) -> Bytes {
     let values: Vec<Vec<u8>> = (0..u64::from(count))
-        .map(|n| {
+        .map(|index| {
             let mut value = Vec::with_capacity(12 + filler);
             value.extend(first.producer.to_be_bytes());
-            value.extend((first.sequence + n).to_be_bytes());
-            value.resize(12 + filler, (first.sequence + n) as u8);
+            value.extend((first.sequence + index).to_be_bytes());
+            value.resize(12 + filler, (first.sequence + index) as u8);
             value
         })
         .collect();
@@ -242,7 +243,9 @@ pub fn stored(bytes: &[u8]) -> Result<Vec<Record>, String> {
         for _ in 0..header.record_count {
             records.push(next_stored(&mut rest, &header).ok_or_else(|| wrong("can't be read"))?);
         }
-        if !rest.is_empty() || records.last().is_none_or(|it| it.offset != header.last_offset()) {
+        if !rest.is_empty()
+            || records.last().is_none_or(|record| record.offset != header.last_offset())
+        {
             return Err(wrong("doesn't end with its last record"));
         }
     }

@@ -11,7 +11,7 @@ use hutong_protocol::security::names::{Mechanism, PeerSecurity, Protocol, princi
 use hutong_protocol::security::scram::{Credential, Hash, ITERATIONS_MIN};
 use hutong_protocol::security::secret::Secret;
 
-/// From here on, odd seeds have security.
+/// The seed from which on each odd seed runs with security turned on.
 pub const SECURED_FROM: u64 = 1_000_000;
 /// The listener for certificates, or for everybody in a run without security.
 pub const FIRST_LISTENER: ListenerId = ListenerId(0);

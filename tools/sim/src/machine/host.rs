@@ -22,7 +22,7 @@ const BRIEFLY_BEHIND: u64 = SECOND / 2;
 /// How long it may take all shards of a node to learn that its catalog has caught up.
 const OUTDATED_AFTERMATH: u64 = 5 * SECOND;
 
-/// What a right wall clock shows at this time.
+/// The time in milliseconds since 1970 that a correct wall clock shows at the simulated time `now`.
 pub fn true_wallclock(now: u64) -> i64 {
     WALLCLOCK_START + (now / MS) as i64
 }
@@ -55,7 +55,8 @@ pub struct Host {
     pub failed_at: Option<u64>,
     /// Entries that were damaged by a flipped bit, long after they were written.
     pub rotten: Vec<(RaftGroupId, Position)>,
-    /// The same with those that were repaired or trimmed since.
+    /// Every journal entry that was ever damaged on this node, including those repaired or trimmed
+    /// since.
     pub ever_rotten: BTreeSet<(RaftGroupId, Position)>,
     /// When such an entry was last repaired or trimmed.
     pub repaired_at: u64,
@@ -77,13 +78,15 @@ pub struct Host {
     pub is_used_up: bool,
     /// How far the wall clock is ahead, in milliseconds.
     pub wallclock_ahead: i64,
-    /// How far a lasting fault has set it ahead of that. No check excuses this part.
+    /// How many milliseconds a lasting fault has moved the node's wall clock, on top of
+    /// `wallclock_ahead`. The checkers make no allowance for this part.
     pub clock_off: i64,
-    /// The last time at which such a fault had set it back.
+    /// The last time at which a lasting fault had the node's wall clock set back.
     pub clock_behind_until: u64,
-    /// The nodes from which nothing arrives here for long.
+    /// The nodes whose messages don't reach this node, because a lasting fault has taken the link
+    /// down.
     pub unheard: BTreeSet<usize>,
-    /// Until when it may send clients away, because its catalog is out of date.
+    /// The time until which the node may turn clients away, because its catalog is out of date.
     pub outdated_until: u64,
     /// What the steady clock shows at the start. `clock_rate` is its speed in millionths.
     clock_start: u64,
@@ -127,13 +130,13 @@ impl Host {
         self.clock_behind_until = if ms < 0 { u64::MAX } else { self.clock_behind_until.min(now) };
     }
 
-    /// The end of the last brief fault of its disk or its CPU.
+    /// The end of the last brief fault of the node's disk or CPU.
     pub fn troubled_until(&self) -> u64 {
         let disk = [self.stalled_until, self.slow_until, self.failing_until, self.full_last];
         disk.into_iter().fold(self.paused_until, u64::max)
     }
 
-    /// The version of the newest catalog among its shards.
+    /// The version of the newest catalog among the node's shards.
     pub fn catalog_version(&self) -> Option<u64> {
         self.running().map(|running| running.shard.catalog().version).max()
     }
@@ -195,7 +198,10 @@ impl Host {
 
 /// The replicas of all running nodes, with their nodes.
 pub fn replicas(hosts: &[Host]) -> impl Iterator<Item = (usize, &Replica)> {
-    hosts.iter().enumerate().flat_map(|(node, host)| host.replicas().map(move |it| (node, it)))
+    hosts
+        .iter()
+        .enumerate()
+        .flat_map(|(node, host)| host.replicas().map(move |replica| (node, replica)))
 }
 
 /// Work on dense files that a shard waits for.

@@ -25,7 +25,7 @@ const TINY_QUEUES: QueueBounds =
 /// A process, from its start to a crash or stop.
 pub struct Node {
     pub shards: Vec<Running>,
-    pub mesh: BTreeMap<(u16, u16), Lane>,
+    pub mesh: BTreeMap<(u16, u16), MessageQueue>,
     /// Whether it was told to stop.
     pub stopping: bool,
 }
@@ -42,7 +42,7 @@ pub struct Life {
 
 /// The messages from one shard to another, in order.
 #[derive(Debug, Default)]
-pub struct Lane {
+pub struct MessageQueue {
     pub messages: VecDeque<ShardMessage>,
     pub last_at: u64,
 }
@@ -59,7 +59,8 @@ pub struct Running {
     /// Whether the shard heard from a leader of one of its groups when its last turn began.
     /// Otherwise, it sends away clients that look for a leader.
     pub heard_leader: bool,
-    /// Since when its catalog lacks committed changes, if it does.
+    /// The time since which the shard's catalog lacks committed changes, or `None` if it is
+    /// current.
     pub behind_since: Option<u64>,
     /// The number of disk reads in progress. `last_read_at` is when the last one ended. Fetch
     /// requests may wait for these reads.
@@ -94,7 +95,7 @@ pub fn config(plan: &Plan, node: usize, shards: u16, shard: ShardId, seed: u64) 
     let own = NodeId(node as u32);
     let mut nodes = node_ids(plan);
     nodes.extend((node >= plan.nodes).then_some(own));
-    let packs = plan.bucket.map_or(MemorySizes::DEFAULT.packs, |it| it.sizes);
+    let packs = plan.bucket.map_or(MemorySizes::DEFAULT.packs, |tiers| tiers.sizes);
     let interval = plan.bucket.map_or(plan.retention_interval, |tiers| tiers.retention_interval);
     ShardConfig {
         node: own,
@@ -162,7 +163,8 @@ impl Node {
                 })
                 .collect();
             let mut config = config(plan, node, shards, shard, seed);
-            (config.release, config.formed_level) = (release.clone(), formed_level);
+            config.release = release.clone();
+            config.formed_level = formed_level;
             config.marked_level = disk.marked();
             if plan.secured {
                 access::secure(&mut config);

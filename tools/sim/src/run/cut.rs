@@ -1,9 +1,11 @@
-//! Cuts a running cluster with the code of `hutong cluster backup`, and checks the state that a
-//! restore would begin with: each offset and each queue's start comes with all records that the
-//! leaders had when it was committed. Any of those may have been acknowledged before it.
+//! Makes a *cut* of a running cluster, which is the set of journal positions that a backup ends at,
+//! with the code of `hutong cluster backup`. It then checks the state that a restore would begin
+//! with: each committed offset and each queue's start must come with all records that the leaders
+//! had when it was committed, since any of those may have been acknowledged before it.
 //!
-//! The shards are only looked into. So no transaction is held, and the offsets of transactions are
-//! treated as in the copy of a node. With a bucket, each backup also becomes a twin.
+//! The simulated backup only reads the shards' state. So no transaction is held back, and the
+//! offsets of transactions are treated as in the copy of a single node. With a bucket, each backup
+//! also acts as a restored cluster that shares the bucket.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -23,10 +25,11 @@ use hutong_core::shard::start::progress::Progress;
 use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::{LogIndex, Offset, Position, Term};
 
-/// Something that a consumer has done.
+/// A consumer's progress that a backup can contain: a committed offset, or the start of a queue.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Step {
-    /// A restore may change the offset itself, so the time of the commit stands for it.
+    /// An offset commit. It is identified by its time, because a restore may change the offset
+    /// itself.
     Commit {
         group: String,
         partition: PartitionKey,
@@ -39,44 +42,50 @@ enum Step {
     },
 }
 
-/// The end of each partition at the leader of a term.
+/// The end offset of each partition, as the leader of a Raft term has it.
 type Ends = BTreeMap<(PartitionKey, Term), Offset>;
 
-/// A cut under way. The run goes on between its questions.
+/// A backup that is choosing its journal positions. The simulation goes on between its requests to
+/// the shards.
 struct Cutting<'a> {
     run: &'a mut Run,
     random: &'a mut Random,
     /// The node and the number of each shard.
     shards: Vec<(usize, usize)>,
-    /// What the leaders had when each step was first seen.
+    /// For each commit or queue start, the end offsets that the leaders had when it was first seen.
     steps: BTreeMap<Step, Rc<Ends>>,
-    /// The entries that leaders have applied, each with the leader and its end.
+    /// The journal entries that leaders have applied, each with the leader's node and the position
+    /// at which the entry ends.
     applied: BTreeMap<(RaftGroupId, LogIndex), (usize, Position)>,
     result: Result<(), String>,
 }
 
 impl Run {
-    /// Makes one cut, and checks it unless a fault gets in its way.
+    /// Simulates one backup of the cluster, and checks it unless a fault makes it fail.
     pub(super) fn cut(&mut self, random: &mut Random) -> Result<(), String> {
         let hosts = &self.world.hosts;
-        let catalogs = hosts.iter().flat_map(Host::running).map(|it| it.shard.catalog());
-        let Some(layout) = catalogs.map(|it| it.layout()).max_by_key(|it| it.epoch) else {
+        let catalogs = hosts.iter().flat_map(Host::running).map(|running| running.shard.catalog());
+        let Some(layout) =
+            catalogs.map(|catalog| catalog.layout()).max_by_key(|layout| layout.epoch)
+        else {
             return Ok(());
         };
-        let groups = Vec::from_iter(layout.group_ids().filter(|it| !layout.is_given_up(*it)));
-        let saved = leaders(hosts).map(|(node, it)| hosts[node].disk.group_files(it.log.id));
+        let groups = Vec::from_iter(layout.group_ids().filter(|group| !layout.is_given_up(*group)));
+        let saved =
+            leaders(hosts).map(|(node, replica)| hosts[node].disk.group_files(replica.log.id));
         let saved = BTreeMap::from_iter(saved.map(|files| (files.group, files.checkpoint)));
-        let of_node = |node: usize| (0..hosts[node].running().count()).map(move |it| (node, it));
+        let of_node =
+            |node: usize| (0..hosts[node].running().count()).map(move |shard| (node, shard));
         let mut shards = Vec::from_iter((0..hosts.len()).flat_map(of_node));
         shards.sort_by_cached_key(|_| random.next());
         let (steps, applied) = Default::default();
         let mut cutting = Cutting { run: self, random, shards, steps, applied, result: Ok(()) };
-        cutting.look();
+        cutting.sample_leaders();
         let cut = Cut::make(&mut cutting, &groups);
         cutting.result.clone()?;
         let Ok(mut cut) = cut else { return Ok(()) };
         if cutting.run.world.lie == Lie::CutsOnce {
-            cut.progress = cut.ends.values().map(|it| (it.group, it.committed)).collect();
+            cut.progress = cut.ends.values().map(|end| (end.group, end.committed)).collect();
         }
         let Some(restored) = cutting.restored(&cut, saved) else { return Ok(()) };
         cutting.run.world.report.counts.backups += 1;
@@ -86,24 +95,32 @@ impl Run {
 }
 
 fn leaders(hosts: &[Host]) -> impl Iterator<Item = (usize, &Replica)> {
-    replicas(hosts).filter(|(_, it)| it.log.is_serving() && !it.is_filling())
+    replicas(hosts).filter(|(_, replica)| replica.log.is_serving() && !replica.is_filling())
 }
 
 fn steps_of(stores: &Stores) -> impl Iterator<Item = Step> {
     let commits = stores.consumer_groups.groups().flat_map(|(id, group)| {
         let step = move |partition, at| Step::Commit { group: id.to_owned(), partition, at };
-        // The coordinator may have committed them before this group hears of it.
-        let staged =
-            group.staged.iter().flat_map(|(key, all)| all.iter().map(move |it| (key, &it.1)));
-        group.offsets.iter().chain(staged).map(move |(key, it)| step(*key, it.committed_at))
+        // Offsets that a transaction has staged are included, because its coordinator may have
+        // committed them before this Raft group hears of it.
+        let staged = group
+            .staged
+            .iter()
+            .flat_map(|(key, all)| all.iter().map(move |(_, commit)| (key, commit)));
+        group.offsets.iter().chain(staged).map(move |(key, commit)| step(*key, commit.committed_at))
     });
     let queues = stores.queues.iter();
-    commits.chain(queues.map(|(id, it)| Step::Queue { id, number: it.number, start: it.start() }))
+    commits.chain(queues.map(|(id, queue)| Step::Queue {
+        id,
+        number: queue.number,
+        start: queue.start(),
+    }))
 }
 
 impl Cutting<'_> {
-    /// Notes what the leaders have applied since the last look.
-    fn look(&mut self) {
+    /// Records the entries that the leaders have applied since the last call, and the partitions'
+    /// end offsets for each new commit.
+    fn sample_leaders(&mut self) {
         let hosts = &self.run.world.hosts;
         for (node, Replica { log, .. }) in leaders(hosts) {
             let last = log.applied();
@@ -111,11 +128,14 @@ impl Cutting<'_> {
                 continue;
             }
             let ends = leaders(hosts).flat_map(|(_, Replica { log, .. })| {
-                log.partitions.iter().map(|it| ((it.key, log.replica.term()), it.log_end()))
+                log.partitions
+                    .iter()
+                    .map(|partition| ((partition.key, log.replica.term()), partition.log_end()))
             });
             let ends = Rc::new(Ends::from_iter(ends));
             for step in steps_of(&log.stores) {
-                // The place at which a queue begins is nobody's work.
+                // A queue's initial start offset isn't a consumer's progress, so the backup needs
+                // no records for it.
                 let begins = matches!(step, Step::Queue { id, number, .. } if {
                     let at = |start| Step::Queue { id, number, start };
                     self.steps.range(at(i64::MIN)..at(i64::MAX)).next().is_none()
@@ -125,16 +145,17 @@ impl Cutting<'_> {
         }
     }
 
-    /// The state of each group in the backup. There is none if a leader's disk lacks entries,
-    /// because they are trimmed, damaged or not yet written.
+    /// Restores each Raft group's state from the backup. Returns `None` if a leader's disk lacks
+    /// entries, because they are trimmed, damaged or not yet written.
     fn restored(
         &mut self,
         cut: &Cut,
         mut saved: BTreeMap<RaftGroupId, Option<Vec<u8>>>,
     ) -> Option<BTreeMap<RaftGroupId, Checkpoint>> {
         let world = &mut self.run.world;
-        let (segment_bytes, mut files, mut ends) =
-            (world.plan.segment_bytes, vec![], BTreeMap::new());
+        let segment_bytes = world.plan.segment_bytes;
+        let mut files = vec![];
+        let mut ends = BTreeMap::new();
         for (&group, led) in &cut.ends {
             let (node, end) = *self.applied.get(&(group, led.committed))?;
             world.hosts[node].held(group)?;
@@ -150,16 +171,20 @@ impl Cutting<'_> {
         let progress = Progress { until: cut.progress.clone(), has_whole_transactions: false };
         let mut source = UpToCut { hosts: &mut world.hosts, ends };
         let alone = node.of_cluster(&files, &mut source, &progress).ok()?;
-        let states = alone.groups.iter().map(|it| {
-            let state = checkpoint::decode(&it.checkpoint).expect("it was just encoded");
-            (state.applied.index == cut.ends.get(&it.group)?.committed).then_some((it.group, state))
+        let states = alone.groups.iter().map(|restored| {
+            let state = checkpoint::decode(&restored.checkpoint).expect("it was just encoded");
+            (state.applied.index == cut.ends.get(&restored.group)?.committed)
+                .then_some((restored.group, state))
         });
         states.collect()
     }
 
     fn check(&self, cut: &Cut, restored: &BTreeMap<RaftGroupId, Checkpoint>) -> Result<(), String> {
         let kept = restored.iter().flat_map(|(group, state)| {
-            state.partitions.iter().map(|it| ((it.key, cut.ends[group].term), it.log_end()))
+            state
+                .partitions
+                .iter()
+                .map(|partition| ((partition.key, cut.ends[group].term), partition.log_end()))
         });
         let kept = Ends::from_iter(kept);
         for step in restored.values().flat_map(|state| steps_of(&state.stores)) {
@@ -191,7 +216,8 @@ impl Shards for Cutting<'_> {
     }
 
     fn appended(&mut self) -> Result<Indexes, String> {
-        let mut logs = Vec::from_iter(leaders(&self.run.world.hosts).map(|(_, it)| &it.log));
+        let mut logs =
+            Vec::from_iter(leaders(&self.run.world.hosts).map(|(_, replica)| &replica.log));
         logs.sort_by_key(|log| log.replica.term());
         Ok(logs.iter().map(|log| (log.id, log.last_entry().index)).collect())
     }
@@ -200,7 +226,7 @@ impl Shards for Cutting<'_> {
         let until = self.run.world.now + pause.as_nanos() as u64;
         while self.run.world.now < until && self.result.is_ok() && self.run.world.is_loaded() {
             self.result = self.run.step();
-            self.look();
+            self.sample_leaders();
         }
         Duration::from_nanos(self.run.world.now)
     }

@@ -103,7 +103,8 @@ impl Run {
 
     /// Runs until everything was checked.
     pub fn run(mut self) -> Result<Report, String> {
-        // Cuts have numbers of their own, so that they don't change the run.
+        // Backups draw from a random generator of their own, so that they don't change the rest of
+        // the run.
         let (mut random, pause) =
             (Random::new(self.seed ^ 0x63_7574), self.world.plan.faults_for / 4);
         let mut cut_at = random.around(pause);
@@ -118,7 +119,8 @@ impl Run {
             backup.restore(&mut self.world).map_err(|why| format!("after a restore: {why}"))?;
         }
         let World { mut report, checks, trace, now, .. } = self.world;
-        (report.trace_hash, report.simulated) = (trace.hash(), now);
+        report.trace_hash = trace.hash();
+        report.simulated = now;
         report.counts.acknowledged = checks.durability.acknowledged;
         report.counts.elections = checks.consensus.elections();
         report.counts.assignments = checks.groups.assignments;

@@ -7,7 +7,7 @@ use crate::world::World;
 const DAY_MS: u64 = 86_400_000;
 
 impl Run {
-    /// Takes a set of links down, or notes that they are back.
+    /// Takes a random set of links between nodes down, or ends the current outage.
     pub fn switch_links(&mut self) -> Result<(), String> {
         let world = &mut self.world;
         world.upset(world.now);
@@ -30,8 +30,8 @@ impl Run {
         if world.random.chance(25) { self.crash(node) } else { Ok(()) }
     }
 
-    /// Sets one wall clock days off, or right again. Nothing is promised if most clocks agree on a
-    /// wrong time, so a single node is spared.
+    /// Sets one node's wall clock days off, or corrects it again. A run with a single node is
+    /// spared, because nothing is promised if most clocks agree on a wrong time.
     pub fn switch_clock(&mut self) -> Result<(), String> {
         let world = &mut self.world;
         world.upset(world.now);
@@ -60,7 +60,7 @@ impl Run {
         if world.random.chance(35) {
             return Ok(());
         }
-        // The machine boots with that clock, and its links may come up late.
+        // The node is restarted with its wrong clock, and its links may come up late.
         if world.random.chance(70) {
             let until = world.now + world.random.between(500, 12_000) * MS;
             self.network.cut_off(world, &[node], until);
@@ -69,7 +69,7 @@ impl Run {
     }
 }
 
-/// The senders and receivers between which nothing arrives.
+/// Chooses the links to take down, each as the sending and the receiving node.
 fn choose_links(world: &mut World) -> Vec<(usize, usize)> {
     let (nodes, one) = (world.hosts.len(), world.random_node());
     let other = (one + 1 + world.random.below(nodes as u64 - 1) as usize) % nodes;

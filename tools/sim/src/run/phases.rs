@@ -1,6 +1,6 @@
 //! Leads a run from the end of its faults through its audits.
 
-use crate::base::{Event, MS, Place, SECOND, ShardEvent};
+use crate::base::{Event, MS, SECOND, ShardAddress, ShardEvent};
 use crate::checkers::{groups, liveness, repairs};
 use crate::clients::behaviour::Behaviour;
 use crate::clients::member::Member;
@@ -9,7 +9,8 @@ use crate::kafka::What;
 use crate::run::Run;
 use crate::world::{Phase, World};
 
-/// How long the operator watches deletions wait before going on with an upgrade.
+/// How long deletions may wait for nodes of an older release before the simulated operator upgrades
+/// those nodes.
 const UPGRADE_AFTER: u64 = 20 * SECOND;
 
 impl Run {
@@ -17,7 +18,8 @@ impl Run {
     pub fn heal(&mut self) {
         let world = &mut self.world;
         world.trace.event(world.now, &[99], || "faults stop".into());
-        (world.phase, world.healed_at) = (Phase::Emptying, world.now);
+        world.phase = Phase::Emptying;
+        world.healed_at = world.now;
         for node in 0..world.hosts.len() {
             let was_paused = world.hosts[node].paused_until > world.now;
             world.hosts[node].heal(world.now);
@@ -25,7 +27,7 @@ impl Run {
                 world.events.push(world.now, Event::Start { node });
             }
             for shard in (0..world.hosts[node].shards).filter(|_| was_paused) {
-                world.schedule(world.now, Place { node, shard }, ShardEvent::Turn);
+                world.schedule(world.now, ShardAddress { node, shard }, ShardEvent::Turn);
             }
         }
         self.network.heal(world);
@@ -40,7 +42,8 @@ impl Run {
     /// Ends the last fault.
     fn make_room(&mut self) {
         let world = &mut self.world;
-        (world.phase, world.healed_at) = (Phase::Calming, world.now);
+        world.phase = Phase::Calming;
+        world.healed_at = world.now;
         for host in &mut world.hosts {
             (host.full_until, host.full_last) = (0, host.full_last.min(world.now));
         }
@@ -48,8 +51,9 @@ impl Run {
         world.events.push(world.now + rest, Event::Check);
     }
 
-    /// Compaction and deleting by age wait beside a release that tells no time, as the manual says.
-    /// So these nodes are upgraded, and the wait begins anew. Returns whether it does.
+    /// Upgrades the nodes whose release doesn't report its clock, because compaction and deletion
+    /// by age wait for them, as the manual says. Returns whether any node is upgraded, which
+    /// restarts the wait for the run's end.
     fn upgrade_for_deletions(&mut self) -> Result<bool, String> {
         let world = &mut self.world;
         let waits_for_them = matches!(world.phase, Phase::Emptying | Phase::Tidying)
@@ -196,8 +200,9 @@ fn check_every(world: &World) -> u64 {
 /// The faults of a brief run have stopped. Returns whether its audit can begin.
 fn is_brief_run_at_rest(world: &mut World) -> bool {
     let mut asked = world.connections.values().flat_map(|connection| &connection.awaiting);
-    !asked.any(|it| it.sent_at <= world.healed_at && !matches!(it.what, What::Join { .. }))
-        && liveness::serving(&world.hosts, |node| world.belongs(node)).is_ok()
+    !asked.any(|request| {
+        request.sent_at <= world.healed_at && !matches!(request.what, What::Join { .. })
+    }) && liveness::serving(&world.hosts, |node| world.belongs(node)).is_ok()
         && (!world.plan.has_changes() || world.members_at_rest().is_ok())
         && world.checker().replicas_have_caught_up()
         && world.checker().transactions_at_rest().is_ok()

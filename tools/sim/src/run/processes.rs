@@ -1,6 +1,6 @@
 //! Ends the processes of nodes, and starts them.
 
-use crate::base::{Event, Fault, MS, Place, RACKS, SECOND};
+use crate::base::{Event, Fault, MS, RACKS, SECOND, ShardAddress};
 use crate::machine::{Life, Node};
 use crate::run::Run;
 use crate::world::{Phase, World};
@@ -78,7 +78,7 @@ impl Run {
     ///
     /// # Errors
     /// If the disk hasn't failed.
-    pub fn gives_up(&mut self, place: Place, reason: &str) -> Result<(), String> {
+    pub fn gives_up(&mut self, place: ShardAddress, reason: &str) -> Result<(), String> {
         let world = &mut self.world;
         if world.hosts[place.node].failed_at.is_none() {
             return Err(format!("fatal: {place:?}: {reason}"));
@@ -109,7 +109,11 @@ impl Run {
             self.world.answer_early(id)?;
             // Responses that were already sent may still arrive.
             while self.world.random.chance(50)
-                && self.world.connections.get(&id).is_some_and(|c| !c.to_client.is_empty())
+                && self
+                    .world
+                    .connections
+                    .get(&id)
+                    .is_some_and(|connection| !connection.to_client.is_empty())
             {
                 self.clients.hand_over(&mut self.world, id);
             }
@@ -168,7 +172,7 @@ impl Run {
             format!("node {node} starts with {shards} shards")
         });
         for shard in 0..shards {
-            world.schedule_turn(Place { node, shard }, MS);
+            world.schedule_turn(ShardAddress { node, shard }, MS);
         }
         Ok(())
     }
@@ -188,7 +192,8 @@ impl Run {
     pub fn turn_off_forgotten(&mut self) -> Result<(), String> {
         for node in 0..self.world.hosts.len() {
             if self.world.is_forgotten(node) && !self.world.hosts[node].is_used_up {
-                (self.world.hosts[node].is_gone, self.world.hosts[node].is_used_up) = (true, true);
+                self.world.hosts[node].is_gone = true;
+                self.world.hosts[node].is_used_up = true;
                 self.crash(node)?;
             }
         }
@@ -205,7 +210,9 @@ impl Run {
         }
         for node in 0..self.world.hosts.len() {
             let first = self.world.hosts[node].running().next();
-            if first.is_some_and(|it| it.shard.config().release.level < FeatureLevel::NEWEST) {
+            if first
+                .is_some_and(|running| running.shard.config().release.level < FeatureLevel::NEWEST)
+            {
                 self.crash(node)?;
             }
         }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::base::{Event, Place, SECOND, ShardEvent};
+use crate::base::{Event, SECOND, ShardAddress, ShardEvent};
 use crate::checkers::{consensus, responses};
 use crate::clients::transactions::Transactor;
 use crate::kafka::{Reply, What};
@@ -18,10 +18,10 @@ const RESTLESS_TURNS: u64 = 10_000;
 
 impl Run {
     /// Runs one turn of a shard: all inputs, `advance`, and all outputs.
-    pub fn turn(&mut self, place: Place) -> Result<(), String> {
+    pub fn turn(&mut self, place: ShardAddress) -> Result<(), String> {
         let world = &mut self.world;
         let now = world.clocks(place.node);
-        let Place { node, shard } = place;
+        let ShardAddress { node, shard } = place;
         let host = &mut world.hosts[node];
         if host.paused_until > world.now {
             let at = host.paused_until;
@@ -107,7 +107,7 @@ impl Run {
         (0..world.hosts.len()).filter(is_away).collect()
     }
 
-    fn carry(&mut self, place: Place, output: Output) -> Result<(), String> {
+    fn carry(&mut self, place: ShardAddress, output: Output) -> Result<(), String> {
         let (world, node) = (&mut self.world, place.node);
         match output {
             Output::Respond { connection, parts } => {
@@ -147,7 +147,7 @@ impl Run {
 
     fn pause(
         &mut self,
-        place: Place,
+        place: ShardAddress,
         connection: ConnectionId,
         paused: bool,
     ) -> Result<(), String> {
@@ -170,7 +170,7 @@ impl Run {
         Ok(())
     }
 
-    fn close(&mut self, place: Place, connection: ConnectionId) -> Result<(), String> {
+    fn close(&mut self, place: ShardAddress, connection: ConnectionId) -> Result<(), String> {
         let world = &mut self.world;
         let running = world.running(place);
         let serves = running.is_some_and(|running| running.ready && running.heard_leader);
@@ -182,14 +182,21 @@ impl Run {
         responses::closed(found)?;
         found.closing = true;
         let at = found.last_response_at.max(world.now) + 1;
-        if let Some(What::Transaction(question)) = found.awaiting.back().map(|it| it.what.clone()) {
+        if let Some(What::Transaction(question)) =
+            found.awaiting.back().map(|asked| asked.what.clone())
+        {
             world.checker().handled(&question);
         }
         world.events.push(at, Event::Response { connection: connection.0 });
         Ok(())
     }
 
-    fn respond(&mut self, place: Place, id: ConnectionId, bytes: Vec<u8>) -> Result<(), String> {
+    fn respond(
+        &mut self,
+        place: ShardAddress,
+        id: ConnectionId,
+        bytes: Vec<u8>,
+    ) -> Result<(), String> {
         let Some(connection) = self.world.connections.get_mut(&id.0) else {
             return self.network.send_to_node(&mut self.world, place, id, bytes);
         };
@@ -210,7 +217,8 @@ impl Run {
     /// The node has sent a complete response.
     fn answered(&mut self, id: u64, frame: &Bytes) -> Result<(), String> {
         let Some(asked) = self.world.answered(id, frame)? else { return Ok(()) };
-        let is_awaited = self.clients.all::<Transactor>().any(|it| it.awaits(asked.correlation));
+        let is_awaited =
+            self.clients.all::<Transactor>().any(|client| client.awaits(asked.correlation));
         let reply = self.world.read_reply(&asked, frame, is_awaited)?;
         if matches!(reply, Reply::RiseRefused) {
             self.upgrade_refused()?;

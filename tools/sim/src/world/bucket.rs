@@ -1,12 +1,13 @@
-//! The bucket with its faults, and the part of the nodes' threads that look after it: they draw an
-//! owner, tell the shards whether the bucket answers, and collect garbage.
+//! The simulated bucket with its faults. It also does the work of the nodes' bucket threads: it
+//! draws the cluster's random owner id, tells the shards whether the bucket answers, and collects
+//! garbage.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use kafka_protocol::messages::fetch_response::PartitionData;
 
-use crate::base::{BucketStep, Event, Lie, MS, PartitionId, Place, SECOND, Tiers};
+use crate::base::{BucketStep, Event, Lie, MS, PartitionId, SECOND, ShardAddress, Tiers};
 use crate::kafka::{Asked, What};
 use crate::machine::Host;
 use crate::world::World;
@@ -24,20 +25,32 @@ use hutong_core::shard::log::checkpoint::Checkpoint;
 use hutong_protocol::model::ids::RaftGroupId;
 
 const TICK: u64 = 200 * MS;
-/// How long a node may take an object for lost. An outage may keep it from reading it again.
+/// How long a node may believe that an object is lost after a bad read. An outage may keep it from
+/// reading the object again.
 const MISLED_FOR: u64 = 30 * SECOND;
-/// A little more than a fetch and a search by time wait for the bucket.
+/// A little more than the time for which a fetch waits for the bucket.
 const FETCH_WAIT: u64 = 600 * MS;
+/// A little more than the time for which a search by timestamp waits for the bucket.
 const SEARCH_WAIT: u64 = 21 * SECOND;
-/// The queues of a shard wait one after the other.
+/// How long a share fetch may wait for the bucket. The queues of a shard read from it one after the
+/// other.
 const QUEUE_WAIT: u64 = 10 * FETCH_WAIT;
+
+/// A request that a shard has sent to the bucket, and that isn't answered yet.
+#[derive(Debug)]
+struct InFlight {
+    place: ShardAddress,
+    /// The number of the node's process that has sent the request. A later one gets no answer.
+    life: u64,
+    request: BucketRequest,
+    fails: bool,
+}
 
 /// The requests, outages and claims of the bucket. `checkers/packs` has its objects.
 #[derive(Debug, Default)]
 pub struct Bucket {
     last_number: u64,
-    /// Each request with its shard and process, and whether it fails.
-    requests: BTreeMap<u64, (Place, u64, BucketRequest, bool)>,
+    requests: BTreeMap<u64, InFlight>,
     landing: BTreeMap<u64, (Name, Bytes)>,
     /// When each node's outage ends.
     away_until: BTreeMap<usize, u64>,
@@ -56,7 +69,7 @@ impl World {
     }
 
     fn is_bucket_away(&self, node: usize) -> bool {
-        self.is_loaded() && self.bucket.away_until.get(&node).is_some_and(|it| self.now < *it)
+        self.is_loaded() && self.bucket.away_until.get(&node).is_some_and(|until| self.now < *until)
     }
 
     fn has_bucket_fault(&mut self) -> bool {
@@ -64,8 +77,13 @@ impl World {
         self.is_loaded() && self.random.chance(percent)
     }
 
-    /// A shard sends a request. An upload may land although it fails, or its sender dies.
-    pub fn ask_bucket(&mut self, place: Place, request: BucketRequest) -> Result<(), String> {
+    /// Takes a shard's request to the bucket, and schedules its answer. An upload may create its
+    /// object even if it is reported as failed, or its sender dies.
+    pub fn ask_bucket(
+        &mut self,
+        place: ShardAddress,
+        request: BucketRequest,
+    ) -> Result<(), String> {
         let mean = if self.has_bucket_fault() { SECOND } else { self.tiers().request };
         let fails = self.is_bucket_away(place.node) || self.has_bucket_fault();
         let (delay, number) = (self.random.around(mean), self.bucket.last_number + 1);
@@ -81,7 +99,8 @@ impl World {
                 self.events.push(at, Event::Bucket(BucketStep::Land { number }));
             }
         }
-        self.bucket.requests.insert(number, (place, self.hosts[place.node].life, request, fails));
+        let life = self.hosts[place.node].life;
+        self.bucket.requests.insert(number, InFlight { place, life, request, fails });
         self.events.push(self.now + delay, Event::Bucket(BucketStep::Answer { number }));
         Ok(())
     }
@@ -91,11 +110,15 @@ impl World {
             self.hosts[node].disk.dense.files.retain(|(group, _), _| *group != name.group);
             self.hosts[node].unchecked.insert(name.group);
         }
-        let index = (self.lie == Lie::IndexesTooLittle).then(|| decode_index(name, bytes));
-        index.flatten().map_or(bytes.clone(), |packs| encode_index(name, &packs[1..]).into())
+        if self.lie == Lie::IndexesTooLittle
+            && let Some(packs) = decode_index(name, bytes)
+        {
+            return encode_index(name, &packs[1..]).into();
+        }
+        bytes.clone()
     }
 
-    /// Something happens around the bucket.
+    /// Handles an event of the simulated bucket.
     pub fn step_bucket(&mut self, step: BucketStep) -> Result<(), String> {
         match step {
             BucketStep::Land { number } => {
@@ -109,7 +132,9 @@ impl World {
                 self.bucket.away_until.extend(hit.map(|node| (node, until)));
                 let objects = &self.checks.packs.objects;
                 let lost = objects.keys().nth(self.random.below(1 + objects.len() as u64) as usize);
-                if let Some(name) = lost.filter(|_| self.plan.bucket.is_some_and(|it| it.spoils)) {
+                if let Some(name) =
+                    lost.filter(|_| self.plan.bucket.is_some_and(|tiers| tiers.spoils))
+                {
                     self.report.bucket.removed += u64::from(self.bucket.removed.insert(*name));
                 }
             }
@@ -122,14 +147,14 @@ impl World {
                     self.replace_bucket();
                 }
                 self.check_last_copies()?;
-                (0..self.hosts.len()).try_for_each(|node| self.look_after_bucket(node))?;
+                (0..self.hosts.len()).try_for_each(|node| self.maintain_bucket(node))?;
             }
         }
         Ok(())
     }
 
     fn answer_from_bucket(&mut self, number: u64) {
-        let (place, life, request, fails) =
+        let InFlight { place, life, request, fails } =
             self.bucket.requests.remove(&number).expect("each request has one answer");
         if !self.lives(place.node, life) {
             return;
@@ -185,11 +210,13 @@ impl World {
         Ok(bytes.into())
     }
 
-    fn look_after_bucket(&mut self, node: usize) -> Result<(), String> {
+    fn maintain_bucket(&mut self, node: usize) -> Result<(), String> {
         let (host, is_away) = (&self.hosts[node], self.is_bucket_away(node));
         let first = host.running().next().filter(|_| host.paused_until <= self.now);
-        let Some(facts) = first.and_then(|it| it.shard.bucket_facts()) else { return Ok(()) };
-        let states = Vec::from_iter(host.running().map(|it| it.shard.config().bucket));
+        let Some(facts) = first.and_then(|running| running.shard.bucket_facts()) else {
+            return Ok(());
+        };
+        let states = Vec::from_iter(host.running().map(|running| running.shard.config().bucket));
         let percent = if host.full_until > self.now { 10 } else { self.tiers().short_percent };
         let is_short = self.is_loaded() && self.random.chance(percent);
         let has_claim = self.bucket.lost.as_ref().is_none_or(|lost| lost.adopted_at <= self.now);
@@ -210,16 +237,18 @@ impl World {
             ];
             for event in events.into_iter().flatten() {
                 self.trace.event(self.now, &[82], || format!("bucket: node {node}: {event:?}"));
-                self.input(Place { node, shard }, Input::Bucket(Box::new(event)));
+                self.input(ShardAddress { node, shard }, Input::Bucket(Box::new(event)));
             }
         }
-        match facts
-            .owner
-            .filter(|_| facts.is_controller && !is_away && has_claim && self.random.chance(20))
+        if facts.is_controller
+            && !is_away
+            && has_claim
+            && let Some(owner) = facts.owner
+            && self.random.chance(20)
         {
-            Some(owner) => self.collect(owner),
-            None => Ok(()),
+            return self.collect(owner);
         }
+        Ok(())
     }
 
     pub(super) fn listed_packs(&self) -> Objects {
@@ -227,21 +256,29 @@ impl World {
         objects.map(|(name, bytes)| (name.to_string(), bytes.len() as u64)).collect()
     }
 
-    /// Writes a claim, and runs the collector. A deposed leader may speak for its group.
+    /// Writes the cluster's claim, which lists the objects that it needs, and runs the garbage
+    /// collector. The list for a Raft group may come from a deposed leader.
     fn collect(&mut self, owner: u64) -> Result<(), String> {
-        let told = self.hosts.iter().flat_map(Host::running).flat_map(|it| it.shard.group_packs());
-        let told = BTreeMap::from_iter(told.map(|it| (it.group, it)));
-        let spans = told.values().flat_map(|it| it.spans.iter().map(|span| (it.group, *span)));
-        let next = told.values().map(|it| (it.group, it.next)).collect();
+        let told = self
+            .hosts
+            .iter()
+            .flat_map(Host::running)
+            .flat_map(|running| running.shard.group_packs());
+        let told = BTreeMap::from_iter(told.map(|packs| (packs.group, packs)));
+        let spans =
+            told.values().flat_map(|packs| packs.spans.iter().map(|span| (packs.group, *span)));
+        let next = told.values().map(|packs| (packs.group, packs.next)).collect();
         let next = (self.lie != Lie::CollectsUploads).then_some(next);
         let own = Holdings { spans: spans.collect(), next, ..Holdings::default() };
-        let (is_loaded, grace, objects) =
-            (self.is_loaded(), self.tiers().grace, self.listed_packs());
+        let is_loaded = self.is_loaded();
+        let grace = self.tiers().grace;
+        let objects = self.listed_packs();
         let (packs, shelf) = (&mut self.checks.packs, &mut self.bucket.shelf);
         if !is_loaded {
             packs.of_twins.clear();
         }
-        // The twins share an owner. Their retention lets packs go, and they run a collector, too.
+        // All clusters restored from backups are simulated as one owner. Their retention releases
+        // objects, and they run a garbage collector too.
         if !packs.of_twins.is_empty() && self.random.chance(10) {
             packs.of_twins.pop_first();
         }
@@ -257,15 +294,17 @@ impl World {
         })
     }
 
-    /// A backup is restored beside the cluster. It claims its objects until the faults stop.
+    /// Simulates a *twin*: a backup that is restored beside the running cluster, and shares its
+    /// bucket. The twin claims its objects until the faults stop.
     pub fn start_twin(&mut self, groups: &BTreeMap<RaftGroupId, Checkpoint>) -> Result<(), String> {
         let (packs, doomed) = (&mut self.checks.packs, &self.bucket.shelf.doomed);
         let original = packs.objects.keys().next().filter(|_| self.lie == Lie::KeepsOwner);
         for (group, state) in groups {
-            if let Some(owner) = state.stores.packs.owner.or(original.map(|it| it.owner)) {
+            if let Some(owner) = state.stores.packs.owner.or(original.map(|name| name.owner)) {
                 return Err(format!("packs: a twin keeps the owner {owner:016x}"));
             }
-            // A real backup claims them before its cut.
+            // Objects that are already garbage are left out. A real backup prevents that case by
+            // claiming its objects before it begins.
             let names = state.stores.packs.spans().flat_map(|span| span.names(*group));
             packs.of_twins.extend(names.filter(|name| !doomed.contains(name)));
         }
@@ -284,8 +323,9 @@ impl World {
         if ends { from } else { part.high_watermark }
     }
 
-    /// The offset up to which a search by time has found nothing. If it has no result, that is all
-    /// which its leader had packed before.
+    /// The offset before which a search by timestamp claims that no record matches. If the search
+    /// has found nothing, that is the end of the records that its leader had moved to the bucket
+    /// before the request.
     pub(super) fn passed_over(
         &self,
         asked: &Asked,
@@ -309,18 +349,20 @@ impl World {
         key.is_some_and(|key| offset.max(0) < self.checks.packs.end(*key).0)
     }
 
-    /// Whether a node has a reason to think that this offset's pack or its index is lost. Or it
-    /// may meet a damaged block on its disk, which nobody repairs once it is packed.
+    /// Whether a node has a reason to report this offset of the bucket as lost: it has recently got
+    /// a bad read from the bucket, or it may meet a damaged block on its disk, which isn't repaired
+    /// once the bucket has its records.
     pub(super) fn seems_lost(&self, node: usize, partition: &PartitionId, offset: i64) -> bool {
         let is_misled =
             self.bucket.misled_at.get(&node).is_some_and(|at| self.now < at + MISLED_FOR);
         let group = self.checks.consensus.group_of(partition).map(RaftGroupId);
         let was_hurt =
-            group.is_some_and(|it| self.checks.compaction.repaired.contains(&(node, it)));
+            group.is_some_and(|group| self.checks.compaction.repaired.contains(&(node, group)));
         (is_misled || was_hurt) && self.is_packed(partition, offset)
     }
 
-    /// Whether a request may need the bucket, and isn't later than that explains.
+    /// Whether a request may have had to read from the bucket, and its response is no later than
+    /// that wait explains.
     pub(super) fn may_await_bucket(&self, asked: &Asked) -> bool {
         let (may_need, wait) = match &asked.what {
             _ if !self.checks.packs.has_any() => return false,

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use kafka_protocol::protocol::Request;
 
-use crate::base::{Event, MS, Place, SECOND, ShardEvent};
+use crate::base::{Event, MS, SECOND, ShardAddress, ShardEvent};
 use crate::kafka::{Asked, Connection, What, wire};
 use crate::machine::access::{FIRST_LISTENER, LOAD_USER};
 use crate::world::World;
@@ -14,7 +14,7 @@ use hutong_protocol::security::names::TlsPeer;
 impl World {
     /// Connects a client to a shard, if that accepts connections. In a cluster, a shard accepts
     /// them before it can answer.
-    pub fn connect(&mut self, number: usize, place: Place) -> Option<u64> {
+    pub fn connect(&mut self, number: usize, place: ShardAddress) -> Option<u64> {
         self.connect_as(number, place, FIRST_LISTENER, TlsPeer::User(LOAD_USER.into()))
     }
 
@@ -22,7 +22,7 @@ impl World {
     pub fn connect_as(
         &mut self,
         number: usize,
-        place: Place,
+        place: ShardAddress,
         listener: ListenerId,
         peer: TlsPeer,
     ) -> Option<u64> {
@@ -72,7 +72,10 @@ impl World {
         if matches!(what, What::Produce { acks: 0, .. }) {
             connection.may_be_closed = true;
         } else {
-            let (place, sent_at, arrived_at, answer_by) = (connection.place, self.now, None, None);
+            let place = connection.place;
+            let sent_at = self.now;
+            let arrived_at = None;
+            let answer_by = None;
             let asked = Asked {
                 place,
                 correlation,
@@ -110,7 +113,8 @@ impl World {
         for _ in 0..count.min(connection.to_node.len()) {
             let Some((correlation, frame)) = connection.to_node.pop_front() else { break };
             frames.extend_from_slice(&frame);
-            let asked = connection.awaiting.iter_mut().rev().find(|a| a.correlation == correlation);
+            let asked =
+                connection.awaiting.iter_mut().rev().find(|asked| asked.correlation == correlation);
             if let Some(asked) = asked {
                 asked.arrived_at = Some(now);
                 if let Some(timeout) = asked.timeout {
@@ -129,7 +133,10 @@ impl World {
 
     /// Lets the close of a connection arrive soon after its last request.
     pub fn follow_with_close(&mut self, id: u64) {
-        if self.connections.get(&id).is_some_and(|it| it.is_half_closed && it.to_node.is_empty())
+        if self
+            .connections
+            .get(&id)
+            .is_some_and(|connection| connection.is_half_closed && connection.to_node.is_empty())
             && let Some(connection) = self.connections.remove(&id)
         {
             let at = self.now + self.random.below(300 * MS);

@@ -1,6 +1,6 @@
 //! Gets inputs to the shards, lets them take their turns, and notes what they wait for.
 
-use crate::base::{MS, Place, ShardEvent};
+use crate::base::{MS, ShardAddress, ShardEvent};
 use crate::machine::Running;
 use crate::world::World;
 use hutong_core::shard::input::Input;
@@ -14,24 +14,27 @@ const TURN_SPREAD: u64 = 30_000;
 
 impl World {
     /// Delivers an input to a shard.
-    pub fn input(&mut self, place: Place, input: Input) {
+    pub fn input(&mut self, place: ShardAddress, input: Input) {
         let Some(running) = self.running(place) else { return };
         running.inbox.push_back(input);
         self.schedule_turn(place, TURN_SPREAD);
     }
 
-    pub fn schedule_turn(&mut self, place: Place, spread: u64) {
+    pub fn schedule_turn(&mut self, place: ShardAddress, spread: u64) {
         let at = self.now + 1 + self.random.below(spread);
-        if self.running(place).is_some_and(|it| !std::mem::replace(&mut it.turn_scheduled, true)) {
+        if self
+            .running(place)
+            .is_some_and(|running| !std::mem::replace(&mut running.turn_scheduled, true))
+        {
             self.schedule(at, place, ShardEvent::Turn);
         }
     }
 
-    pub fn running(&mut self, place: Place) -> Option<&mut Running> {
+    pub fn running(&mut self, place: ShardAddress) -> Option<&mut Running> {
         self.hosts[place.node].node.as_mut()?.shards.get_mut(usize::from(place.shard))
     }
 
-    pub fn wake(&mut self, place: Place, at: u64) {
+    pub fn wake(&mut self, place: ShardAddress, at: u64) {
         let Some(running) = self.running(place) else { return };
         if running.wake_at == at {
             running.wake_at = u64::MAX;
@@ -39,7 +42,7 @@ impl World {
         }
     }
 
-    pub fn plan_wake(&mut self, place: Place, deadline: u64) {
+    pub fn plan_wake(&mut self, place: ShardAddress, deadline: u64) {
         let at = self.hosts[place.node].moment(deadline);
         if deadline <= self.clocks(place.node).time.0 {
             self.schedule_turn(place, TURN_SPREAD);
@@ -52,7 +55,7 @@ impl World {
         }
     }
 
-    pub fn ready(&mut self, place: Place) -> Result<(), String> {
+    pub fn ready(&mut self, place: ShardAddress) -> Result<(), String> {
         self.trace.event(self.now, &[6, u64::from(place.shard)], || format!("{place:?} is ready"));
         let now = self.now;
         let Some(running) = self.running(place) else { return Ok(()) };
@@ -67,7 +70,7 @@ impl World {
         Ok(())
     }
 
-    pub fn send_message(&mut self, place: Place, to: ShardId, message: ShardMessage) {
+    pub fn send_message(&mut self, place: ShardAddress, to: ShardId, message: ShardMessage) {
         let delay = self.random.around(MS / 20);
         let (node, from) = (place.node, ShardId(place.shard));
         let Some(process) = &mut self.hosts[node].node else { return };
@@ -75,10 +78,10 @@ impl World {
         lane.last_at = lane.last_at.max(self.now + delay);
         lane.messages.push_back(message);
         let at = lane.last_at;
-        self.schedule(at, Place { node, shard: to.0 }, ShardEvent::Mesh { from });
+        self.schedule(at, ShardAddress { node, shard: to.0 }, ShardEvent::Mesh { from });
     }
 
-    pub fn deliver_message(&mut self, to: Place, from: ShardId) {
+    pub fn deliver_message(&mut self, to: ShardAddress, from: ShardId) {
         let Some(process) = &mut self.hosts[to.node].node else { return };
         let lane = process.mesh.get_mut(&(from.0, to.shard));
         let Some(message) = lane.and_then(|lane| lane.messages.pop_front()) else { return };
@@ -86,7 +89,7 @@ impl World {
     }
 
     /// Tells a shard of a connection that it has accepted. `peer` only counts with security.
-    pub fn accept(&mut self, place: Place, id: u64, listener: ListenerId, peer: TlsPeer) {
+    pub fn accept(&mut self, place: ShardAddress, id: u64, listener: ListenerId, peer: TlsPeer) {
         let connection = ConnectionId(id);
         let host = if self.plan.secured { format!("192.0.2.{}", id % 256) } else { String::new() };
         self.input(place, Input::ConnectionOpened { connection, host, listener });
@@ -102,14 +105,15 @@ impl World {
     }
 
     /// A shard begins to wait for a read.
-    pub(super) fn read_begins(&mut self, place: Place) {
+    pub(super) fn read_begins(&mut self, place: ShardAddress) {
         self.running(place).expect("it has asked").reads += 1;
     }
 
     /// A read is done.
-    pub(super) fn read_ends(&mut self, place: Place) {
+    pub(super) fn read_ends(&mut self, place: ShardAddress) {
         let now = self.now;
         let running = self.running(place).expect("reads end with their process");
-        (running.reads, running.last_read_at) = (running.reads - 1, now);
+        running.reads -= 1;
+        running.last_read_at = now;
     }
 }

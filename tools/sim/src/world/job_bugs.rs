@@ -31,7 +31,9 @@ impl World {
             (Lie::KeepsWrongRun, Task::Keep(task)) => {
                 let Some(last) = task.runs.last().cloned() else { return };
                 for run in task.runs.iter_mut().filter(|run| run.key != last.key).take(1) {
-                    (run.at, run.bytes, run.mark) = (last.at, last.bytes, last.mark);
+                    run.at = last.at;
+                    run.bytes = last.bytes;
+                    run.mark = last.mark;
                 }
             }
             (Lie::PullsTooLittle, Task::Store(task)) => {
@@ -54,7 +56,7 @@ impl World {
                         let manifest = &self.hosts[other].held(job.group)?.log.settled.manifest;
                         let then = self.clocks(other).wallclock.0 - round.delete_retention_ms;
                         let cleaned = manifest.cleaned(source.key);
-                        Some(cleaned.map_or(Offset(0), |it| it.until_at(Wallclock(then))))
+                        Some(cleaned.map_or(Offset(0), |cleaned| cleaned.until_at(Wallclock(then))))
                     });
                     round.tombstones_before = ripe.min().unwrap_or_default();
                 }
@@ -71,7 +73,8 @@ impl World {
         let dense = &mut self.hosts[node].disk.dense;
         let Some(Directory { blocks, class, .. }) = dense.directory(name) else { return };
         let Some(file) = dense.files.get_mut(&name) else { return };
-        for (key, block) in blocks.into_iter().filter(|(_, it)| it.bytes > 0 && !it.is_scattered())
+        for (key, block) in
+            blocks.into_iter().filter(|(_, block)| block.bytes > 0 && !block.is_scattered())
         {
             let (batches, rest) = file[block.at as usize..].split_at_mut(block.bytes as usize);
             if self.lie == Lie::SealsWithoutHead {
@@ -94,7 +97,7 @@ impl World {
         }
         for file in self.hosts[node].disk.dense.files.values_mut() {
             if SegmentHeader::decode(file)
-                .is_ok_and(|it| (it.group, it.segment) == (group, segment))
+                .is_ok_and(|header| (header.group, header.segment) == (group, segment))
             {
                 file[..self.plan.segment_bytes as usize].fill(0);
             }

@@ -1,6 +1,6 @@
 //! The driver's part for dense files: runs jobs step by step, and reads and removes files.
 
-use crate::base::{Lie, MS, Place, ShardEvent};
+use crate::base::{Lie, MS, ShardAddress, ShardEvent};
 use crate::disk::dense::{Erased, JobDisk, Name};
 use crate::disk::segment::BAD_SECTOR;
 use crate::machine::Work;
@@ -19,12 +19,14 @@ impl World {
     ///
     /// # Errors
     /// If it must not have that job now.
-    pub fn run_job(&mut self, place: Place, mut job: Box<Job>) -> Result<(), String> {
-        let (host, group, lane) = (&self.hosts[place.node], job.group, job.lane());
+    pub fn run_job(&mut self, place: ShardAddress, mut job: Box<Job>) -> Result<(), String> {
+        let host = &self.hosts[place.node];
+        let group = job.group;
+        let lane = job.lane();
         self.trace.event(self.now, &[70, u64::from(group.0), lane as u64], || {
             format!("  node {} group {group} job {:.900}", place.node, format!("{:?}", job.task))
         });
-        let is_alike = |work: &Work| matches!(work, Work::Job(it) if it.lane() == lane);
+        let is_alike = |work: &Work| matches!(work, Work::Job(job) if job.lane() == lane);
         if host.work.values().any(|work| work.is_job_of(group) && is_alike(work)) {
             return Err(format!("group {group} has two jobs in the lane {lane:?}"));
         }
@@ -38,14 +40,14 @@ impl World {
             Task::Erase(_) if self.checks.consensus.level() < FeatureLevel(4) => {
                 return Err(format!("group {group} erases below level 4"));
             }
-            // An erasure is short, so other crashes would seldom tear one.
+            // An erasure is short, so the ordinary crashes would seldom interrupt one.
             Task::Erase(_) if self.random.chance(5 * self.plan.settling.crash_percent) => {
                 let at = self.now + self.random.around(self.plan.write);
                 self.crash_at(at, place.node);
             }
             Task::Keep(task) => {
                 let padded =
-                    task.runs.iter().filter(|it| it.at.is_multiple_of(ENTRY_ALIGN_BYTES as u32));
+                    task.runs.iter().filter(|run| run.at.is_multiple_of(ENTRY_ALIGN_BYTES as u32));
                 self.report.dense.padded += padded.count() as u64;
             }
             _ => {}
@@ -65,7 +67,7 @@ impl World {
     }
 
     /// Lets the disk do something after a while.
-    pub fn begin_work(&mut self, place: Place, work: Work) {
+    pub fn begin_work(&mut self, place: ShardAddress, work: Work) {
         let mean = match &work {
             Work::Job(job) if self.is_loaded() && !job.is_urgent => self.plan.settling.step,
             Work::Job(_) | Work::Report(_) => self.plan.write,
@@ -95,7 +97,7 @@ impl World {
     ///
     /// # Errors
     /// If a job writes a wrong file.
-    pub fn work(&mut self, place: Place, number: u64) -> Result<(), String> {
+    pub fn work(&mut self, place: ShardAddress, number: u64) -> Result<(), String> {
         let node = place.node;
         let host = &mut self.hosts[node];
         if self.now < host.stalled_until {
@@ -189,8 +191,10 @@ impl World {
         Ok(report)
     }
 
-    fn report_job(&mut self, place: Place, mut report: Box<Report>) {
-        let (node, group, files) = (place.node, report.group, report.files.len() as u64);
+    fn report_job(&mut self, place: ShardAddress, mut report: Box<Report>) {
+        let node = place.node;
+        let group = report.group;
+        let files = report.files.len() as u64;
         self.trace.event(self.now, &[73, u64::from(group.0), files], || {
             let outcome = format!("{:?}", report.outcome);
             format!("node {node} group {group} job done: {:?} {outcome:.600}", report.files)

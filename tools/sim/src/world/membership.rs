@@ -113,14 +113,15 @@ impl World {
 
     /// A node of the cluster that has lost its disk.
     fn lost_node(&self) -> Option<NodeId> {
-        let lost = (0..self.hosts.len()).find(|it| self.hosts[*it].is_used_up && self.belongs(*it));
+        let lost =
+            (0..self.hosts.len()).find(|node| self.hosts[*node].is_used_up && self.belongs(*node));
         lost.map(id)
     }
 
     /// The operator's next change. After the faults have stopped, only necessary changes are made.
     pub fn next_change(&mut self) -> Option<Change> {
         let layout = self.layout().clone();
-        let spare = (0..self.hosts.len()).find(|it| !self.has_belonged(*it)).map(id);
+        let spare = (0..self.hosts.len()).find(|node| !self.has_belonged(*node)).map(id);
         let add =
             |node: NodeId| Change::Add { node, host: format!("node-{node}"), port: BASE_PORT };
         if let Some(node) = self.lost_node() {
@@ -137,7 +138,8 @@ impl World {
         if !self.is_loaded() {
             // A cluster that gets racks by an upgrade, or loses a node while others are down, says
             // that it needs a balance.
-            let is_told = layout.rack_warning().is_some_and(|it| it.contains("cluster balance"));
+            let is_told =
+                layout.rack_warning().is_some_and(|warning| warning.contains("cluster balance"));
             let is_due = is_told || self.releases.may_rise() && self.replicas_apart().is_err();
             return is_due.then_some(Change::Balance { epoch: layout.epoch });
         }

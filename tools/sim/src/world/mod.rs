@@ -27,8 +27,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::base::{
-    Event, Events, Lie, Options, PartitionId, Place, Plan, Random, Report, SECOND, ShardEvent,
-    Trace,
+    Event, Events, Lie, Options, PartitionId, Plan, Random, Report, SECOND, ShardAddress,
+    ShardEvent, Trace,
 };
 use crate::checkers::{Checker, Checks, liveness};
 use crate::disk::Disk;
@@ -156,7 +156,7 @@ impl World {
     }
 
     /// Lets something happen to a shard, unless its process ends before.
-    pub fn schedule(&mut self, at: u64, place: Place, event: ShardEvent) {
+    pub fn schedule(&mut self, at: u64, place: ShardAddress, event: ShardEvent) {
         self.events.push(at, Event::Shard { place, life: self.hosts[place.node].life, event });
     }
 
@@ -183,12 +183,14 @@ impl World {
         self.hosts[node].clocks(self.now)
     }
 
-    /// The wall clock of a client beside this node. It has the node's small steps only.
+    /// The wall clock time of a client on this node's machine. It follows the small steps of the
+    /// node's clock, but not a lasting fault.
     pub fn timestamp(&self, node: usize) -> i64 {
         true_wallclock(self.now) + self.hosts[node].wallclock_ahead
     }
 
-    /// The faults change now, or a brief one goes on until then.
+    /// Records that the faults change, or that a brief fault lasts until the given time. The checks
+    /// of progress count their deadlines from then.
     pub fn upset(&mut self, until: u64) {
         self.checks.upset_until = self.checks.upset_until.max(until);
     }
@@ -212,10 +214,10 @@ impl World {
     }
 
     /// A random shard of a random node.
-    pub fn random_place(&mut self) -> Place {
+    pub fn random_place(&mut self) -> ShardAddress {
         let node = self.random_node();
         let shard = self.random.below(u64::from(self.hosts[node].shards)) as u16;
-        Place { node, shard }
+        ShardAddress { node, shard }
     }
 
     /// Whether this process of a node still runs.

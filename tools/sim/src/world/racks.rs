@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::base::{PartitionId, Place, RACKS};
+use crate::base::{PartitionId, RACKS, ShardAddress};
 use crate::world::World;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, shard_of_group};
 use hutong_protocol::model::release::FeatureLevel;
@@ -45,22 +45,24 @@ impl World {
     }
 
     /// The partitions that a shard has a replica of.
-    pub fn held_at(&self, Place { node, shard }: Place) -> Vec<PartitionId> {
+    pub fn held_at(&self, ShardAddress { node, shard }: ShardAddress) -> Vec<PartitionId> {
         let host = &self.hosts[node];
         let is_here =
             |group| host.held(group).is_some() && shard_of_group(group, host.shards).0 == shard;
         let group = |partition: &_| self.checks.consensus.group_of(partition).map(RaftGroupId);
-        self.topics.partitions().filter(|it| group(it).is_some_and(is_here)).collect()
+        self.topics.partitions().filter(|partition| group(partition).is_some_and(is_here)).collect()
     }
 
     /// Whether a node's replica of a partition is a follower.
     pub fn follows(&self, node: usize, partition: &PartitionId) -> bool {
         let group = self.checks.consensus.group_of(partition).map(RaftGroupId);
-        group.and_then(|it| self.hosts[node].held(it)).is_some_and(|it| !it.log.is_serving())
+        group
+            .and_then(|group| self.hosts[node].held(group))
+            .is_some_and(|replica| !replica.log.is_serving())
     }
 
-    /// Whether a node has led a partition all the time since then. One that was replaced may
-    /// still serve on one shard, while another one already names the new leader.
+    /// Whether a node has led a partition without a break since the time `since`. A deposed leader
+    /// may still serve on one shard while another of its shards already names the new leader.
     pub fn has_led_since(&self, node: usize, partition: &PartitionId, since: u64) -> bool {
         let Some(group) = self.checks.consensus.group_of(partition) else { return false };
         self.hosts[node].held(RaftGroupId(group)).is_some_and(|replica| {

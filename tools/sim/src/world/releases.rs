@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 
-use crate::base::{Place, Plan, Random, SECOND};
+use crate::base::{Plan, Random, SECOND, ShardAddress};
 use crate::kafka::Reply;
 use crate::machine::newest_release;
 use crate::world::World;
@@ -22,7 +22,8 @@ pub struct Releases {
     random: Random,
     /// The level that the cluster is formed at. It is that of the older release, if there is one.
     pub formed: FeatureLevel,
-    /// Whether processes may run the release that brought this level.
+    /// Whether processes may still run the older release that introduced the cluster's first
+    /// feature level.
     has_older: bool,
     /// When the operator next asks for the newest level, if it should.
     raise_at: Option<u64>,
@@ -64,7 +65,7 @@ impl Releases {
     }
 }
 
-/// The release that brought a level.
+/// The release that introduced a feature level.
 fn release_of(level: FeatureLevel) -> Release {
     match level.0 {
         2 => Release { name: "second".into(), protocol: 8, level },
@@ -93,8 +94,8 @@ impl World {
         }
     }
 
-    /// The nodes of a release that tells no time. If there are any, the operator goes on with the
-    /// upgrade, and starts no older release again.
+    /// Returns the nodes whose release doesn't report its clock to the others. If there are any,
+    /// the simulated operator goes on with the upgrade, and starts no older release again.
     pub fn upgrade_clockless_nodes(&mut self) -> Vec<usize> {
         let is_clockless = |node: &usize| {
             let mut shards = self.hosts[*node].running();
@@ -107,13 +108,13 @@ impl World {
     }
 
     /// The operator's request to raise the level, if it is time for it.
-    pub fn next_rise(&mut self) -> Option<(Place, Visit)> {
+    pub fn next_rise(&mut self) -> Option<(ShardAddress, Visit)> {
         let releases = &mut self.releases;
         releases.raise_at.filter(|at| *at <= self.now)?;
         releases.raise_at = Some(self.now + releases.random.around(2 * SECOND));
         releases.stays_until = self.now + RISE_MAX;
         let node = releases.random.below(self.hosts.len() as u64) as usize;
-        Some((Place { node, shard: 0 }, Visit::Raise { to: FeatureLevel::NEWEST }))
+        Some((ShardAddress { node, shard: 0 }, Visit::Raise { to: FeatureLevel::NEWEST }))
     }
 
     /// Decodes the response to a request to raise the level.

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use crate::base::{MS, Place};
+use crate::base::{MS, ShardAddress};
 use crate::checkers::consensus::is_clear;
 use crate::machine::{Host, Running, config};
 use crate::world::World;
@@ -77,7 +77,7 @@ impl World {
                 let given = given_to.entries;
                 if given > 0 {
                     let shard = shard_of_group(*group, self.hosts[other].shards).0;
-                    self.schedule_turn(Place { node: other, shard }, MS);
+                    self.schedule_turn(ShardAddress { node: other, shard }, MS);
                     self.trace.event(self.now, &[64, node as u64, other as u64, given], || {
                         format!("node {node} gives {given} entries of group {group} to {other}")
                     });
@@ -131,7 +131,7 @@ impl World {
             let (segment, at) = (position.0 / segment_bytes, position.0 % segment_bytes);
             host.disk.repair(group, SegmentId(segment), at, bytes);
             host.rotten.retain(|place| *place != (group, *position));
-            let page = Page::copy_of(&bytes);
+            let page = Page::copy_of(bytes);
             self.checks.consensus.repaired_at_start(node, group, *position, &page)?;
             self.report.counts.repaired += u64::from(!is_clear(&page));
         }

@@ -1,4 +1,5 @@
-//! The claims in the bucket, on which the product's own collector runs.
+//! The claims in the simulated bucket, on which the product's own garbage collector runs. A *claim*
+//! lists the objects that a cluster or a backup still needs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -11,21 +12,22 @@ use hutong_core::packs::{Name, collector};
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::Chain;
 
-/// The files of a backup, as far as an adoption looks at them.
+/// The contents of a backup, as far as `bucket adopt` examines them.
 #[derive(Clone, Debug, Default)]
 pub struct BackupFiles {
-    /// The entries of its journals with which any backup ends.
+    /// The journal entries in this backup at which it or any earlier backup ends.
     pub entries: Vec<(RaftGroupId, Chain)>,
     pub records: Vec<KeptRecords>,
 }
 
-/// The claims, oldest first, and the collector's verdicts.
+/// The claims in the bucket, oldest first, and the objects that the garbage collector has decided
+/// to delete.
 #[derive(Clone, Debug, Default)]
 pub struct Shelf {
     pub claims: Vec<(ClaimName, Holdings)>,
     /// Garbage that a slow collector has found, and will delete at any later time.
     pub doomed: BTreeSet<Name>,
-    /// By the names of the backups.
+    /// The contents of each backup, by the backup's name.
     pub files: BTreeMap<String, BackupFiles>,
     /// The name of a claim that can't be read.
     pub damaged: Option<String>,
@@ -33,7 +35,7 @@ pub struct Shelf {
 }
 
 impl Shelf {
-    /// Writes a cluster's claim, and collects.
+    /// Writes a cluster's claim, and runs the garbage collector once.
     pub fn round(
         &mut self,
         owner: u64,
@@ -49,7 +51,8 @@ impl Shelf {
         self.claims.push((name.clone(), own.clone()));
         self.is_split = false;
         match collector::check_alone(self, owner, &own, &before) {
-            // The claim lacks a group's leader, or has the words of a deposed one.
+            // Without a second copy of the cluster, the check only fails if the claim lacks a Raft
+            // group's leader or has a deposed leader's list. The round is then skipped.
             Err(_) if !self.is_split => return Ok(()),
             checked => checked.map_err(failed)?,
         }

@@ -1,6 +1,6 @@
 //! The driver's part for the disk: carries out what shards ask for, and reports the results.
 
-use crate::base::{Event, Lie, MS, Place, SECOND};
+use crate::base::{Event, Lie, MS, SECOND, ShardAddress};
 use crate::machine::{Replica, Work, replicas};
 use crate::world::World;
 use hutong_core::replica::vote::VoteFile;
@@ -15,7 +15,7 @@ impl World {
     ///
     /// # Errors
     /// If it must not ask for that.
-    pub fn carry_to_disk(&mut self, place: Place, output: Output) -> Result<(), String> {
+    pub fn carry_to_disk(&mut self, place: ShardAddress, output: Output) -> Result<(), String> {
         let node = place.node;
         match output {
             Output::WriteJournal { group, write, segment, at, ref page } => {
@@ -63,7 +63,7 @@ impl World {
         Ok(())
     }
 
-    fn carry_to_dense(&mut self, place: Place, output: Output) -> Result<(), String> {
+    fn carry_to_dense(&mut self, place: ShardAddress, output: Output) -> Result<(), String> {
         match output {
             Output::RunJob(job) => self.run_job(place, job)?,
             Output::HurryJob { group, lane } => self.hurry_job(place.node, group, lane),
@@ -112,11 +112,14 @@ impl World {
     fn strand(&mut self, receiver: usize, group: RaftGroupId) {
         // The vote needs a checkpoint that the crash may prevent. So the others must come back.
         let all_return = !self.hosts.iter().any(|host| host.is_gone || host.is_damaged());
-        let has_term =
-            self.hosts[receiver].held(group).is_some_and(|it| it.log.replica.term().0 > 0);
-        let leads = |it: &Replica| it.log.id == group && it.log.replica.is_leader();
-        let Some((sender, led)) = replicas(&self.hosts).find(|(_, it)| leads(it)) else { return };
-        let voters = Vec::from_iter(led.log.replica.voters().iter().map(|it| it.0 as usize));
+        let has_term = self.hosts[receiver]
+            .held(group)
+            .is_some_and(|replica| replica.log.replica.term().0 > 0);
+        let leads = |replica: &Replica| replica.log.id == group && replica.log.replica.is_leader();
+        let Some((sender, led)) = replicas(&self.hosts).find(|(_, replica)| leads(replica)) else {
+            return;
+        };
+        let voters = Vec::from_iter(led.log.replica.voters().iter().map(|voter| voter.0 as usize));
         let may_vote = has_term && voters.contains(&receiver);
         if !may_vote || !all_return || !self.is_loaded() || self.random.chance(40) {
             return;
@@ -124,13 +127,13 @@ impl World {
         let (at, host) = (self.now + self.random.around(200 * MS), &mut self.hosts[receiver]);
         host.stalled_until = host.stalled_until.max(at);
         self.crash_at(at, sender);
-        let others = voters.iter().filter(|it| ![sender, receiver].contains(it));
+        let others = voters.iter().filter(|voter| ![sender, receiver].contains(voter));
         others.take((voters.len() - 1) / 2).for_each(|other| self.pause(*other, 10 * SECOND));
     }
 
     fn votes(&mut self, node: usize, group: RaftGroupId) {
         let host = &self.hosts[node];
-        if let Some(replica) = host.held(group).filter(|it| it.is_filling()) {
+        if let Some(replica) = host.held(group).filter(|replica| replica.is_filling()) {
             let old = VoteFile::decode(&host.disk.group_files(group).vote).unwrap_or_default();
             let is_new = replica.log.vote_file().vote.term > old.vote.term;
             self.report.counts.filling_votes += u64::from(is_new && host.disk.is_given_up(group));
@@ -167,14 +170,15 @@ impl World {
             // Requests that wait for the damaged data will soon be answered.
             host.repaired_at = self.now;
             if !self.is_cluster() {
-                // The records of the damaged entries are missing among the settled ones.
+                // A single node can't repair damaged journal entries, so their records are missing
+                // from its dense files.
                 self.checker().hurt(node, group);
             }
         }
         self.checks.consensus.removed(node, group, gone);
     }
 
-    pub fn disk_done(&mut self, place: Place, operation: u64) {
+    pub fn disk_done(&mut self, place: ShardAddress, operation: u64) {
         let host = &mut self.hosts[place.node];
         if self.now < host.stalled_until || host.disk.is_behind(operation) {
             let from = self.now.max(host.stalled_until);
@@ -198,8 +202,8 @@ impl World {
         }
     }
 
-    fn report_done(&mut self, place: Place, input: Input) {
-        let (Place { node, shard }, percent) = (place, self.plan.vote_crash_percent);
+    fn report_done(&mut self, place: ShardAddress, input: Input) {
+        let (ShardAddress { node, shard }, percent) = (place, self.plan.vote_crash_percent);
         match input {
             _ if self.hosts[node].node.is_none() => return,
             Input::JournalRead { .. } => self.read_ends(place),

@@ -1,4 +1,5 @@
-//! Tries on a copy of the claims what would follow if the cluster died now, or had a copy.
+//! Simulates, on a copy of the bucket's claims, what would follow if the cluster died now, or if
+//! somebody started a copy of its data directories.
 //!
 //! A restore must take the newest backup, whatever the clocks said, and whichever claim is damaged.
 //! Other clusters come up, and their operator runs `bucket adopt`: an empty one, and restores of
@@ -18,7 +19,7 @@ use hutong_core::shard::log::checkpoint::Checkpoint;
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId};
 use hutong_protocol::model::position::{Chain, LogIndex};
 
-/// The owner of the cluster that comes after the dead one.
+/// The owner id in the bucket of the cluster that replaces the dead one.
 const HEIR: u64 = 1;
 
 /// A backup of the simulated cluster.
@@ -30,17 +31,19 @@ pub struct MadeBackup {
     files: BackupFiles,
 }
 
-/// A cluster that comes after the dead one.
+/// A cluster that replaces the dead one, and tries to adopt its objects in the bucket.
 #[derive(Default)]
 struct Heir {
     claim: Holdings,
-    /// The files of its own backup, and the entries with which that ends.
+    /// The contents of the new cluster's own backup. `last_entries` has the journal entries at
+    /// which that backup ends.
     files: BackupFiles,
     last_entries: LastEntries,
 }
 
 impl Heir {
-    /// A restore that has written entries of its own, up to the terms and indexes of `newest`.
+    /// A cluster that was restored from `backup`, and has then written entries of its own up to the
+    /// terms and indexes of `newest`.
     fn of(backup: &MadeBackup, newest: &MadeBackup) -> Heir {
         let own = newest.restored.last_entries.iter().map(|(group, entry)| {
             let is_taken = backup.restored.last_entries.get(group) == Some(entry);
@@ -51,7 +54,7 @@ impl Heir {
         Heir { claim, files, last_entries: own.collect() }
     }
 
-    /// The same after it has deleted all topics.
+    /// Returns this cluster as it is after it has deleted all its topics.
     fn emptied(mut self) -> Heir {
         self.claim.spans.clear();
         self.files.records.clear();
@@ -60,7 +63,8 @@ impl Heir {
 }
 
 impl World {
-    /// A backup with these groups is complete.
+    /// Records a finished backup with these Raft groups, and checks the restores and adoptions that
+    /// could follow it.
     pub(super) fn try_succession(
         &mut self,
         groups: &BTreeMap<RaftGroupId, Checkpoint>,
@@ -92,7 +96,7 @@ impl World {
         Ok(())
     }
 
-    /// Gives a backup its claim, if it has packs.
+    /// Records a backup and builds its claim. Returns `None` if it needs no objects in the bucket.
     fn note_backup(&mut self, groups: &BTreeMap<RaftGroupId, Checkpoint>) -> Option<MadeBackup> {
         let (mut restored, mut files) = (Holdings::default(), BackupFiles::default());
         let catalog = groups.get(&CATALOG_GROUP)?.catalog.as_ref()?;
@@ -146,8 +150,9 @@ impl World {
         Ok(())
     }
 
-    /// A copy of the data directories has uploaded other packs under the same numbers. It must
-    /// delete nothing. Its operator ends it and follows the advice, and the original collects.
+    /// Simulates a copy of the data directories that has uploaded other packs under the same
+    /// numbers. The copy must delete nothing. Its operator then ends it and runs `bucket adopt`,
+    /// after which the original collects garbage.
     fn try_copy(&self, mut shelf: Shelf, newest: &MadeBackup) -> Result<(), String> {
         let (objects, owner) = (self.listed_packs(), newest.name.owner);
         let mut copy = newest.restored.clone();
@@ -166,7 +171,8 @@ impl World {
         check_packs_left(&shelf, &newest.restored)
     }
 
-    /// Runs the command for an heir that was restored `from` a backup, and then its collector.
+    /// Runs `bucket adopt` for a new cluster that was restored `from` a backup, or is empty, and
+    /// then runs its garbage collector.
     fn adopt(
         &mut self,
         mut shelf: Shelf,
@@ -191,7 +197,8 @@ impl World {
             Some(objection) if is_successor => {
                 return Err(format!("packs: a successor is refused: {objection:?}"));
             }
-            // The advice is to restore the newest backup, which another heir does.
+            // The command's advice is to restore the newest backup, and another call of this
+            // function tests that.
             Some(_) => return Ok(()),
         }
         self.report.bucket.adoptions += 1;

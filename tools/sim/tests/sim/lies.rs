@@ -262,7 +262,7 @@ mod queues {
     #[test]
     fn a_letter_without_its_cause_and_a_cause_without_its_letter() {
         breaks(queues(1), Lie::WritesLetterAlone, 1, "is one too many");
-        // Beside transactions a fetch may wait, so only the check at the end finds it.
+        // Beside transactions a fetch may wait, so only the final check finds this bug.
         let options = Options { transactions: true, ..queues(1) };
         breaks(options, Lie::WritesNoLetter, 1, "is forgotten by");
     }
@@ -351,7 +351,7 @@ mod alone {
     }
 }
 
-/// Records that count as packed, and aren't.
+/// Bugs of tiered storage, such as records that are taken to be in the bucket but aren't.
 mod packs {
     use super::*;
 

@@ -87,16 +87,16 @@ fn fixed_seeds_of_three_nodes_pass_and_run_the_same_each_time() {
 #[test]
 #[ignore = "rare events take many seeds; tests/full runs it"]
 fn seeds_do_everything_to_dense_files() {
-    pass_and_count(nodes(3), &[2, 3, 9, 103, 158, 616], 60, |it| {
-        it.dense.named().chain([(it.counts.reliefs, "offers to full disks")])
+    pass_and_count(nodes(3), &[2, 3, 9, 103, 158, 616], 60, |report| {
+        report.dense.named().chain([(report.counts.reliefs, "offers to full disks")])
     });
 }
 
 #[test]
 #[ignore = "rare events take many seeds; tests/full runs it"]
 fn some_seed_needs_the_vote_of_a_member_that_gets_a_snapshot() {
-    pass_and_count(nodes(3), &[], 300, |it| {
-        [(it.counts.filling_votes, "votes during a snapshot")].into_iter()
+    pass_and_count(nodes(3), &[], 300, |report| {
+        [(report.counts.filling_votes, "votes during a snapshot")].into_iter()
     });
 }
 
@@ -130,8 +130,8 @@ fn a_seed_with_security_changes_users_and_runs_the_same_each_time() {
 
 #[test]
 fn seeds_with_transactions_pass_and_do_everything_to_them() {
-    pass_and_count(transactions(1), &[1, 2, 3, 8], 40, |it| it.transactions.named());
-    pass_and_count(transactions(3), &[2, 5, 6, 7], 40, |it| it.transactions.named());
+    pass_and_count(transactions(1), &[1, 2, 3, 8], 40, |report| report.transactions.named());
+    pass_and_count(transactions(3), &[2, 5, 6, 7], 40, |report| report.transactions.named());
 }
 
 #[test]
@@ -145,8 +145,8 @@ fn a_fresh_seed_with_transactions_passes_and_runs_the_same_each_time() {
 fn seeds_with_queues_pass_and_do_everything_to_their_records() {
     for (count, transactions) in [(1, false), (3, false), (3, true)] {
         let options = Options { transactions, ..queues(count) };
-        pass_and_count(options, &[1, 2], 40, |it| {
-            it.queues.named().filter(|(_, name)| !transactions || *name != "delayed")
+        pass_and_count(options, &[1, 2], 40, |report| {
+            report.queues.named().filter(|(_, name)| !transactions || *name != "delayed")
         });
         all_pass(options, fresh(1));
     }
@@ -156,17 +156,17 @@ fn seeds_with_queues_pass_and_do_everything_to_their_records() {
 #[test]
 #[ignore = "rare events take many seeds; tests/full runs it"]
 fn damage_to_dead_letters_is_seen() {
-    pass_and_count(queues(3), &[5], 100, |it| {
-        [(it.counts.damaged_letters, "damaged dead letters")].into_iter()
+    pass_and_count(queues(3), &[5], 100, |report| {
+        [(report.counts.damaged_letters, "damaged dead letters")].into_iter()
     });
 }
 
 #[test]
 fn seeds_with_racks_pass_and_read_from_followers() {
-    pass_and_count(Options { racks: true, ..nodes(6) }, &[1], 40, |it| it.racks.named());
+    pass_and_count(Options { racks: true, ..nodes(6) }, &[1], 40, |report| report.racks.named());
     // A run with transactions is brief, and has no audit without a rack.
-    pass_and_count(Options { racks: true, ..transactions(3) }, &[1, 4], 40, |it| {
-        it.racks.named().filter(|(_, name)| !name.starts_with("audits"))
+    pass_and_count(Options { racks: true, ..transactions(3) }, &[1, 4], 40, |report| {
+        report.racks.named().filter(|(_, name)| !name.starts_with("audits"))
     });
     all_pass(Options { racks: true, ..nodes(3) }, fresh(1));
 }
@@ -180,15 +180,15 @@ fn seeds_pass_with_upkeep_in_small_steps() {
 #[test]
 fn seeds_with_a_mirror_pass_and_promote_its_topic() {
     let options = Options { mirror: true, ..nodes(3) };
-    pass_and_count(options, &[5], 40, |it| it.mirror.named());
+    pass_and_count(options, &[5], 40, |report| report.mirror.named());
     all_pass(options, fresh(1));
 }
 
 #[test]
 fn seeds_with_a_bucket_pass_and_make_free_and_read_packs() {
-    // Few seeds write a pack anew.
-    pass_and_count(bucket(3), &[2, 3], 40, |it| {
-        it.bucket.named().filter(|(_, name)| *name != "repacks")
+    // Only a few seeds rewrite an object in the bucket, so that count isn't required to rise.
+    pass_and_count(bucket(3), &[2, 3], 40, |report| {
+        report.bucket.named().filter(|(_, name)| *name != "repacks")
     });
 }
 

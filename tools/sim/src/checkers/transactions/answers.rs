@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::base::MS;
 use crate::checkers::Checker;
 use crate::checkers::transactions::Transactions;
-use crate::kafka::{Answer, Epoch, Gain, Question, Sender, Step, Verdict};
+use crate::kafka::{Answer, Epoch, Gain, Question, Reaction, Sender, Step};
 use hutong_protocol::model::release::FeatureLevel;
 
 /// What is known about a transactional id.
@@ -60,7 +60,8 @@ impl Transactions {
     /// producer.
     pub(super) fn is_disturbed(&self, by: &Sender) -> bool {
         let Some((id, grant)) = self.ids.get(&by.id).zip(by.grant) else { return false };
-        let mut others = id.disturbances.iter().filter(|(it, _)| **it != grant.correlation);
+        let mut others =
+            id.disturbances.iter().filter(|(correlation, _)| **correlation != grant.correlation);
         others.any(|(_, (_, until))| *until >= grant.asked_at)
     }
 }
@@ -74,7 +75,7 @@ impl Checker<'_> {
         let consensus = &self.checks.consensus;
         let coordinator = consensus.coordinator_for(&transaction.by.id);
         let is_inherited =
-            coordinator.is_some_and(|it| consensus.elected_at(it) >= transaction.begun_at);
+            coordinator.is_some_and(|group| consensus.elected_at(group) >= transaction.begun_at);
         let slack_ms = if is_inherited { self.clock_slack_ms() as u64 } else { 1 };
         age + age / 100 + slack_ms * MS >= transaction.by.timeout
     }
@@ -100,18 +101,20 @@ impl Checker<'_> {
         self.handled(question);
         let id = self.checks.transactions.ids.entry(question.by.id.clone()).or_default();
         // An operator's request may go on to the coordinator after its answer.
-        let is_over = matches!(question.step, Step::Init) || answer.verdict == Verdict::Done;
+        let is_over = matches!(question.step, Step::Init) || answer.verdict == Reaction::Done;
         if let Some((_, until)) = id.disturbances.get_mut(&answer.correlation).filter(|_| is_over) {
             *until = self.now;
         }
         match (answer.verdict, &question.step, &answer.gain) {
-            (Verdict::Wrong, ..) => Err("responses: no producer expects this error".into()),
+            (Reaction::Wrong, ..) => Err("responses: no producer expects this error".into()),
             // A producer that has moved on is itself the cause of a refusal.
-            (Verdict::Refused, ..) if is_awaited => self.refused(question),
-            (Verdict::Done, Step::Read(source), Gain::Offset(offset)) => {
+            (Reaction::Refused, ..) if is_awaited => self.refused(question),
+            (Reaction::Done, Step::Read(source), Gain::Offset(offset)) => {
                 self.check_offset(source, *offset, asked_at)
             }
-            (Verdict::Done, _, Gain::Grant(grant)) => self.granted(asked_at, question, grant.epoch),
+            (Reaction::Done, _, Gain::Grant(grant)) => {
+                self.granted(asked_at, question, grant.epoch)
+            }
             _ => Ok(()),
         }
     }
@@ -135,7 +138,8 @@ impl Checker<'_> {
             return Ok(());
         }
         if by.grant.is_none() {
-            (id.fenced_before, id.fenced_at) = (asked_at.max(id.fenced_before), self.now);
+            id.fenced_before = asked_at.max(id.fenced_before);
+            id.fenced_at = self.now;
         } else if let Some(before) = id.successors.insert(by.epoch(), epoch) {
             counts.repeated += 1;
             return if before == epoch { Ok(()) } else { wrong("an answer has changed") };

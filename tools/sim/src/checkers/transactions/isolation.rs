@@ -32,7 +32,8 @@ impl Checker<'_> {
     ) -> Result<(), String> {
         let Some(history) = self.history_of(&partition) else { return Ok(()) };
         let listed = part.aborted_transactions.iter().flatten();
-        let aborted: Vec<_> = listed.map(|it| (it.first_offset, it.producer_id.0)).collect();
+        let aborted: Vec<_> =
+            listed.map(|aborted| (aborted.first_offset, aborted.producer_id.0)).collect();
         let wrong = |why: String| {
             Err(format!("isolation: {} from {from}: {why}; aborted {aborted:?}", name(&partition)))
         };
@@ -49,7 +50,7 @@ impl Checker<'_> {
         if next > stable.max(from) {
             return wrong(format!("it ends at {next}, behind the stable offset {stable}"));
         }
-        if !records.is_sorted_by(|a, b| a.offset < b.offset) {
+        if !records.is_sorted_by(|earlier, later| earlier.offset < later.offset) {
             return wrong("the offsets don't rise".into());
         }
         let right = records.iter().filter(|record| history.is_visible(record));
@@ -70,7 +71,9 @@ impl Checker<'_> {
     /// # Errors
     /// If a transaction below it is open.
     pub fn check_stable_end(&self, partition: &PartitionId, end: i64) -> Result<(), String> {
-        let stable = |it: &History| it.stable_offset(it.records.len() as i64).max(it.log_start);
+        let stable = |history: &History| {
+            history.stable_offset(history.records.len() as i64).max(history.log_start)
+        };
         match self.history_of(partition).map(stable).filter(|stable| *stable < end) {
             Some(stable) => {
                 Err(format!("isolation: {} ends at {stable}, not {end}", name(partition)))
@@ -95,7 +98,7 @@ pub fn check_long_poll(hosts: &[Host], placement: &Placement, asked: &Asked) -> 
     for partition in led.flat_map(|group| group.log.partitions.iter()) {
         let id = placement.ids.get(&partition.key);
         let stable = partition.log_start().0..partition.stable_offset().0;
-        if wanted.iter().any(|(it, from)| Some(it) == id && stable.contains(from)) {
+        if wanted.iter().any(|(partition, from)| Some(partition) == id && stable.contains(from)) {
             return Err(format!("isolation: {stable:?} is stable, and {asked:?} sleeps"));
         }
     }

@@ -159,7 +159,7 @@ impl Checker<'_> {
         let number = checks.unstored.remove(&(partition, (by.id, by.epoch), by.base_sequence));
         let number = number.ok_or("transactions: a batch is stored twice")?;
         let transaction = &mut checks.all[number];
-        let at = transaction.unstored.iter().position(|it| *it == partition);
+        let at = transaction.unstored.iter().position(|unstored| *unstored == partition);
         transaction.unstored.swap_remove(at.expect("both lists have the same batches"));
         if transaction.marked.contains(&group) {
             return checks.broken(number, "has a batch behind its marker");
@@ -199,12 +199,14 @@ impl Checker<'_> {
         let (checks, place) =
             (&self.checks.transactions, (source.who.group.clone(), source.partition));
         let mut committed = checks.consumed.get(&place).into_iter().flat_map(BTreeMap::values);
-        if let Some((lost, _)) = committed.find(|(it, at)| *it as i64 > offset && *at < asked_at) {
+        if let Some((lost, _)) =
+            committed.find(|(committed, at)| *committed as i64 > offset && *at < asked_at)
+        {
             return checks.broken(*lost, "has committed without its offset");
         }
         let Ok(number) = usize::try_from(offset) else { return Ok(()) };
         match checks.all.get(number).and_then(|transaction| transaction.read.as_ref()) {
-            Some((it, _)) if it.who.group == place.0 && it.partition == place.1 => {
+            Some((source, _)) if source.who.group == place.0 && source.partition == place.1 => {
                 self.ended(number, true, "its offset")
             }
             _ => Err("transactions: nobody has committed this offset".into()),
@@ -218,11 +220,14 @@ impl Checker<'_> {
     pub fn transactions_at_rest(&self) -> Result<(), String> {
         let checks = &self.checks.transactions;
         let is_live = |partition: &PartitionId| self.topics.is_live(&partition.0);
-        if let Some(((partition, _), number)) = checks.open.iter().find(|(it, _)| is_live(&it.0)) {
+        if let Some(((partition, _), number)) =
+            checks.open.iter().find(|((partition, _), _)| is_live(partition))
+        {
             return checks.broken(*number, &format!("hangs in {}", name(partition)));
         }
-        let is_torn = |it: &Transaction| {
-            matches!(it.outcome, Some((true, _))) && it.unstored.iter().any(is_live)
+        let is_torn = |transaction: &Transaction| {
+            matches!(transaction.outcome, Some((true, _)))
+                && transaction.unstored.iter().any(is_live)
         };
         match checks.all.iter().position(is_torn) {
             Some(number) => checks.broken(number, "has committed without a batch"),

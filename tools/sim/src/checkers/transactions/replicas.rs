@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::base::Place;
+use crate::base::ShardAddress;
 use crate::checkers::Checker;
 use crate::checkers::ledger::History;
 use crate::machine::replicas;
@@ -42,7 +42,10 @@ impl Checker<'_> {
     ///
     /// # Errors
     /// If a replica differs from another one, or from the committed records.
-    pub fn check_replicas(&mut self, Place { node, shard }: Place) -> Result<(), String> {
+    pub fn check_replicas(
+        &mut self,
+        ShardAddress { node, shard }: ShardAddress,
+    ) -> Result<(), String> {
         let Some(process) = &self.hosts[node].node else { return Ok(()) };
         for group in process.shards[usize::from(shard)].shard.groups().iter() {
             let (id, index) = (group.log.id, group.log.applied().index.0);
@@ -57,14 +60,17 @@ impl Checker<'_> {
                 (Part::ConsumerGroups, sum(|out| group.log.stores.consumer_groups.encode(out))),
                 (Part::Queues, sum(|out| group.log.stores.queues.encode(out))),
             ];
-            for it in group.log.partitions.iter() {
-                let Some((topic, history)) = self.history(it.key) else { continue };
-                if let Some(why) = difference(it, history) {
-                    return wrong(format!("partition key {} {why}", it.key));
+            for partition in group.log.partitions.iter() {
+                let Some((topic, history)) = self.history(partition.key) else { continue };
+                if let Some(why) = difference(partition, history) {
+                    return wrong(format!("partition key {} {why}", partition.key));
                 }
                 // Each member compacts at its own pace, and then forgets aborted transactions.
                 if topic.keyed.is_none() {
-                    parts.push((Part::Partition(it.key), sum(|out| it.encode_transactions(out))));
+                    parts.push((
+                        Part::Partition(partition.key),
+                        sum(|out| partition.encode_transactions(out)),
+                    ));
                 }
             }
             for (part, sum) in parts {
@@ -112,7 +118,9 @@ fn difference(partition: &Partition, history: &History) -> Option<String> {
         return Some(format!("is stable up to {stable} in place of {expected}"));
     }
     let from = start.max(partition.forgotten());
-    let kept = || partition.aborted_by_marker(from, end).map(|it| (it.first.0, it.marker.0));
+    let kept = || {
+        partition.aborted_by_marker(from, end).map(|aborted| (aborted.first.0, aborted.marker.0))
+    };
     kept()
         .ne(history.aborted(from.0..end.0))
         .then(|| format!("has the wrong aborted transactions {:?}", kept().collect::<Vec<_>>()))

@@ -15,11 +15,11 @@ mod requests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::base::{MS, PartitionId, Place, Random, SECOND};
+use crate::base::{MS, PartitionId, Random, SECOND, ShardAddress};
 use crate::checkers::groups::View;
 use crate::clients::behaviour::{Behaviour, Link, Next};
 use crate::clients::requests::{fetch_offsets, find_coordinator};
-use crate::kafka::{BOTH, Claim, Identity, Reply};
+use crate::kafka::{BOTH, Identity, OwnedPartitions, Reply};
 use crate::world::{Phase, World};
 use hutong_protocol::kafka::error_code::ErrorCode;
 
@@ -49,13 +49,13 @@ pub struct Member {
     /// Whether a member leads its generation and assigns.
     is_led: bool,
     /// The members of its generation, if it is the leader.
-    leads: Option<Vec<Claim>>,
+    leads: Option<Vec<OwnedPartitions>>,
     /// It is the leader, but must not assign, because the current assignment stays.
     skips: bool,
     /// The partitions that existed when it last assigned. `None` if it doesn't know.
     assigned: Option<BTreeSet<PartitionId>>,
     owns: Vec<PartitionId>,
-    coordinator: Option<Place>,
+    coordinator: Option<ShardAddress>,
     /// When it has sent its last request.
     asked_at: u64,
     next_heartbeat: u64,
@@ -121,7 +121,8 @@ impl Member {
     pub fn mixed(group: u32, number: u32, keeps: bool, random: &mut Random) -> Member {
         let mut member = Member::new(group, number, random);
         member.who.group = format!("{BOTH}{group}");
-        (member.may_switch, member.keeps) = (true, keeps);
+        member.may_switch = true;
+        member.keeps = keeps;
         member.modern = random.chance(50).then(|| Modern::new(random));
         member.begin_anew();
         member
@@ -239,7 +240,8 @@ impl Member {
         self.who.id.clear();
         self.who.generation = -1;
         if let Some(modern) = &mut self.modern {
-            (modern.says_owned, modern.says_all) = (false, true);
+            modern.says_owned = false;
+            modern.says_all = true;
             self.who.generation = 0;
             if modern.version > 0 {
                 self.who.id = format!("member-{}", self.life());
@@ -342,7 +344,8 @@ impl Member {
         if self.state == State::Leaving {
             return self.has_left(world);
         }
-        (modern.says_all, modern.says_owned) = (false, false);
+        modern.says_all = false;
+        modern.says_owned = false;
         self.who.id = member;
         self.who.generation = epoch;
         if self.state == State::Joining {

@@ -121,7 +121,9 @@ impl Member {
     /// OffsetCommit. Each of these partitions gets its group's next number as offset.
     pub(super) fn commit(&self, world: &mut World, connection: u64, partitions: &[PartitionId]) {
         let who = &self.who;
-        let next = |it: &PartitionId| (*it, world.checks.groups.next(&who.group, *it));
+        let next = |partition: &PartitionId| {
+            (*partition, world.checks.groups.next(&who.group, *partition))
+        };
         let offsets: Vec<_> = partitions.iter().map(next).collect();
         let topics = offsets.iter().map(|(partition, offset)| {
             let part = OffsetCommitRequestPartition::default()

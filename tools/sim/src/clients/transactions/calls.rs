@@ -4,9 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::base::{Lie, MS, Place, SECOND};
+use crate::base::{Lie, MS, SECOND, ShardAddress};
 use crate::clients::transactions::requests;
-use crate::kafka::{Answer, Asked, Gain, Question, Sender, Step, Verdict, What};
+use crate::kafka::{Answer, Asked, Gain, Question, Reaction, Sender, Step, What};
 use crate::world::World;
 
 /// The requests that a producer has under way.
@@ -14,8 +14,8 @@ use crate::world::World;
 pub struct Calls {
     client: usize,
     calls: Vec<Call>,
-    coordinators: BTreeMap<String, Place>,
-    connections: BTreeMap<Place, u64>,
+    coordinators: BTreeMap<String, ShardAddress>,
+    connections: BTreeMap<ShardAddress, u64>,
     /// Connections that it has given up. Most stay open until their requests are answered.
     abandoned: Vec<u64>,
 }
@@ -81,7 +81,11 @@ impl Calls {
     pub fn send(&mut self, world: &mut World, by: &Sender) {
         self.connections.retain(|_, id| world.connections.contains_key(id));
         for id in std::mem::take(&mut self.abandoned) {
-            match world.connections.get(&id).is_some_and(|it| !it.awaiting.is_empty()) {
+            match world
+                .connections
+                .get(&id)
+                .is_some_and(|connection| !connection.awaiting.is_empty())
+            {
                 true => self.abandoned.push(id),
                 false => world.disconnect(id),
             }
@@ -111,7 +115,7 @@ impl Calls {
     }
 
     /// The request that a step needs next, and the shard for it.
-    fn route(&self, world: &mut World, by: &Sender, step: &Step) -> Option<(Step, Place)> {
+    fn route(&self, world: &mut World, by: &Sender, step: &Step) -> Option<(Step, ShardAddress)> {
         let key = match step {
             Step::Produce(batches) => {
                 let leader = world.topics.leader(&batches[0].sent.partition);
@@ -166,7 +170,8 @@ impl Calls {
         let waits = |call: &Call| call.sent.is_some_and(|sent| sent.1 == answer.correlation);
         let at = self.calls.iter().position(waits)?;
         let mut call = self.calls.remove(at);
-        (call.sent, call.due) = (None, 0);
+        call.sent = None;
+        call.due = 0;
         let goes_on = match (&mut call.step, &answer.gain) {
             (Step::Produce(batches), Gain::Stored(stored)) => {
                 batches.retain(|batch| !stored.contains(&batch.sent.partition));
@@ -180,8 +185,8 @@ impl Calls {
             _ => world.is_loaded() && world.random.chance(10),
         };
         match answer.verdict {
-            Verdict::Done if goes_on => {}
-            Verdict::Retry => self.retry(world, &mut call),
+            Reaction::Done if goes_on => {}
+            Reaction::Retry => self.retry(world, &mut call),
             _ => return Some(call.step),
         }
         self.calls.insert(at, call);
@@ -193,7 +198,7 @@ impl Calls {
 /// so only the close of the connection tells that it is late.
 fn is_oldest_end(asked: &Asked) -> bool {
     asked.version < 2
-        && matches!(&asked.what, What::Transaction(it) if matches!(it.step, Step::End { .. }))
+        && matches!(&asked.what, What::Transaction(question) if matches!(question.step, Step::End { .. }))
 }
 
 /// Whether the protocol promises that a late copy of a request does no harm. In version 1, no

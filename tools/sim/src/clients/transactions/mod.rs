@@ -16,7 +16,7 @@ use crate::base::{MS, PartitionId, SECOND};
 use crate::clients::behaviour::{Behaviour, Link, Next};
 use crate::clients::transactions::calls::Calls;
 use crate::kafka::{
-    Batch, Gain, Identity, RecordId, Reply, Sender, SentBatch, Source, Step, Verdict, wire,
+    Batch, Gain, Identity, Reaction, RecordId, Reply, Sender, SentBatch, Source, Step, wire,
 };
 use crate::world::World;
 use hutong_protocol::kafka::record_batch::{NewRecord, Producer, build_timed_batch};
@@ -113,7 +113,8 @@ impl Transactor {
         } else {
             10 * SECOND
         };
-        (self.me.grant, self.me.transaction) = (None, None);
+        self.me.grant = None;
+        self.me.transaction = None;
         self.script = [vec![Step::Init]].into();
     }
 
@@ -148,7 +149,8 @@ impl Transactor {
     /// `read` has the offset from which the transaction consumes.
     fn plan_transaction(&mut self, world: &mut World, read: Option<(Source, i64)>) {
         let usable = world.topics.by_name.values().filter(|topic| !topic.doomed);
-        let topics: Vec<_> = usable.filter_map(|it| Some((it.id?, it.partitions))).collect();
+        let topics: Vec<_> =
+            usable.filter_map(|topic| Some((topic.id?, topic.partitions))).collect();
         if topics.is_empty() {
             self.job = if world.is_loaded() { self.job } else { Job::Done };
             return;
@@ -162,13 +164,14 @@ impl Transactor {
             for _ in 0..world.random.between(1, 2) {
                 let (topic, count) = world.random.pick(&topics);
                 let first = world.random.below(count as u64) as i32;
-                let partitions: Vec<_> = (first..count).take(3).map(|n| (topic, n)).collect();
+                let partitions: Vec<_> =
+                    (first..count).take(3).map(|number| (topic, number)).collect();
                 if !self.me.is_modern {
                     self.script.push_back(vec![Step::AddPartitions(partitions.clone())]);
                 }
                 // Some partitions are added, and get no records.
                 let used = &partitions[..world.random.between(1, partitions.len() as u64) as usize];
-                let batches = used.iter().map(|it| self.batch(world, *it, &mut next));
+                let batches = used.iter().map(|partition| self.batch(world, *partition, &mut next));
                 writes.push(Step::Produce(batches.collect()));
                 written = Some(partitions[0]);
             }
@@ -196,7 +199,8 @@ impl Transactor {
         world.checks.transactions.writes(partition, producer);
         let timestamp = world.timestamp(0);
         let random = &mut world.random;
-        let records = if world.topics.by_id(&partition.0).is_some_and(|it| it.keyed.is_some()) {
+        let records = if world.topics.by_id(&partition.0).is_some_and(|topic| topic.keyed.is_some())
+        {
             // Old keys go out of use, so that their last values and tombstones get old.
             let key = |_| ((world.now / SECOND + random.below(6)) as u32).to_be_bytes();
             let keys = Vec::from_iter((0..count).map(key));
@@ -263,7 +267,7 @@ impl Behaviour for Transactor {
         let Reply::Transaction(answer) = reply else { return };
         match (self.calls.told(world, &self.me, &answer), answer.verdict) {
             (None | Some(Step::Kill(_)), _) => {}
-            (Some(step), Verdict::Done) => self.succeeded(world, step, &answer.gain),
+            (Some(step), Reaction::Done) => self.succeeded(world, step, &answer.gain),
             (Some(Step::Init), _) => self.restart(world, SECOND),
             (Some(Step::End { commit: false }), _) => self.calls.begin(vec![Step::Init]),
             _ => self.give_up(world),

@@ -60,7 +60,7 @@ pub fn send(world: &mut World, connection: u64, question: &Question) {
         Step::Stage(source) => {
             world.ask(connection, version, what, None, &stage(world, by, source))
         }
-        Step::Kill(it) => world.ask(connection, version, what, None, &kill(world, by, it)),
+        Step::Kill(victim) => world.ask(connection, version, what, None, &kill(world, by, victim)),
         Step::End { commit } => {
             let request = by.end(*commit).with_producer_epoch(epoch_of_end(world, by));
             world.ask(connection, version, what, None, &request);
@@ -166,7 +166,8 @@ fn kill(world: &World, by: &Sender, partition: &PartitionId) -> WriteTxnMarkersR
 
 /// The epoch with which an EndTxn reaches the node. A planted bug changes it.
 fn epoch_of_end(world: &World, by: &Sender) -> i16 {
-    let is_repeated = by.transaction.is_some_and(|it| world.checks.transactions.has_ended(it));
+    let is_repeated =
+        by.transaction.is_some_and(|transaction| world.checks.transactions.has_ended(transaction));
     let is_forgotten = world.lie == Lie::ForgetsPreviousEpoch && by.is_modern && is_repeated;
     if is_forgotten { i16::MAX } else { by.epoch().1 }
 }

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
 };
 
-use crate::base::{MS, Place, SECOND};
+use crate::base::{MS, SECOND, ShardAddress};
 use crate::checkers::access::{Fact, Process, Witness};
 use crate::clients::behaviour::{Behaviour, Link, Next};
 use crate::clients::warden::requests::Outcome;
@@ -42,7 +42,7 @@ const FACTS: [Fact; 8] = [
 #[derive(Debug, Default)]
 pub struct Warden {
     /// What is left to read, if this is an audit.
-    audit: Option<Vec<(Place, Fact)>>,
+    audit: Option<Vec<(ShardAddress, Fact)>>,
     errand: Option<Box<Errand>>,
     answer: Option<Bytes>,
 }
@@ -53,7 +53,7 @@ struct Errand {
     /// The value to set. Without one, the fact is read.
     value: Option<u64>,
     connection: u64,
-    place: Place,
+    place: ShardAddress,
     process: Process,
     witness: Witness,
     since: u64,
@@ -84,8 +84,9 @@ impl Warden {
     pub fn auditing(world: &World) -> Warden {
         let nodes = world.hosts.iter().enumerate();
         let running = nodes.filter(|(node, host)| world.belongs(*node) && !host.is_gone);
-        let places = running
-            .flat_map(|(node, host)| (0..host.shards).map(move |shard| Place { node, shard }));
+        let places = running.flat_map(|(node, host)| {
+            (0..host.shards).map(move |shard| ShardAddress { node, shard })
+        });
         let todo = places.flat_map(|place| FACTS.map(|fact| (place, fact))).collect();
         Warden { audit: Some(todo), ..Warden::default() }
     }

@@ -43,7 +43,8 @@ impl Backup {
         };
         let mut copy = Restored::start(&world.plan, node, world.releases.formed, disk, now)?;
         let checker = world.checker();
-        let mut written: Vec<_> = copy.partitions().flat_map(|it| aborted(&checker, it)).collect();
+        let mut written: Vec<_> =
+            copy.partitions().flat_map(|partition| aborted(&checker, partition)).collect();
         let counts = &mut world.report.transactions;
         counts.restores += 1;
         counts.restored_aborts += written.len() as u64;
@@ -67,9 +68,14 @@ fn aborted(checker: &Checker<'_>, partition: &Partition) -> Vec<Written> {
     let Some((_, history)) = checker.history(partition.key) else { return Vec::new() };
     let restored = history.records.iter().take(partition.log_end().0 as usize);
     let (key, commit) = (partition.key, false);
-    let aborted = restored.filter(|it| history.is_aborted(it));
+    let aborted = restored.filter(|record| history.is_aborted(record));
     aborted
-        .map(|it| Written { key, offset: it.offset, producer_id: it.producer.id, commit })
+        .map(|record| Written {
+            key,
+            offset: record.offset,
+            producer_id: record.producer.id,
+            commit,
+        })
         .collect()
 }
 
@@ -81,9 +87,11 @@ impl Restored {
     /// Something that an open transaction has written, in words.
     fn unended(&self) -> Option<String> {
         self.shard.groups().iter().find_map(|group| {
-            let is_open = |it: &&Partition| it.open_transactions().next().is_some();
+            let is_open = |partition: &&Partition| partition.open_transactions().next().is_some();
             let what = match group.log.partitions.iter().find(is_open) {
-                Some(it) => format!("{:?} in {}", it.open_transactions().next(), it.key),
+                Some(partition) => {
+                    format!("{:?} in {}", partition.open_transactions().next(), partition.key)
+                }
                 None if group.log.stores.consumer_groups.staged_bytes() > 0 => {
                     "staged offsets".to_owned()
                 }
@@ -95,15 +103,17 @@ impl Restored {
     }
 
     fn partition(&self, key: PartitionKey) -> Result<&Partition, String> {
-        self.partitions().find(|it| it.key == key).ok_or(format!("partition key {key} is missing"))
+        self.partitions()
+            .find(|partition| partition.key == key)
+            .ok_or(format!("partition key {key} is missing"))
     }
 
     fn targets(&self) -> Vec<Target> {
         let targets = self.shard.catalog().topics().flat_map(|topic| {
-            (0..).zip(&topic.partitions).map(move |(number, it)| Target {
+            (0..).zip(&topic.partitions).map(move |(number, partition)| Target {
                 topic: topic.name.to_string(),
                 partition: (topic.id.0, number),
-                key: it.key,
+                key: partition.key,
             })
         });
         targets.collect()
@@ -112,7 +122,7 @@ impl Restored {
     fn check(&self, &Written { key, offset, producer_id, commit }: &Written) -> Result<(), String> {
         let partition = self.partition(key)?;
         let mut around = partition.aborted_by_marker(Offset(offset), Offset(offset + 1));
-        let is_aborted = around.any(|it| it.producer_id == producer_id);
+        let is_aborted = around.any(|aborted| aborted.producer_id == producer_id);
         let is_gone = Offset(offset) < partition.log_start().max(partition.forgotten());
         let (is, was) = if commit { ("aborted", "committed") } else { ("committed", "aborted") };
         match is_gone || is_aborted != commit {

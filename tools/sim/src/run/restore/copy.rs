@@ -47,11 +47,15 @@ impl Restored {
     ) -> Result<Restored, String> {
         let mut config = config(plan, node, 1, ShardId(0), 1);
         config.nodes.retain(|address| address.node == config.node);
-        (config.formed_level, config.scrub_bytes_per_second) = (formed_level, 0);
+        config.formed_level = formed_level;
+        config.scrub_bytes_per_second = 0;
         config.journal_bytes = u64::MAX;
-        let (node, formed, segment_bytes) = (config.node, &config.formed, plan.segment_bytes);
+        let node = config.node;
+        let formed = &config.formed;
+        let segment_bytes = plan.segment_bytes;
         let last = LastNode { node, formed, groups: plan.groups, formed_level, segment_bytes };
-        let files_of = |disk: &Disk| disk.groups_here().map(|it| disk.group_files(it)).collect();
+        let files_of =
+            |disk: &Disk| disk.groups_here().map(|group| disk.group_files(group)).collect();
         let files: Vec<_> = files_of(&disk);
         for group in last.copied(&files, &mut disk, config.directory)?.groups {
             disk.replace(group.group, group.vote, group.checkpoint);

@@ -6,9 +6,9 @@ use kafka_protocol::messages::{
     LeaveGroupResponse, OffsetCommitResponse, OffsetFetchResponse, SyncGroupResponse,
 };
 
-use crate::base::{PartitionId, Place, lie};
+use crate::base::{PartitionId, ShardAddress, lie};
 use crate::checkers::groups::{Given, members};
-use crate::kafka::{Asked, BOTH, Claim, Reply, Speaker, What, assigned, claim, response};
+use crate::kafka::{Asked, BOTH, OwnedPartitions, Reply, Speaker, What, assigned, claim, response};
 use crate::world::World;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::RaftGroupId;
@@ -81,7 +81,7 @@ impl World {
         let is_led = !joined.leader.is_empty();
         let members =
             joined.members.iter().map(|one| claim(&self.topics, &one.member_id, &one.metadata));
-        let members = members.collect::<Result<Vec<Claim>, String>>()?;
+        let members = members.collect::<Result<Vec<OwnedPartitions>, String>>()?;
         let members = leads.then_some(members);
         let (generation, skips) = (joined.generation_id, joined.skip_assignment);
         Ok(Reply::Joined { code, member, generation, is_led, members, skips })
@@ -144,13 +144,13 @@ impl World {
 
     /// Whether a member of a group that switches was removed while its answer waited for the disk.
     /// Its epoch may have been used again by then.
-    fn has_left(&self, place: Place, by: &Speaker) -> bool {
+    fn has_left(&self, place: ShardAddress, by: &Speaker) -> bool {
         let coordinator = self.checks.consensus.coordinator_for(&by.group);
-        let replica = coordinator.and_then(|it| self.hosts[place.node].held(RaftGroupId(it)));
+        let replica = coordinator.and_then(|group| self.hosts[place.node].held(RaftGroupId(group)));
         let stored =
             replica.and_then(|replica| replica.log.stores.consumer_groups.group(&by.group));
         by.group.starts_with(BOTH)
-            && stored.is_some_and(|it| members(it).all(|(_, owner)| owner != by.owner))
+            && stored.is_some_and(|stored| members(stored).all(|(_, owner)| owner != by.owner))
     }
 
     /// A member hears that it is still in the group, and perhaps which partitions it should own.
@@ -169,7 +169,7 @@ impl World {
         let (consensus, node) = (&self.checks.consensus, asked.place.node);
         consensus
             .coordinator_for(group)
-            .is_some_and(|it| consensus.led_since(node, it, asked.sent_at))
+            .is_some_and(|group| consensus.led_since(node, group, asked.sent_at))
     }
 
     fn committed(
@@ -207,7 +207,9 @@ impl World {
         response: &OffsetFetchResponse,
     ) -> Result<Reply, String> {
         let parts = response.topics.iter().flat_map(|topic| &topic.partitions);
-        let codes = [response.error_code].into_iter().chain(parts.clone().map(|it| it.error_code));
+        let codes = [response.error_code]
+            .into_iter()
+            .chain(parts.clone().map(|partition| partition.error_code));
         let code = last_error(codes.chain(response.groups.iter().map(|group| group.error_code)));
         let mut found: Vec<i64> = parts.map(|part| part.committed_offset).collect();
         for topic in response.groups.iter().flat_map(|group| &group.topics) {
@@ -232,7 +234,7 @@ fn coordinator(asked: &Asked, found: &FindCoordinatorResponse) -> Result<Reply, 
     let code = ErrorCode(first.map_or(found.error_code, |first| first.error_code));
     asked.allow(code, &[&[ErrorCode::COORDINATOR_NOT_AVAILABLE]])?;
     let broker = first.map_or(found.node_id, |first| first.node_id).0;
-    let place = Place::of_broker(broker);
+    let place = ShardAddress::of_broker(broker);
     Ok(Reply::Coordinator(code.is_none().then_some(place)))
 }
 

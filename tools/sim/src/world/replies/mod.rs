@@ -14,7 +14,7 @@ use kafka_protocol::messages::{
     ProduceResponse,
 };
 
-use crate::base::{MS, PartitionId, Place, SECOND, lie, name};
+use crate::base::{MS, PartitionId, SECOND, ShardAddress, lie, name};
 use crate::checkers::durability::Acknowledged;
 use crate::checkers::transactions::isolation;
 use crate::checkers::{deadlines, responses};
@@ -30,7 +30,7 @@ const FULL_AFTERMATH: u64 = 3 * SECOND;
 /// The same for another node's full disk. That node must first ask for space again, and then report
 /// that it has some.
 const FULL_AFTERMATH_ELSEWHERE: u64 = 9 * SECOND;
-/// How long a node acts on such a report after it has read it.
+/// How long a node acts on another node's report of a full disk after it has read that report.
 const REPORT_AFTERMATH: u64 = 5 * SECOND;
 
 impl World {
@@ -102,7 +102,7 @@ impl World {
             What::CreateTopic { name } => {
                 let created: CreateTopicsResponse = response(version, frame)?;
                 let is_made =
-                    self.is_made(asked, created.topics.first().map(|it| it.error_code), &[])?;
+                    self.is_made(asked, created.topics.first().map(|topic| topic.error_code), &[])?;
                 self.topics.named(name).created_at = is_made.then_some(self.now);
                 self.topics.stale = true;
                 Ok(Reply::Done)
@@ -221,7 +221,8 @@ impl World {
         batches: &[SentBatch],
         response: &ProduceResponse,
     ) -> Result<Reply, String> {
-        let parts: usize = response.responses.iter().map(|it| it.partition_responses.len()).sum();
+        let parts: usize =
+            response.responses.iter().map(|topic| topic.partition_responses.len()).sum();
         if parts != batches.len() {
             return Err(format!("responses: {parts} parts for {asked:?}"));
         }
@@ -254,7 +255,7 @@ impl World {
         acks: i16,
         response: &ProduceResponse,
     ) -> Result<Reply, String> {
-        let part = response.responses.iter().flat_map(|it| &it.partition_responses).next();
+        let part = response.responses.iter().flat_map(|topic| &topic.partition_responses).next();
         let code = ErrorCode(part.ok_or("responses: a partition is missing")?.error_code);
         match (code, acks == MIRROR_ACKS) {
             (ErrorCode::NONE | ErrorCode::REQUEST_TIMED_OUT, _) => {}
@@ -280,8 +281,9 @@ impl World {
         let part = part.ok_or("responses: a partition is missing")?;
         let code = ErrorCode(part.error_code);
         if code.is_none() && self.topics.is_live(&batch.partition.0) {
-            let (consensus, node, since) =
-                (&self.checks.consensus, asked.place.node, asked.sent_at);
+            let consensus = &self.checks.consensus;
+            let node = asked.place.node;
+            let since = asked.sent_at;
             let group = consensus.group_of(&batch.partition);
             let still_leads = group.is_some_and(|group| consensus.led_since(node, group, since));
             let group = group.unwrap_or_default();
@@ -321,7 +323,8 @@ impl World {
                 continue;
             }
             let batches = lie::served(self.lie, *from, part.records.as_deref().unwrap_or_default());
-            let is_keyed = self.topics.by_id(&partition.0).is_some_and(|it| it.keyed.is_some());
+            let is_keyed =
+                self.topics.by_id(&partition.0).is_some_and(|topic| topic.keyed.is_some());
             let has_gaps = is_keyed || committed;
             let high_watermark = self.end_told(partition, *from, part);
             let checked = FetchedPart {
@@ -373,7 +376,8 @@ impl World {
         Ok(Reply::Fetch(next, fetched))
     }
 
-    /// The error of a partition. A consumer that is sent to another replica must leave, too.
+    /// Returns the error code of a partition in a Fetch response. A response that sends the
+    /// consumer to another replica is checked, and treated like an error too.
     fn fetch_error(
         &mut self,
         asked: &Asked,
@@ -386,8 +390,9 @@ impl World {
         }
         // A leader names a follower in the consumer's rack. A follower names its leader.
         // So does another shard of the leader's node.
-        let place @ Place { node: to, .. } = Place::of_broker(part.preferred_read_replica.0);
-        let has_records = part.records.as_ref().is_some_and(|it| !it.is_empty());
+        let place @ ShardAddress { node: to, .. } =
+            ShardAddress::of_broker(part.preferred_read_replica.0);
+        let has_records = part.records.as_ref().is_some_and(|records| !records.is_empty());
         let from = asked.place.node;
         let is_astray = match to == from {
             true => place == asked.place,
@@ -426,7 +431,9 @@ impl World {
         let parts = response.topics.iter().flat_map(|topic| &topic.partitions);
         let mut listed = Vec::new();
         for (partition, part) in wanted.iter().zip(parts) {
-            let (code, node, offset) = (ErrorCode(part.error_code), asked.place.node, part.offset);
+            let code = ErrorCode(part.error_code);
+            let node = asked.place.node;
+            let offset = part.offset;
             listed.push((*partition, code, offset));
             if !self.topics.is_live(&partition.0) {
                 continue;
@@ -500,7 +507,7 @@ impl World {
                 // Nodes may give different answers. The one with the latest term counts.
                 if part.leader_id.0 >= 0 && part.leader_epoch >= topic.terms[number] {
                     topic.terms[number] = part.leader_epoch;
-                    topic.leaders[number] = Some(Place::of_broker(part.leader_id.0));
+                    topic.leaders[number] = Some(ShardAddress::of_broker(part.leader_id.0));
                 }
             }
         }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::share_fetch_response::PartitionData;
 use kafka_protocol::messages::{ShareAcknowledgeResponse, ShareFetchResponse};
 
-use crate::base::{Lie, Place};
+use crate::base::{Lie, ShardAddress};
 use crate::checkers::Checker;
 use crate::checkers::shares::TURN;
 use crate::kafka::shares::{Delivery, LONG_POLL, ShareAsk, VERSION};
@@ -28,8 +28,9 @@ const FAULTS: &[ErrorCode] = &[
 const HEADER_BYTES: usize = 5;
 
 impl World {
-    /// Notes a shard's clock after its turn, and the bounds that its queues report.
-    pub fn watch_queues(&mut self, place: Place, clock: Wallclock) {
+    /// Records a shard's clock after its turn, and which of its queues report that they are stalled
+    /// at a limit.
+    pub fn watch_queues(&mut self, place: ShardAddress, clock: Wallclock) {
         let is_read =
             self.plan.share_groups > 0 && !self.is_loaded() && self.lie != Lie::HidesBound;
         let shares = &mut self.checks.shares;
@@ -52,12 +53,12 @@ impl World {
             let answer: ShareAcknowledgeResponse =
                 response(VERSION, &[header, &body].concat().into())?;
             let part = answer.responses.first().and_then(|topic| topic.partitions.first());
-            let part =
-                part.map(|it| PartitionData::default().with_acknowledge_error_code(it.error_code));
+            let part = part
+                .map(|told| PartitionData::default().with_acknowledge_error_code(told.error_code));
             (answer.error_code, part)
         } else {
             let mut answer: ShareFetchResponse = response(asked.version, frame)?;
-            (answer.error_code, answer.responses.pop().and_then(|mut it| it.partitions.pop()))
+            (answer.error_code, answer.responses.pop().and_then(|mut topic| topic.partitions.pop()))
         };
         let is_listed = part.is_some();
         let part = part.unwrap_or_default();
@@ -80,7 +81,8 @@ impl World {
             self.topics.stale = true;
             return Ok(Reply::Shared(None));
         }
-        // An audit writes new records.
+        // The final audit writes new records, so a fetch that has waited in vain proves nothing
+        // during it.
         let is_audited = matches!(self.phase, Phase::Auditing { .. });
         // A queue may need room in any group, for its dead letters.
         let lacks_space =

@@ -6,9 +6,9 @@ use kafka_protocol::messages::{
     InitProducerIdResponse, OffsetFetchResponse, TxnOffsetCommitResponse, WriteTxnMarkersResponse,
 };
 
-use crate::base::{Lie, Place};
+use crate::base::{Lie, ShardAddress};
 use crate::kafka::{
-    Answer, Asked, Batch, Gain, Grant, Question, Reply, Step, Verdict, What, response,
+    Answer, Asked, Batch, Gain, Grant, Question, Reaction, Reply, Step, What, response,
 };
 use crate::world::World;
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -37,7 +37,7 @@ impl World {
             _ => decode(asked, question, frame, self.now)?,
         };
         let verdicts = codes.iter().map(|code| self.verdict(&question.step, *code));
-        let mut verdict = verdicts.max().unwrap_or(Verdict::Wrong);
+        let mut verdict = verdicts.max().unwrap_or(Reaction::Wrong);
         self.topics.stale |= codes.contains(&ErrorCode::NOT_LEADER_OR_FOLLOWER);
         self.report.transactions.unstable +=
             u64::from(codes.contains(&ErrorCode::UNSTABLE_OFFSET_COMMIT));
@@ -45,12 +45,14 @@ impl World {
         if let Step::Read(source) = &question.step
             && !self.still_leads(asked, &source.who.group)
         {
-            verdict = verdict.max(Verdict::Retry);
+            verdict = verdict.max(Reaction::Retry);
         }
         let answer = Answer { correlation: asked.correlation, verdict, gain };
         let line = || {
             let names: Vec<_> = codes.iter().map(|code| code.name()).collect();
-            let (place, version, sent) = (asked.place, asked.version, asked.sent_at as f64 / 1e9);
+            let place = asked.place;
+            let version = asked.version;
+            let sent = asked.sent_at as f64 / 1e9;
             format!("{place:?} says {names:?}, {answer:?} to v{version} of {sent:.6} {question:?}")
         };
         self.trace.event(self.now, &[24], line);
@@ -59,43 +61,43 @@ impl World {
         Ok(Reply::Transaction(answer))
     }
 
-    fn verdict(&self, step: &Step, code: ErrorCode) -> Verdict {
+    fn verdict(&self, step: &Step, code: ErrorCode) -> Reaction {
         let is_for_leader = matches!(step, Step::Produce(_) | Step::Kill(_));
         let (is_possible, verdict) = match code {
-            ErrorCode::NONE => (true, Verdict::Done),
+            ErrorCode::NONE => (true, Reaction::Done),
             ErrorCode::NOT_COORDINATOR
             | ErrorCode::COORDINATOR_NOT_AVAILABLE
             | ErrorCode::COORDINATOR_LOAD_IN_PROGRESS => {
-                (!matches!(step, Step::Produce(_)), Verdict::Retry)
+                (!matches!(step, Step::Produce(_)), Reaction::Retry)
             }
             ErrorCode::CONCURRENT_TRANSACTIONS => {
-                (!matches!(step, Step::End { .. }), Verdict::Retry)
+                (!matches!(step, Step::End { .. }), Reaction::Retry)
             }
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
             | ErrorCode::OPERATION_NOT_ATTEMPTED
-            | ErrorCode::UNSTABLE_OFFSET_COMMIT => (true, Verdict::Retry),
+            | ErrorCode::UNSTABLE_OFFSET_COMMIT => (true, Reaction::Retry),
             ErrorCode::NOT_LEADER_OR_FOLLOWER
             | ErrorCode::NOT_ENOUGH_REPLICAS
             | ErrorCode::REQUEST_TIMED_OUT
             | ErrorCode::KAFKA_STORAGE_ERROR
-            | ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER => (is_for_leader, Verdict::Retry),
+            | ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER => (is_for_leader, Reaction::Retry),
             ErrorCode::UNKNOWN_MEMBER_ID
             | ErrorCode::ILLEGAL_GENERATION
             | ErrorCode::FENCED_INSTANCE_ID => {
-                (matches!(step, Step::Stage(source) if source.who.generation >= 0), Verdict::Abort)
+                (matches!(step, Step::Stage(source) if source.who.generation >= 0), Reaction::Abort)
             }
             ErrorCode::PRODUCER_FENCED
             | ErrorCode::INVALID_PRODUCER_EPOCH
             | ErrorCode::INVALID_PRODUCER_ID_MAPPING
             | ErrorCode::INVALID_TXN_STATE
-            | ErrorCode::TRANSACTION_ABORTABLE => (true, Verdict::Refused),
+            | ErrorCode::TRANSACTION_ABORTABLE => (true, Reaction::Refused),
             // A node that doesn't know of the newest level offers no transactions.
             _ => {
                 let begins = matches!(step, Step::Find(_) | Step::Init);
-                (begins && self.releases.may_rise(), Verdict::Retry)
+                (begins && self.releases.may_rise(), Reaction::Retry)
             }
         };
-        if is_possible { verdict } else { Verdict::Wrong }
+        if is_possible { verdict } else { Reaction::Wrong }
     }
 
     /// A node crashes with this connection. It has acknowledged the commits that had reached it,
@@ -110,7 +112,7 @@ impl World {
                 && !question.by.is_modern
             {
                 let (correlation, gain) = (asked.correlation, Gain::Grant(grant));
-                let answer = Answer { correlation, verdict: Verdict::Done, gain };
+                let answer = Answer { correlation, verdict: Reaction::Done, gain };
                 self.checker().check_answer(asked.sent_at, question, &answer, true)?;
             }
         }
@@ -130,7 +132,7 @@ fn decode(
     let (codes, gain): (Vec<i16>, Gain) = match step {
         Step::Find(_) => {
             let found: FindCoordinatorResponse = response(version, frame)?;
-            (vec![found.error_code], Gain::Coordinator(Place::of_broker(found.node_id.0)))
+            (vec![found.error_code], Gain::Coordinator(ShardAddress::of_broker(found.node_id.0)))
         }
         Step::Init => {
             let given: InitProducerIdResponse = response(version, frame)?;
