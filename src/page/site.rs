@@ -166,7 +166,7 @@ impl Shared {
         let mechanisms = &self.entrance.listener.mechanisms;
         match (request.method.as_str(), request.path.as_str(), identity) {
             ("GET", "/api/session", identity) => Ok(json!({
-                "mechanisms": mechanisms.iter().map(|mechanism| mechanism.name()).collect::<Value>(),
+                "mechanisms": mechanisms.iter().map(|offered| offered.name()).collect::<Value>(),
                 "user": identity.map(|identity| identity.user),
                 "readOnly": self.read_only,
             })),

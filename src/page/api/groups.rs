@@ -88,7 +88,9 @@ pub fn one(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let members_omitted = cut(&mut group.members, PAGE_MEMBERS_MAX);
     let members = group.members.iter().map(|member| {
         let partitions = member.partitions.len();
-        json!({ "id": member.id, "client": member.client, "host": member.host, "partitions": partitions })
+        json!({
+            "id": member.id, "client": member.client, "host": member.host, "partitions": partitions
+        })
     });
     let members = json!({ "rows": members.collect::<Value>(), "omitted": members_omitted });
     if group.kind == SHARE {

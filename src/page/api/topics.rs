@@ -62,13 +62,15 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
             all().map(|partition| measured.ends(topic, partition.partition_index).map(of)).sum()
         };
         let size = measured.sizes.as_ref().and_then(|sizes| sizes.of_topic(topic));
+        let behind =
+            all().filter(|partition| partition.isr_nodes.len() < partition.replica_nodes.len());
         json!({
             "name": name(topic),
             "mirror": source_of(topic).is_some(),
             "partitions": topic.partitions.len(),
             "replicas": replicas(topic),
             "leaderless": all().filter(|partition| *partition.leader_id < 0).count(),
-            "behind": all().filter(|partition| partition.isr_nodes.len() < partition.replica_nodes.len()).count(),
+            "behind": behind.count(),
             "records": sum(|ends| ends.latest - ends.earliest),
             "latest": sum(|ends| ends.latest),
             "bytes": size.map(|size| size.bytes),

@@ -304,7 +304,8 @@ proptest::proptest! {
     fn no_record_of_tls_itself_is_taken_for_data(
         records in vec((20..23_u8, vec(select(&[0_u8, 1, 2, 4, 24, 90][..]), 0..8)), 1..4),
     ) {
-        let records: Vec<_> = records.iter().map(|(kind, bytes)| ((*kind).into(), &bytes[..])).collect();
+        let records: Vec<_> =
+            records.iter().map(|(kind, bytes)| ((*kind).into(), &bytes[..])).collect();
         let said = outcome(&records);
         assert!(said == "data Waits" || !said.ends_with(" Waits"), "{said:?}");
     }

@@ -41,7 +41,7 @@ impl Disk {
             CreateGroup { group, .. }
                 if self.has_group(group)
                     && !out
-                        .any(|operation| matches!(operation, RemoveGroup { group: of, .. } if *of == group)) =>
+                        .any(|op| matches!(op, RemoveGroup { group: of, .. } if *of == group)) =>
             {
                 Err(format!("group {group} is to be made, and is there"))
             }

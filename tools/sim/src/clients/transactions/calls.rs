@@ -198,7 +198,8 @@ impl Calls {
 /// so only the close of the connection tells that it is late.
 fn is_oldest_end(asked: &Asked) -> bool {
     asked.version < 2
-        && matches!(&asked.what, What::Transaction(question) if matches!(question.step, Step::End { .. }))
+        && matches!(&asked.what, What::Transaction(question)
+            if matches!(question.step, Step::End { .. }))
 }
 
 /// Whether the protocol promises that a late copy of a request does no harm. In version 1, no
