@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crate::broker::Broker;
-use crate::disk::Place;
+use crate::disk::FilePosition;
 use crate::program::hutong;
 use crate::raw::{KAFKA_STORAGE_ERROR, RawClient, now_ms};
 use hutong::kafka::record_batch::{Producer, batches, build_batch};
@@ -48,9 +48,9 @@ fn damaged(place: impl Fn(u64, u64) -> u64) -> (Broker, u64) {
     fill(&mut client, &["hurt", "fine"]);
     // A stop takes a checkpoint, so the next start reads nothing of what was written up to now.
     broker.stop_cleanly();
-    let Place { path, at } = Place::find(&broker.data_dir(), &value("hurt", 20));
+    let FilePosition { path, at } = FilePosition::find(&broker.data_dir(), &value("hurt", 20));
     let entry = at / 4096 * 4096;
-    Place { path, at: place(entry, at) }.flip();
+    FilePosition { path, at: place(entry, at) }.flip();
     broker.restart();
     (broker, entry)
 }

@@ -61,20 +61,20 @@ pub fn has_equal_journals(nodes: &[Broker], group: u32) -> bool {
     journals.iter().all(|it| *it == journals[0] && it.len() > 5)
 }
 
-/// The place of a byte in a file.
-pub struct Place {
+/// The position of a byte in a file.
+pub struct FilePosition {
     pub path: PathBuf,
     pub at: u64,
 }
 
-impl Place {
+impl FilePosition {
     /// Finds a text in the first segment of one of a node's first three groups.
-    pub fn find(data_dir: &Path, text: &str) -> Place {
+    pub fn find(data_dir: &Path, text: &str) -> FilePosition {
         let found = (0..3).map(|group| segment_path(data_dir, group, 0)).find_map(|path| {
             let held = fs::read(&path).ok()?;
             // The tests write less than this, and a search of whole segments is slow.
             let at = held.windows(text.len()).take(4 << 20).position(|it| it == text.as_bytes())?;
-            Some(Place { path, at: at as u64 })
+            Some(FilePosition { path, at: at as u64 })
         });
         found.unwrap_or_else(|| panic!("none of the first segments has {text:.20}"))
     }

@@ -6,7 +6,7 @@ use std::ops::Range;
 use nix::sys::signal::Signal;
 
 use crate::broker::{Broker, Scratch};
-use crate::disk::Place;
+use crate::disk::FilePosition;
 use crate::nodes::Nodes;
 use crate::program::ask;
 use crate::raw::numbered;
@@ -55,7 +55,7 @@ fn assert_kept(nodes: &Nodes, count: i64) {
 
 /// Damages a record of a node that is down, so that its next start finds that.
 fn damage(node: &Broker, number: i64) {
-    Place::find(&node.data_dir(), &value(number)).flip();
+    FilePosition::find(&node.data_dir(), &value(number)).flip();
     lose_checkpoints(node);
 }
 

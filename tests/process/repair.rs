@@ -7,7 +7,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use crate::broker::{Broker, Scratch};
-use crate::disk::{Place, copy};
+use crate::disk::{FilePosition, copy};
 use crate::nodes::Nodes;
 use crate::program::{Ran, hutong};
 use crate::raw::{RawClient, batch_of, numbered};
@@ -78,7 +78,7 @@ fn all_lead(nodes: &Nodes) -> bool {
 }
 
 /// Changes a byte of an entry and makes its checksum right again. Returns the entry's position.
-fn change(Place { path, at }: &Place) -> u64 {
+fn change(FilePosition { path, at }: &FilePosition) -> u64 {
     let file = File::options().read(true).write(true).open(path).unwrap();
     let position = at / 4096 * 4096;
     let mut entry = vec![0; 4096];
@@ -92,8 +92,8 @@ fn change(Place { path, at }: &Place) -> u64 {
 }
 
 /// The place of record `number` in a node's files.
-fn find(node: &Broker, number: i64) -> Place {
-    Place::find(&node.data_dir(), &value(number))
+fn find(node: &Broker, number: i64) -> FilePosition {
+    FilePosition::find(&node.data_dir(), &value(number))
 }
 
 fn verify(args: &[&str]) -> Ran {
@@ -230,7 +230,7 @@ fn a_copy_of_a_node_is_compared_as_well() {
     let address = broker.address();
     verify(&[&copied, "--against", &address]).ok();
     // The entry is valid, but differs from the original.
-    let position = change(&Place::find(Path::new(&copied), &value(20)));
+    let position = change(&FilePosition::find(Path::new(&copied), &value(20)));
     verify(&[&copied, "--against", &address])
         .expect(1, &format!("DIFFERS from position {position} on: here checksum"));
     let mut other = Broker::start(1, &["--cluster-id", "x"]);
@@ -316,7 +316,7 @@ fn a_node_that_waits_gives_what_it_has_to_one_that_runs() {
     wait_until("both are ready", PATIENCE, || {
         [leads, runs].iter().all(|node| ready(&nodes.all[*node]) == 2)
     });
-    places.iter().flatten().for_each(Place::flip);
+    places.iter().flatten().for_each(FilePosition::flip);
     let before = ready(&nodes.all[waits]);
     nodes.all[waits].spawn();
     // A fetch finds the damage, if the scrub hasn't found it yet.

@@ -5,7 +5,7 @@
 use std::time::{Duration, Instant};
 
 use crate::broker::Broker;
-use crate::disk::{Place, has_equal_journals, journal_entries, segment_path, segments};
+use crate::disk::{FilePosition, has_equal_journals, journal_entries, segment_path, segments};
 use crate::nodes::Nodes;
 use crate::raw::{create_topic, numbered};
 use crate::records::watermarks;
@@ -40,7 +40,7 @@ fn produce(nodes: &Nodes, partition: i32, number: i64, bytes: usize) {
 fn rot(node: &Broker, group: u32) {
     let entries = journal_entries(&node.data_dir(), group, &[0]);
     let position = *entries.keys().nth(entries.len() / 3).unwrap();
-    Place { path: segment_path(&node.data_dir(), group, 0), at: position + 100 }.flip();
+    FilePosition { path: segment_path(&node.data_dir(), group, 0), at: position + 100 }.flip();
 }
 
 #[test]

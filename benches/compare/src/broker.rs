@@ -12,7 +12,7 @@ use crate::child::{Process, Scratch, go_on, output_of, pinned};
 use crate::disk::{Disk, Kind, files};
 use crate::kafka::Node;
 use crate::load::{Load, Table};
-use crate::run::Place;
+use crate::run::Workbench;
 use crate::system::System;
 
 /// JVMs and a KRaft quorum need a while to start, and to delete thousands of partitions.
@@ -64,7 +64,7 @@ impl Broker {
     ///
     /// # Errors
     /// A sentence with its last words.
-    pub fn start(place: &Place, setup: Setup, bytes: u64) -> anyhow::Result<Broker> {
+    pub fn start(place: &Workbench, setup: Setup, bytes: u64) -> anyhow::Result<Broker> {
         let folder = place.work.path().join("broker");
         let disk = Disk::new(setup.disk, folder, bytes, place.args.broker_cpu)?;
         // A new node of Hutong measures its disk.
@@ -110,7 +110,7 @@ impl Broker {
         Ok(broker)
     }
 
-    fn is_ready(&self, place: &Place) -> bool {
+    fn is_ready(&self, place: &Workbench) -> bool {
         let (tool, words) = match self.setup.system.is_nats() {
             true => ("hutong-load", "jetstream --in-flight 1 --warmup 0s --duration 50ms".into()),
             false => {
@@ -160,7 +160,7 @@ impl Broker {
     /// The broker refuses.
     pub fn create(
         &mut self,
-        place: &Place,
+        place: &Workbench,
         topic: &str,
         load: &Load,
         system: System,
@@ -193,7 +193,7 @@ impl Broker {
     ///
     /// # Errors
     /// The broker refuses, or keeps the files.
-    pub fn delete(&mut self, place: &Place, topic: &str) -> anyhow::Result<()> {
+    pub fn delete(&mut self, place: &Workbench, topic: &str) -> anyhow::Result<()> {
         let mut delete = place.tools.command("hutong");
         output_of(delete.args(["topic", "delete", topic, "--timeout", "60"]).args(&self.login))?;
         self.wait_until("delete a topic", |broker| !broker.disk.has(&format!("{topic}-")))
@@ -223,7 +223,7 @@ impl Broker {
 
 /// The command of a node of Hutong, without its directory.
 fn hutong(
-    place: &Place,
+    place: &Workbench,
     system: System,
     at: &[String],
     index: usize,

@@ -33,7 +33,7 @@ use crate::broker::Broker;
 use crate::child::{Process, output_of, pinned};
 use crate::kafka::Kafka;
 use crate::load::{Client, Load, Reader, Times};
-use crate::run::Place;
+use crate::run::Workbench;
 use crate::system::System;
 
 /// The time that a client may take to start, and to wait for its last answers.
@@ -151,7 +151,7 @@ pub fn json_in(said: &str) -> Option<serde_json::Value> {
 /// # Errors
 /// A sentence with the client's last words.
 pub fn run(
-    place: &Place,
+    place: &Workbench,
     broker: &Broker,
     topic: &str,
     (load, times): (&Load, Times),

@@ -12,7 +12,7 @@ use crate::disk::evict;
 use crate::host::{busy_cpu_seconds, loopback_bytes};
 use crate::load::{FILL, Load, Reader, Table, Times};
 use crate::results::{Figure, Measured, Row};
-use crate::run::Place;
+use crate::run::Workbench;
 use crate::system::System;
 
 /// Hutong settles once its journals have 1 GiB and a segment or two more.
@@ -44,7 +44,7 @@ struct Sample {
 /// # Errors
 /// A sentence: the broker or the client failed.
 pub fn measure(
-    place: &Place,
+    place: &Workbench,
     broker: &mut Broker,
     load: &Load,
     row: &mut Row,
@@ -107,7 +107,7 @@ pub fn measure(
 
 /// Makes the topic and the records that the load expects, and then limits the disk.
 fn prepare(
-    place: &Place,
+    place: &Workbench,
     broker: &mut Broker,
     (load, times): (&Load, Times),
     system: System,
@@ -127,7 +127,7 @@ fn prepare(
     broker.disk.limit(true)
 }
 
-fn fill(place: &Place, broker: &Broker, topic: &str, mut bytes: f64) -> anyhow::Result<()> {
+fn fill(place: &Workbench, broker: &Broker, topic: &str, mut bytes: f64) -> anyhow::Result<()> {
     let burst = Times { interval_ms: 500, lead: 0, rounds: 1, scale: 1.0 };
     while bytes > 0.0 {
         let report = client::run(place, broker, topic, (&FILL, burst), |_| {})?;

@@ -16,8 +16,8 @@ use crate::system::System;
 use crate::tools::Tools;
 use crate::{client, disk, host, page};
 
-/// All that the rows of a run share.
-pub struct Place<'a> {
+/// The arguments, the tools and the scratch folder that all measurements of a comparison share.
+pub struct Workbench<'a> {
     pub args: &'a Args,
     pub tools: Tools,
     pub kafka: Option<Kafka>,
@@ -36,7 +36,7 @@ pub fn run(
 ) -> anyhow::Result<()> {
     let rows = order(args);
     anyhow::ensure!(!rows.is_empty(), "none of these systems can take these loads");
-    let place = Place::new(args, &rows)?;
+    let place = Workbench::new(args, &rows)?;
     let run = place.describe()?;
     let (date, began) = (run.date.clone(), Instant::now());
     results.begin(run);
@@ -75,9 +75,9 @@ fn order(args: &Args) -> Vec<(&'static Load, System)> {
     rows
 }
 
-impl<'a> Place<'a> {
+impl<'a> Workbench<'a> {
     /// Gets and builds what these rows need.
-    fn new(args: &'a Args, rows: &[(&Load, System)]) -> anyhow::Result<Place<'a>> {
+    fn new(args: &'a Args, rows: &[(&Load, System)]) -> anyhow::Result<Workbench<'a>> {
         let tools = Tools::build()?;
         let has = |is: fn(System) -> bool| rows.iter().any(|(_, system)| is(*system));
         let uses = |client| rows.iter().any(|(load, _)| load.client == client);
@@ -98,7 +98,7 @@ impl<'a> Place<'a> {
         if uses(Client::Librdkafka) {
             client::build_c(work.path())?;
         }
-        Ok(Place { args, tools, kafka, nats, work })
+        Ok(Workbench { args, tools, kafka, nats, work })
     }
 
     fn describe(&self) -> anyhow::Result<Run> {

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::{line, run};
 use crate::broker::{Broker, Scratch};
-use crate::disk::{Place, copy, numbered_files, paths_below};
+use crate::disk::{FilePosition, copy, numbered_files, paths_below};
 use crate::nodes::Nodes;
 use crate::program::ask;
 use crate::released::unpack;
@@ -19,7 +19,7 @@ const HARMS: [fn(&Path); 3] = [
     },
     |path| {
         let is_segment = path.extension().is_some_and(|it| it == "journal");
-        Place { path: path.into(), at: if is_segment { 4096 + 20 } else { 0 } }.flip();
+        FilePosition { path: path.into(), at: if is_segment { 4096 + 20 } else { 0 } }.flip();
     },
 ];
 
@@ -92,7 +92,7 @@ fn a_backup_of_an_earlier_release_is_verified_and_restored_and_its_place_takes_t
     ask(&node.address(), "cluster config set hutong.authorizer=false").ok();
     // This one is a kept segment, whose blocks are scattered.
     let name = "group-1/dense-00000000000000000012.records";
-    Place { path: place.join("000001").join(name), at: 1_000_000 }.flip();
+    FilePosition { path: place.join("000001").join(name), at: 1_000_000 }.flip();
     ask(&node.address(), &format!("cluster backup {shown}")).expect(0, name);
     line(format!("cluster verify {shown}")).expect(0, "000002 has");
 }

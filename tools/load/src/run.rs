@@ -18,8 +18,9 @@ use crate::worker::{Plan, Slot, Worker, connect};
 /// time.
 const SET_UP: Duration = Duration::from_millis(200);
 
-/// The part of the preparation that needs no topic. Wrong arguments are found here.
-pub struct Place {
+/// The CPUs, the output and the stop flag of a load run. They are prepared before any topic is, so
+/// that wrong arguments are found early.
+pub struct RunEnvironment {
     cpus: Option<Vec<usize>>,
     spin: bool,
     log: Option<LogFile>,
@@ -27,18 +28,18 @@ pub struct Place {
     pub stop: Arc<AtomicBool>,
 }
 
-impl Place {
+impl RunEnvironment {
     /// Checks the arguments, creates the log, and handles signals. It must be called before any
     /// thread is started.
     ///
     /// # Errors
     /// A message.
-    pub fn prepare(target: &PlaceArgs, output: &OutputArgs) -> anyhow::Result<Place> {
+    pub fn prepare(target: &PlaceArgs, output: &OutputArgs) -> anyhow::Result<RunEnvironment> {
         let cpus = target.cpus()?;
         let log = output.open_log()?;
         let stop = Arc::new(AtomicBool::new(false));
         hutong_client::command_line::signals::stop_on_signal(stop.clone())?;
-        Ok(Place { cpus, spin: target.spin, log, interval: output.interval, stop })
+        Ok(RunEnvironment { cpus, spin: target.spin, log, interval: output.interval, stop })
     }
 
     /// Begins the log, if there is one, for a measurement that starts after `wait`.
@@ -89,7 +90,11 @@ const NO_END: Duration = Duration::from_secs(86_400 * 365);
 ///
 /// # Errors
 /// A message, if the run couldn't begin.
-pub fn run(place: &mut Place, setup: Setup, clients: Vec<Slot>) -> anyhow::Result<Summary> {
+pub fn run(
+    place: &mut RunEnvironment,
+    setup: Setup,
+    clients: Vec<Slot>,
+) -> anyhow::Result<Summary> {
     let threads = setup.description.threads;
     let (reports, inbox) = channel();
     let paced = |slots: &[Slot]| -> Vec<_> {
@@ -181,7 +186,7 @@ mod tests {
             keeps_log: false,
             description: Description { threads: 1, ..Description::default() },
         };
-        let mut place = Place {
+        let mut place = RunEnvironment {
             cpus: None,
             spin: false,
             log: None,

@@ -6,9 +6,9 @@ use nix::sched::sched_getcpu;
 
 use hutong_node::os::host::pin_thread;
 
-/// Where one of the two ran.
+/// The CPU on which one of the two threads of a measurement ran.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct ThreadCpu {
     /// The CPU. Without pinning, it is the one that the thread was on at the end.
     pub cpu: usize,
     /// Whether the thread was pinned to that CPU.
@@ -21,6 +21,6 @@ pub fn pin(cpu: Option<usize>) -> io::Result<()> {
 }
 
 /// Where this thread runs. `pinned` is the CPU that was passed to [`pin`].
-pub fn place(pinned: Option<usize>) -> io::Result<Place> {
-    Ok(Place { cpu: sched_getcpu()?, pinned: pinned.is_some() })
+pub fn place(pinned: Option<usize>) -> io::Result<ThreadCpu> {
+    Ok(ThreadCpu { cpu: sched_getcpu()?, pinned: pinned.is_some() })
 }

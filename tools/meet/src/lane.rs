@@ -10,7 +10,7 @@ use thiserror::Error;
 use hutong_node::os::executor::start_executor;
 use hutong_node::os::socket::Stream;
 
-use crate::cpu::{self, Place};
+use crate::cpu::{self, ThreadCpu};
 use crate::dialogue::{Side, Spoken, Who, Wrong};
 use crate::executor::{Executor, Socket};
 #[cfg(feature = "glommio")]
@@ -49,7 +49,7 @@ pub struct Account {
     /// How long the talk took by his clock. The crate's documentation says what that covers.
     pub elapsed: Duration,
     /// Where he ran.
-    pub place: Place,
+    pub place: ThreadCpu,
     /// How much work the connection was.
     pub effort: Effort,
     /// Every sentence, if he kept a transcript.
@@ -163,7 +163,7 @@ fn be_zhang(stream: TcpStream, plan: Plan, manner: Manner) -> Result<Account, Me
 pub(crate) struct Ended<S> {
     pub side: S,
     effort: Effort,
-    place: Place,
+    place: ThreadCpu,
 }
 
 /// Runs one of the two on a new executor, until he is done.

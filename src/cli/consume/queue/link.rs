@@ -124,11 +124,11 @@ impl Link<'_> {
 
     fn report(&self, session: &mut Session, reports: &[Report]) -> Result<()> {
         let mut all = Vec::from_iter(reports.iter().flat_map(|it| &it.1).copied());
-        all.sort_unstable_by_key(|it| (it.0, it.1));
+        all.sort_unstable_by_key(|it| (it.partition, it.first_offset));
         let sent = Instant::now();
         let (errors, mut outcome) = (session.acknowledge_each(&all)?, Ok(()));
         for report in reports {
-            match report.1.first().and_then(|it| errors.get(&it.0)) {
+            match report.1.first().and_then(|it| errors.get(&it.partition)) {
                 Some(error) if !is_final(error) => {}
                 // One lost lock makes the broker refuse all records of its partition.
                 Some(error) if reports.len() > 1 && !forbids_renewals(error) => {
@@ -146,7 +146,7 @@ impl Link<'_> {
     fn settle(&self, (id, said): &Report, sent: Instant, refusal: Option<&Error>) {
         let mut state = self.board.lock();
         let Some(job) = state.jobs.get_mut(id) else { return };
-        if said.iter().any(|it| it.3 == Verdict::Renew) {
+        if said.iter().any(|it| it.verdict == Verdict::Renew) {
             job.renewed = sent;
             return match refusal {
                 None => job.lease.extend(sent),
@@ -157,7 +157,9 @@ impl Link<'_> {
         state.jobs.remove(id);
         // A verdict can make a record ready: the same one, or the next one of its key.
         self.own(&mut state).empty_fetches = 0;
-        if let Some(error) = refusal.filter(|_| said.iter().any(|it| it.3 != Verdict::Release)) {
+        if let Some(error) =
+            refusal.filter(|_| said.iter().any(|it| it.verdict != Verdict::Release))
+        {
             state.refusal = Some(format!("{error:#}"));
         }
     }

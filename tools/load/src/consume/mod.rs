@@ -10,7 +10,7 @@ use crate::leaders::Leaders;
 use crate::offsets::End;
 use crate::produce::at_least_one_each;
 use crate::report::{Description, Summary};
-use crate::run::{Place, Setup, run};
+use crate::run::{RunEnvironment, Setup, run};
 pub use args::{ConsumeArgs, FetchArgs};
 pub use client::{Behind, Reading};
 
@@ -21,7 +21,7 @@ pub use client::{Behind, Reading};
 pub fn consume(args: &ConsumeArgs) -> anyhow::Result<Summary> {
     let target = &args.target;
     let topic = target.place.bootstrap.topic(&target.topic, args.login.login()?);
-    let mut place = Place::prepare(&target.place, &args.report.output)?;
+    let mut place = RunEnvironment::prepare(&target.place, &args.report.output)?;
     let leaders = Leaders::prepare(topic, None)?;
     let clients = at_least_one_each(target.connections, &leaders);
     let until = args.until_end.then(|| leaders.offsets(End::End)).transpose()?;

@@ -14,7 +14,7 @@ use crate::offsets::End;
 use crate::payload::Codec;
 use crate::produce::{Sending, at_least_one_each};
 use crate::report::{Description, Summary};
-use crate::run::{Place, Setup, run};
+use crate::run::{RunEnvironment, Setup, run};
 pub use journey::{Drain, Journey};
 pub use stamp::{STAMP_BYTES, read_stamp, stamp};
 
@@ -61,7 +61,7 @@ pub fn e2e(args: &E2eArgs) -> anyhow::Result<Summary> {
     check_record_bytes(args.send.record_bytes)?;
     let (target, send) = (&args.target, &args.send);
     let topic = target.place.bootstrap.topic(&target.topic, args.login.login()?);
-    let mut place = Place::prepare(&target.place, &args.report.output)?;
+    let mut place = RunEnvironment::prepare(&target.place, &args.report.output)?;
     let leaders = Leaders::prepare(topic, Some(args.created))?;
     let producers = at_least_one_each(target.connections, &leaders);
     let consumers = at_least_one_each(args.consumers, &leaders);

@@ -15,7 +15,7 @@ use crate::leaders::Leaders;
 use crate::pace::{Pace, Spacing};
 use crate::report::{Description, Summary};
 use crate::routes::Share;
-use crate::run::{Place, Setup, run};
+use crate::run::{RunEnvironment, Setup, run};
 use crate::topic::ANSWER_TIMEOUT;
 use crate::worker::Slot;
 use client::{Publisher, Publishing};
@@ -88,7 +88,7 @@ pub fn jetstream(args: &JetstreamArgs) -> anyhow::Result<Summary> {
         let why = "--topic: a stream's name has letters, digits, - and _ here".to_owned();
         return Err(UsageError(why).into());
     }
-    let mut place = Place::prepare(&args.place, &args.report.output)?;
+    let mut place = RunEnvironment::prepare(&args.place, &args.report.output)?;
     let servers = &args.place.bootstrap.brokers;
     let [server] = &servers[..] else {
         return Err(UsageError("--bootstrap: jetstream takes one server".into()).into());

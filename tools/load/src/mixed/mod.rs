@@ -17,7 +17,7 @@ use crate::pace::{Pace, Spacing};
 use crate::payload::{Codec, Source};
 use crate::produce::{Sending, at_least_one_each};
 use crate::report::{Backlog, Description, Summary};
-use crate::run::{Place, Setup, run};
+use crate::run::{RunEnvironment, Setup, run};
 use cast::Cast;
 use hutong_client::login::{Login, LoginArgs};
 use workload::{KeyDistributor, Workload};
@@ -82,7 +82,7 @@ struct Topic {
 pub fn mixed(args: &MixedArgs) -> anyhow::Result<Summary> {
     let workload = Workload::read(&args.workload)?;
     let login = args.login.login()?;
-    let mut place = Place::prepare(&args.place, &args.output)?;
+    let mut place = RunEnvironment::prepare(&args.place, &args.output)?;
     let topics = (0..workload.topics).map(|number| Topic::prepare(args, &login, &workload, number));
     let topics = topics.collect::<anyhow::Result<Vec<Topic>>>()?;
     if workload.backlog_bytes() > 0 {
@@ -133,7 +133,7 @@ fn build(
     args: &MixedArgs,
     workload: &Workload,
     topics: &[Topic],
-    place: &mut Place,
+    place: &mut RunEnvironment,
 ) -> anyhow::Result<Summary> {
     let pace = Pace::Closed { in_flight: BUILD_IN_FLIGHT };
     let bytes = workload.backlog_bytes() / topics.len() as i64;
@@ -152,7 +152,7 @@ fn measure(
     args: &MixedArgs,
     workload: &Workload,
     topics: &[Topic],
-    place: &mut Place,
+    place: &mut RunEnvironment,
 ) -> anyhow::Result<Summary> {
     let cast = Cast::new(args, workload, topics)?;
     let description = describe(args, workload, topics, cast.clients.len());

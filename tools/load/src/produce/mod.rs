@@ -11,7 +11,7 @@ use crate::args::{NewTopicArgs, ReportArgs, SendArgs, TargetArgs};
 use crate::leaders::Leaders;
 use crate::payload::Codec;
 use crate::report::{Description, Summary};
-use crate::run::{Place, Setup, run};
+use crate::run::{RunEnvironment, Setup, run};
 pub use client::{STALE_ROUTES, Sending};
 
 #[derive(Args, Clone, Debug)]
@@ -49,7 +49,7 @@ pub struct ProduceArgs {
 pub fn produce(args: &ProduceArgs) -> anyhow::Result<Summary> {
     let target = &args.target;
     let topic = target.place.bootstrap.topic(&target.topic, args.login.login()?);
-    let mut place = Place::prepare(&target.place, &args.report.output)?;
+    let mut place = RunEnvironment::prepare(&target.place, &args.report.output)?;
     let leaders = Leaders::prepare(topic, Some(args.created))?;
     let (clients, pace) = (at_least_one_each(target.connections, &leaders), args.send.pace());
     let producers = Sending::new(&args.send, &leaders, args.compression)?.producers(clients, pace);

@@ -15,7 +15,7 @@ use crate::clock::Clock;
 use crate::leaders::Leaders;
 use crate::payload::{Codec, Pool, Shape, Source};
 use crate::report::{Description, Run, Span, Summary, collect};
-use crate::run::Place;
+use crate::run::RunEnvironment;
 use crate::topic::Topic;
 use crate::transactional::{Settings, Version};
 pub use args::TransactionsArgs;
@@ -32,7 +32,7 @@ pub fn transactions(args: &TransactionsArgs) -> anyhow::Result<Summary> {
         bail!(UsageError(why.into()));
     }
     let topic = args.place.bootstrap.topic(&args.topic, args.login.login()?);
-    let mut place = Place::prepare(&args.place, &args.report.output)?;
+    let mut place = RunEnvironment::prepare(&args.place, &args.report.output)?;
     let shared = Arc::new(share(args, topic, &place)?);
     let workers = (0..args.threads()).map(|number| Worker::prepare(number, &shared));
     let workers = workers.collect::<anyhow::Result<Vec<Worker>>>()?;
@@ -50,7 +50,7 @@ pub fn transactions(args: &TransactionsArgs) -> anyhow::Result<Summary> {
 }
 
 /// Finds or creates the topic, and makes what all workers need.
-fn share(args: &TransactionsArgs, topic: Topic, place: &Place) -> anyhow::Result<Shared> {
+fn share(args: &TransactionsArgs, topic: Topic, place: &RunEnvironment) -> anyhow::Result<Shared> {
     let version = Version::agree(args.transaction_version, &topic)?;
     let leaders = Leaders::prepare(topic, Some(args.created))?;
     let shape = Shape {
