@@ -170,7 +170,7 @@ impl Link<'_> {
     fn report(&self, session: &mut Session, reports: &[Report]) -> Result<()> {
         let mut all =
             Vec::from_iter(reports.iter().flat_map(|report| &report.acknowledgements).copied());
-        all.sort_unstable_by_key(|&(partition, first_offset, ..)| (partition, first_offset));
+        all.sort_unstable_by_key(|range| (range.partition, range.first_offset));
         let sent = Instant::now();
         let errors = session.acknowledge_each(&all)?;
         let mut outcome = Ok(());
