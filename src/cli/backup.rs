@@ -17,7 +17,7 @@ use hutong_client::connection::Endpoint;
 use hutong_client::group::list::{Filter, groups_of_all};
 use hutong_client::login::{Login, LoginArgs};
 use hutong_client::transaction::ids;
-use hutong_node::backup::{Backup, COMMIT_PATIENCE, COMMIT_PAUSE, Committed, Copied, Limits};
+use hutong_node::backup::{Backup, COMMIT_PAUSE, COMMIT_TIMEOUT, Committed, Copied, Limits};
 use hutong_node::config::ByteSize;
 use hutong_protocol::model::text::printable;
 use hutong_protocol::model::units::seconds;
@@ -160,7 +160,7 @@ fn committed(args: &BackupArgs, login: &Login, cluster_id: &str) -> anyhow::Resu
         });
         let Some((group, _)) = behind else { return Ok(committed) };
         ensure!(
-            began.elapsed() < COMMIT_PATIENCE,
+            began.elapsed() < COMMIT_TIMEOUT,
             "group {group} doesn't commit its entries: try again when 'hutong cluster status' \
              finds nothing wrong"
         );

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 
-use hutong_client::records::retry::Patience;
+use hutong_client::records::retry::RetryTimeout;
 use hutong_protocol::model::units::seconds;
 
 // The option `--retry-for`. This is no doc comment, because clap would show it instead of the
@@ -21,8 +21,8 @@ pub struct RetryArgs {
 
 impl RetryArgs {
     /// The retry policy that keeps trying for the time of `--retry-for`, or until `stop` is set.
-    pub fn patience(&self, stop: Arc<AtomicBool>) -> Patience {
+    pub fn retry_timeout(&self, stop: Arc<AtomicBool>) -> RetryTimeout {
         let limit = Duration::from_secs(self.retry_for);
-        Patience::new(limit, stop, super::complain).set_by("--retry-for")
+        RetryTimeout::new(limit, stop, super::complain).set_by("--retry-for")
     }
 }

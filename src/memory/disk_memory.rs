@@ -297,7 +297,8 @@ mod tests {
                 buffer.bytes_mut().fill(7);
                 buffer
             };
-            let is_all = |buffer: &DiskBuffer, byte| buffer.bytes().iter().all(|it| *it == byte);
+            let is_all =
+                |buffer: &DiskBuffer, byte| buffer.bytes().iter().all(|found| *found == byte);
             let kept = [filled(4096), filled(3 << 20)];
             for (looks, byte) in [(IDLE_LOOKS - 1, 7), (IDLE_LOOKS, 0)] {
                 drop(filled(8 << 20));

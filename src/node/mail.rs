@@ -32,7 +32,7 @@ use hutong_protocol::model::ids::{ConnectionId, RaftGroupId, SegmentId, ShardId}
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Wallclock;
-use hutong_protocol::security::check::Verdict;
+use hutong_protocol::security::check::LoginResult;
 
 /// The sender through which another thread reaches a shard.
 pub(crate) type Mailbox = channel::Sender<ShardMail>;
@@ -68,7 +68,7 @@ pub enum ShardMail {
     },
     LoginChecked {
         connection: ConnectionId,
-        verdict: Verdict,
+        verdict: LoginResult,
     },
     JobDone(Box<Report>),
     Bucket(Box<BucketEvent>),

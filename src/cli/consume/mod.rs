@@ -175,10 +175,10 @@ pub fn run(args: &ConsumeArgs) -> Result<()> {
     let cluster = args.connect.connect()?;
     let stop = Arc::default();
     stop_on_signal(Arc::clone(&stop))?;
-    let patience = args.retry.patience(stop);
+    let retry_timeout = args.retry.retry_timeout(stop);
     let outcome = match &args.queue {
-        Some(group) => queue::run(args, group, cluster, patience),
-        None => session::run(args, cluster, patience),
+        Some(group) => queue::run(args, group, cluster, retry_timeout),
+        None => session::run(args, cluster, retry_timeout),
     };
     match outcome {
         Err(error) if error.is::<Interrupted>() => Ok(()),

@@ -21,12 +21,12 @@ use crate::cli::output::StdoutClosed;
 use crate::cli::position::Position;
 use hutong_client::cluster::{Cluster, Key};
 use hutong_client::group::member::{Member, Offsets};
-use hutong_client::records::retry::{Interrupted, Patience, TICK};
+use hutong_client::records::retry::{Interrupted, RetryTimeout, TICK};
 
 struct Session<'a> {
     args: &'a ConsumeArgs,
     cluster: Cluster,
-    patience: Patience,
+    retry_timeout: RetryTimeout,
     topics: Topics<'a>,
     /// The offsets of `--from` and of `--until` when the command began. Partitions that were
     /// created later have no entry, since all their records come after both positions.
@@ -41,14 +41,14 @@ struct Session<'a> {
 }
 
 /// Reads and prints the topics. A member of a group then commits and leaves, even after an error.
-pub fn run(args: &ConsumeArgs, mut cluster: Cluster, patience: Patience) -> Result<()> {
-    let (topics, is_new) = Topics::wait_for(args, &mut cluster, &patience)?;
+pub fn run(args: &ConsumeArgs, mut cluster: Cluster, retry_timeout: RetryTimeout) -> Result<()> {
+    let (topics, is_new) = Topics::wait_for(args, &mut cluster, &retry_timeout)?;
     for leaders in topics.found.values() {
         args.partitions.iter().try_for_each(|partition| leaders.check_partition(*partition))?;
     }
     let (events, inbox) = sync_channel(0);
     let mut session = Session {
-        member: args.group.as_ref().map(|group| Member::new(group, patience.clone())),
+        member: args.group.as_ref().map(|group| Member::new(group, retry_timeout.clone())),
         progress: Arc::new(Progress::new(Printer::new(args)?)),
         starts: Offsets::new(),
         stops: Offsets::new(),
@@ -56,7 +56,7 @@ pub fn run(args: &ConsumeArgs, mut cluster: Cluster, patience: Patience) -> Resu
         readers: BTreeMap::new(),
         args,
         cluster,
-        patience,
+        retry_timeout,
         topics,
         events,
     };
@@ -97,7 +97,7 @@ impl Session<'_> {
             let (topic, _) = &own[0];
             let numbers = Vec::from_iter(own.iter().map(|(_, number)| *number));
             let find = || position.find(&mut self.cluster, topic, &numbers, committed_only);
-            let found = self.patience.retry(find)?.into_iter();
+            let found = self.retry_timeout.retry(find)?.into_iter();
             all.extend(found.map(|(number, offset)| ((topic.clone(), number), offset)));
         }
         Ok(all)
@@ -147,7 +147,7 @@ impl Session<'_> {
 
     fn follow(&mut self, inbox: &Receiver<Event>) -> Result<()> {
         while !self.progress.has_enough() {
-            self.patience.check_stop()?;
+            self.retry_timeout.check_stop()?;
             check_reader()?;
             self.begin_replaced()?;
             self.take_partitions()?;
@@ -159,9 +159,9 @@ impl Session<'_> {
                 retriable_error = self.take_event(event)?.or(retriable_error);
             }
             match retriable_error {
-                Some(error) => self.patience.bear(error)?,
+                Some(error) => self.retry_timeout.on_failure(error)?,
                 None if self.progress.cursors().values().any(|cursor| cursor.is_failing) => {}
-                None => self.patience.reset(),
+                None => self.retry_timeout.reset(),
             }
         }
         Ok(())
@@ -299,7 +299,7 @@ impl Session<'_> {
     fn move_inside(&mut self, partitions: &[Key]) -> Result<()> {
         // The topic may have been created again: some brokers report topic ids, but serve fetches
         // by name.
-        self.patience.clone().retry(|| self.refresh())?;
+        self.retry_timeout.clone().retry(|| self.refresh())?;
         let offsets = self.progress.offsets();
         let firsts = self.find(Position::BEGINNING, partitions, false)?;
         let ends = self.find(Position::END, partitions, false)?;

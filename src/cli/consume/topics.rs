@@ -13,7 +13,7 @@ use crate::cli::{complain, nearest};
 use hutong_client::cluster::Cluster;
 use hutong_client::command_line::UsageError;
 use hutong_client::records::leaders::{Leaders, REFRESH, TopicIds};
-use hutong_client::records::retry::Patience;
+use hutong_client::records::retry::RetryTimeout;
 use hutong_protocol::kafka::error_code::ErrorCode;
 
 /// How often topics that don't exist yet are asked for.
@@ -33,11 +33,11 @@ impl<'a> Topics<'a> {
     pub fn wait_for(
         args: &'a ConsumeArgs,
         cluster: &mut Cluster,
-        patience: &Patience,
+        retry_timeout: &RetryTimeout,
     ) -> Result<(Topics<'a>, bool)> {
         let (names, patterns) = (&args.topics[..], patterns(args)?);
         let mut topics = Topics { found: BTreeMap::new(), names, patterns, asked: Instant::now() };
-        patience.retry(|| topics.refresh(cluster))?;
+        retry_timeout.retry(|| topics.refresh(cluster))?;
         let is_missing = |name: &&String| topics.found.keys().all(|found| found.as_str() != *name);
         let missing = match args.regex {
             true => topics.found.is_empty().then(|| ("no topic matches".to_owned(), String::new())),
@@ -54,8 +54,8 @@ impl<'a> Topics<'a> {
         let has_waited = topics.found.is_empty();
         while topics.found.is_empty() {
             std::thread::sleep(PAUSE);
-            patience.check_stop()?;
-            patience.retry(|| topics.refresh(cluster))?;
+            retry_timeout.check_stop()?;
+            retry_timeout.retry(|| topics.refresh(cluster))?;
         }
         Ok((topics, has_waited))
     }

@@ -27,7 +27,7 @@ use hutong_client::group::settings::settings;
 use hutong_client::produce::{Entry, Receipts, SendOptions, Sender};
 use hutong_client::queue::describe::{Queues, alter_starts, queues};
 use hutong_client::records::leaders::Leaders;
-use hutong_client::records::retry::Patience;
+use hutong_client::records::retry::RetryTimeout;
 use hutong_client::records::{FetchOptions, Fetched, Record, fetch};
 use hutong_client::topic::offsets::offsets;
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -97,7 +97,7 @@ struct Origin {
 struct Resender<'a> {
     args: &'a ResendArgs,
     cluster: &'a mut Cluster,
-    patience: Patience,
+    retry_timeout: RetryTimeout,
     /// The share group's queues, read when first needed. A queue is deleted with its topic, so a
     /// missing queue shows that the topic was created again.
     queues: Queues,
@@ -121,10 +121,10 @@ pub fn run(cluster: &mut Cluster, args: &ResendArgs) -> Result<()> {
     })?;
     let stop = Arc::default();
     stop_on_signal(Arc::clone(&stop))?;
-    let patience = args.retry.patience(stop);
+    let retry_timeout = args.retry.retry_timeout(stop);
     let queues = Queues::new();
     let mut resender =
-        Resender { args, cluster, patience, queues, next: 0, sent: 0, passed_over: 0 };
+        Resender { args, cluster, retry_timeout, queues, next: 0, sent: 0, passed_over: 0 };
     let outcome = resender.resend_all(&letters);
     let sent = plural(resender.sent, "dead letter");
     outcome.with_context(|| format!("stopped with {sent} of group {group} sent back"))?;
@@ -174,7 +174,7 @@ impl Resender<'_> {
         let reached = BTreeMap::from([(key.clone(), self.next)]);
         match self.args.only {
             Some(_) => Ok(()),
-            None => self.patience.retry(|| alter_starts(self.cluster, bookmark, &reached)),
+            None => self.retry_timeout.retry(|| alter_starts(self.cluster, bookmark, &reached)),
         }
     }
 
@@ -202,7 +202,7 @@ impl Resender<'_> {
     fn fetch(&mut self, topic: &str, partition: i32, offset: i64, bytes: i32) -> Result<Fetched> {
         let wait = Duration::from_millis(500);
         let options = FetchOptions { wait, bytes, committed_only: false, is_delayed: false };
-        self.patience.retry(|| {
+        self.retry_timeout.retry(|| {
             let leader = Leaders::ask(self.cluster, topic, false)?.of(partition)?;
             let mut all =
                 fetch(self.cluster.broker(leader)?, topic, &[(partition, offset)], options)?;
@@ -218,7 +218,8 @@ impl Resender<'_> {
     fn resend(&mut self, letters: &[Entry<Origin>]) -> Result<()> {
         let topic = &letters[0].origin.topic;
         // The topic is looked up first, because producing to a deleted topic would create it again.
-        let Some(leaders) = self.patience.retry(|| Leaders::find(self.cluster, topic, false))?
+        let Some(leaders) =
+            self.retry_timeout.retry(|| Leaders::find(self.cluster, topic, false))?
         else {
             let letters = plural(letters.len(), "letter");
             let topic = printable(topic);
@@ -228,7 +229,7 @@ impl Resender<'_> {
         let mut entries = Vec::new();
         let mut bytes = 0;
         for letter in letters {
-            self.patience.check_stop()?;
+            self.retry_timeout.check_stop()?;
             if let Err(error) = leaders.check_partition(letter.origin.partition) {
                 self.pass_over(
                     &letter.origin,
@@ -272,7 +273,7 @@ impl Resender<'_> {
     fn send(&mut self, entries: &mut &[Entry<Origin>], codec: u8) -> Result<()> {
         let all = *entries;
         let options = SendOptions { topic: &all[0].origin.topic, needed_partition: None, codec };
-        let mut sender = Sender::new(self.cluster, options, self.patience.clone(), Quiet)?;
+        let mut sender = Sender::new(self.cluster, options, self.retry_timeout.clone(), Quiet)?;
         let mut runs = all.chunk_by(|entry, next| entry.partition == next.partition);
         let outcome = runs.try_for_each(|run| sender.send(run.to_vec()));
         let (sent, rest) = all.split_at(sender.acknowledged());
@@ -323,7 +324,7 @@ impl Resender<'_> {
     fn may_be_another(&mut self, origin: &Origin, timestamp: i64) -> Result<bool> {
         if let Some((cluster, id)) = origin.source.as_deref().and_then(|ids| ids.rsplit_once('/')) {
             let names = std::slice::from_ref(&origin.topic);
-            let now = self.patience.retry(|| self.cluster.metadata(Some(names)))?;
+            let now = self.retry_timeout.retry(|| self.cluster.metadata(Some(names)))?;
             // Topic ids are only compared within one cluster. A mirror's copy of a topic has an id
             // of its own, so there the timestamps must decide.
             if now.cluster_id.as_deref() == Some(cluster) {
@@ -334,11 +335,11 @@ impl Resender<'_> {
             }
         }
         if self.queues.is_empty() {
-            self.queues = self.patience.retry(|| queues(self.cluster, &self.args.group))?;
+            self.queues = self.retry_timeout.retry(|| queues(self.cluster, &self.args.group))?;
         }
         let queue = self.queues.get(&(topic(&origin.topic), origin.partition));
         let mut find = |position: Position| {
-            self.patience
+            self.retry_timeout
                 .retry(|| position.find(self.cluster, &origin.topic, &[origin.partition], false))
         };
         Ok(match timestamp.saturating_sub(origin.died) {

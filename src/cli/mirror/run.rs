@@ -17,7 +17,7 @@ use hutong_client::connection::{ClientError, Endpoint};
 use hutong_client::mirror::run::{Mirror, Options};
 use hutong_client::mirror::settings::follow;
 use hutong_client::mirror::survey::{Pair, State};
-use hutong_client::records::retry::Patience;
+use hutong_client::records::retry::RetryTimeout;
 use hutong_protocol::model::units::size;
 
 /// The pause between two steps of the mirror.
@@ -112,12 +112,14 @@ pub fn run(connect: &dyn Fn() -> Result<Pair>, args: &RunArgs) -> Result<()> {
 /// Connects to both clusters, and retries for as long as one is unreachable. A wrong option or
 /// login ends the wait, and so does a malformed response, whose likely cause is a wrong port.
 fn wait_for_both(connect: &dyn Fn() -> Result<Pair>, choice: &Choice) -> Result<Pair> {
-    let (topics, pair) = Patience::new(Duration::MAX, Arc::default(), complain).retry(|| {
-        match connect().and_then(|mut pair| Ok((pair.survey(&|name| choice.has(name))?, pair))) {
-            Err(error) if error.is::<ClientError>() => Err(error),
-            other => Ok(other),
-        }
-    })??;
+    let (topics, pair) =
+        RetryTimeout::new(Duration::MAX, Arc::default(), complain).retry(|| {
+            match connect().and_then(|mut pair| Ok((pair.survey(&|name| choice.has(name))?, pair)))
+            {
+                Err(error) if error.is::<ClientError>() => Err(error),
+                other => Ok(other),
+            }
+        })??;
     for name in choice.unmatched(topics.iter().map(|topic| topic.name.as_str())) {
         complain(&format!("the source has no topic {name} yet; waiting for it"));
     }

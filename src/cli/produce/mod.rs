@@ -133,7 +133,7 @@ pub fn run(args: ProduceArgs) -> Result<()> {
     let failed = || format!("can't write to topic {topic}");
     let options =
         SendOptions { topic, needed_partition: args.partition, codec: args.compression as u8 };
-    let patience = args.retry.patience(Arc::default());
+    let retry_timeout = args.retry.retry_timeout(Arc::default());
     let printer = Printer { args: &args, print_offsets: args.print_offsets };
     let mut cluster = args.connect.connect()?;
     for_queues::check_topic(&args, &mut cluster).with_context(failed)?;
@@ -142,7 +142,8 @@ pub fn run(args: ProduceArgs) -> Result<()> {
     if let Some(question) = question.filter(|question| !question.is_empty()) {
         complain(&format!("topic {topic} doesn't exist yet{question}"));
     }
-    let mut sender = Sender::new(&mut cluster, options, patience, printer).with_context(failed)?;
+    let mut sender =
+        Sender::new(&mut cluster, options, retry_timeout, printer).with_context(failed)?;
     if std::io::stdin().is_terminal() && args.files.iter().any(|file| input::is_stdin(file)) {
         complain(&format!("type the records for topic {topic}; Ctrl-D ends"));
     }

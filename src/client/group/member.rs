@@ -23,7 +23,7 @@ use crate::connection::{check, code_of};
 use crate::group::coordinator::{Subject, fetch_offsets, group_id};
 use crate::group::member_data::{Subscription, assigned, assignment_bytes, subscription_bytes};
 use crate::records::leaders::{REFRESH, TopicIds, id_of};
-use crate::records::retry::{Patience, TICK};
+use crate::records::retry::{RetryTimeout, TICK};
 use hutong_protocol::kafka::error_code::ErrorCode;
 
 const PROTOCOL_TYPE: &str = "consumer";
@@ -64,7 +64,7 @@ pub struct Member<'a> {
     /// topic that was created again under the same name.
     pub topic_ids: TopicIds,
     must_join: bool,
-    patience: Patience,
+    retry_timeout: RetryTimeout,
     coordinator: Option<i32>,
     id: StrBytes,
     generation: i32,
@@ -78,14 +78,14 @@ pub struct Member<'a> {
 
 impl<'a> Member<'a> {
     /// A member that hasn't joined yet.
-    pub fn new(group: &'a str, patience: Patience) -> Member<'a> {
+    pub fn new(group: &'a str, retry_timeout: RetryTimeout) -> Member<'a> {
         Member {
             group,
             topics: Vec::new(),
             subscribed: Vec::new(),
             topic_ids: TopicIds::new(),
             must_join: false,
-            patience,
+            retry_timeout,
             coordinator: None,
             id: StrBytes::default(),
             generation: -1,
@@ -128,7 +128,7 @@ impl<'a> Member<'a> {
                 return Ok(Assigned::new());
             }
             if let Err(error) = self.commit_last(cluster, &release()) {
-                self.patience.warn(&format!("{error:#}"));
+                self.retry_timeout.warn(&format!("{error:#}"));
             }
             self.joined = None;
         }
@@ -247,7 +247,7 @@ impl<'a> Member<'a> {
                 && self.topic_ids.get(&name).is_some_and(|own| *own != id)
             {
                 let topic = name.as_str();
-                self.patience
+                self.retry_timeout
                     .warn(&format!("topic {topic} was made anew, so no old offset is committed"));
                 replaced.push(name);
             }
@@ -294,11 +294,11 @@ impl<'a> Member<'a> {
                     .collect());
             }
             if !std::mem::replace(&mut has_waited, true) {
-                self.patience
+                self.retry_timeout
                     .warn(&format!("an open transaction has offsets of group {group}; waiting"));
             }
             std::thread::sleep(UNSTABLE_PAUSE);
-            self.patience.check_stop()?;
+            self.retry_timeout.check_stop()?;
             self.send_heartbeat(cluster)?;
         }
     }
@@ -356,7 +356,7 @@ impl<'a> Member<'a> {
 
     /// Tries until it works, and looks for the coordinator again after each failure.
     fn retry<T>(&mut self, mut attempt: impl FnMut(&mut Self) -> Result<T>) -> Result<T> {
-        self.patience.clone().retry(|| attempt(self).inspect_err(|_| self.coordinator = None))
+        self.retry_timeout.clone().retry(|| attempt(self).inspect_err(|_| self.coordinator = None))
     }
 
     fn coordinator(&mut self, cluster: &mut Cluster) -> Result<i32> {
@@ -383,7 +383,7 @@ impl<'a> Member<'a> {
         loop {
             match answer.recv_timeout(TICK) {
                 Ok(answer) => return Ok(answer?),
-                Err(RecvTimeoutError::Timeout) => self.patience.check_stop()?,
+                Err(RecvTimeoutError::Timeout) => self.retry_timeout.check_stop()?,
                 Err(RecvTimeoutError::Disconnected) => bail!("the coordinator's answer was lost"),
             }
         }

@@ -14,7 +14,7 @@ use crate::cluster::{Cluster, topic};
 use crate::connection::{check, error_name};
 use crate::records::leaders::Leaders;
 use crate::records::now_ms;
-use crate::records::retry::{Patience, is_final};
+use crate::records::retry::{RetryTimeout, is_final};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::partitioner::partition_of_key;
 use hutong_protocol::kafka::record_batch::{BATCH_HEADER_BYTES, Producer};
@@ -56,7 +56,7 @@ pub struct Sender<'a, R: Receipts> {
     options: SendOptions<'a>,
     receipts: R,
     pub cluster: &'a mut Cluster,
-    patience: Patience,
+    retry_timeout: RetryTimeout,
     leaders: Leaders,
     producer: Producer,
     backlogs: BTreeMap<i32, Backlog<R::Origin>>,
@@ -72,17 +72,17 @@ impl<'a, R: Receipts> Sender<'a, R> {
     pub fn new(
         cluster: &'a mut Cluster,
         options: SendOptions<'a>,
-        patience: Patience,
+        retry_timeout: RetryTimeout,
         receipts: R,
     ) -> Result<Self> {
-        let leaders = find_or_create(cluster, options.topic, &patience)?;
+        let leaders = find_or_create(cluster, options.topic, &retry_timeout)?;
         options.needed_partition.map_or(Ok(()), |partition| leaders.check_partition(partition))?;
-        let producer = patience.retry(|| new_producer(cluster, &patience))?;
+        let producer = retry_timeout.retry(|| new_producer(cluster, &retry_timeout))?;
         Ok(Sender {
             options,
             receipts,
             cluster,
-            patience,
+            retry_timeout,
             leaders,
             producer,
             backlogs: BTreeMap::new(),
@@ -105,9 +105,9 @@ impl<'a, R: Receipts> Sender<'a, R> {
         let placed = entries.into_iter().try_for_each(|entry| self.place(entry));
         while self.backlogs.values().any(|backlog| backlog.first().is_some()) {
             match self.send_round() {
-                Ok(()) => self.patience.reset(),
+                Ok(()) => self.retry_timeout.reset(),
                 Err(error) => {
-                    self.patience.bear(error)?;
+                    self.retry_timeout.on_failure(error)?;
                     self.refresh()?;
                 }
             }
@@ -122,7 +122,7 @@ impl<'a, R: Receipts> Sender<'a, R> {
                     self.leaders = leaders;
                     return Ok(());
                 }
-                Err(error) => self.patience.bear(error)?,
+                Err(error) => self.retry_timeout.on_failure(error)?,
             }
         }
     }
@@ -190,7 +190,7 @@ impl<'a, R: Receipts> Sender<'a, R> {
             }
             // The broker has forgotten this producer, as it does after a long silence.
             ErrorCode::UNKNOWN_PRODUCER_ID | ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER => {
-                backlog.restart(new_producer(self.cluster, &self.patience)?);
+                backlog.restart(new_producer(self.cluster, &self.retry_timeout)?);
                 bail!("partition {} answers {}", answer.index, error_name(code.0))
             }
             // Halving the batch again and again finds a size that the topic accepts, or else the
@@ -222,9 +222,13 @@ fn blame(place: String, topic: &str, bytes: usize, code: ErrorCode) -> String {
     format!("{place} needs 'hutong topic alter {topic} --config max.message.bytes={bytes}'")
 }
 
-fn find_or_create(cluster: &mut Cluster, topic: &str, patience: &Patience) -> Result<Leaders> {
+fn find_or_create(
+    cluster: &mut Cluster,
+    topic: &str,
+    retry_timeout: &RetryTimeout,
+) -> Result<Leaders> {
     for _ in 0..CREATION_TRIES {
-        if let Some(leaders) = patience.retry(|| Leaders::find(cluster, topic, true))? {
+        if let Some(leaders) = retry_timeout.retry(|| Leaders::find(cluster, topic, true))? {
             return Ok(leaders);
         }
         std::thread::sleep(CREATION_PAUSE);
@@ -232,14 +236,14 @@ fn find_or_create(cluster: &mut Cluster, topic: &str, patience: &Patience) -> Re
     bail!("it doesn't exist, and the cluster hasn't made it: run 'hutong topic create {topic}'")
 }
 
-fn new_producer(cluster: &mut Cluster, patience: &Patience) -> Result<Producer> {
+fn new_producer(cluster: &mut Cluster, retry_timeout: &RetryTimeout) -> Result<Producer> {
     // The metadata request switches to another broker if the last one has failed.
     cluster.metadata(Some(&[]))?;
     let request = InitProducerIdRequest::default().with_transactional_id(None);
     let answer = cluster.any().send(&request)?;
     // Before Kafka 2.8, the right to write to a topic wasn't enough for an id.
     if ErrorCode(answer.error_code) == ErrorCode::CLUSTER_AUTHORIZATION_FAILED {
-        patience.warn("this user gets no producer id, so a retry may write a record twice");
+        retry_timeout.warn("this user gets no producer id, so a retry may write a record twice");
         return Ok(Producer::NONE);
     }
     check(answer.error_code, None).context("can't get a producer id")?;

@@ -27,7 +27,7 @@ pub struct Interrupted;
 /// A timeout for retries: measures how long requests have been failing, pauses between attempts,
 /// and gives up at a limit.
 #[derive(Clone, Debug)]
-pub struct Patience {
+pub struct RetryTimeout {
     limit: Duration,
     /// The name of the command-line option that sets the timeout, for the error message.
     option: Option<&'static str>,
@@ -37,16 +37,16 @@ pub struct Patience {
     warn: fn(&str),
 }
 
-impl Patience {
+impl RetryTimeout {
     /// Creates a timeout of `limit`. Waiting ends early once `stop` is set. `warn` is called with a
     /// warning if the failures last.
-    pub fn new(limit: Duration, stop: Arc<AtomicBool>, warn: fn(&str)) -> Patience {
-        Patience { limit, option: None, failing_since: None, has_warned: false, stop, warn }
+    pub fn new(limit: Duration, stop: Arc<AtomicBool>, warn: fn(&str)) -> RetryTimeout {
+        RetryTimeout { limit, option: None, failing_since: None, has_warned: false, stop, warn }
     }
 
     /// Names the command-line option that sets the timeout, so that the final error can mention it.
-    pub fn set_by(self, option: &'static str) -> Patience {
-        Patience { option: Some(option), ..self }
+    pub fn set_by(self, option: &'static str) -> RetryTimeout {
+        RetryTimeout { option: Some(option), ..self }
     }
 
     /// Prints a warning about a failure that doesn't end the command.
@@ -66,7 +66,7 @@ impl Patience {
     }
 
     /// Pauses before the next try. Returns the error if it is final or has lasted too long.
-    pub fn bear(&mut self, error: Error) -> Result<()> {
+    pub fn on_failure(&mut self, error: Error) -> Result<()> {
         if is_final(&error) {
             return Err(error);
         }
@@ -88,12 +88,12 @@ impl Patience {
     /// Calls `attempt` until it succeeds or the timeout passes. The timeout starts anew for each
     /// call of this method.
     pub fn retry<T>(&self, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
-        let mut patience = self.clone();
-        patience.reset();
+        let mut retry_timeout = self.clone();
+        retry_timeout.reset();
         loop {
             match attempt() {
                 Ok(done) => return Ok(done),
-                Err(error) => patience.bear(error)?,
+                Err(error) => retry_timeout.on_failure(error)?,
             }
         }
     }

@@ -17,7 +17,7 @@ use crate::config::ConfigError;
 use crate::config::security::{KeySource, Oauth};
 use hutong_protocol::model::text;
 use hutong_protocol::model::time::Wallclock;
-use hutong_protocol::security::check::Verdict;
+use hutong_protocol::security::check::LoginResult;
 use hutong_protocol::security::secret::Secret;
 use hutong_protocol::security::token::{KeySet, TokenRules, UnknownKey};
 use hutong_tls::{https, secret_file};
@@ -100,7 +100,7 @@ impl Keys {
             Ok(verdict) => asker.answer(verdict),
             Err(UnknownKey) if self.shared.has_waiting.swap(true, Ordering::SeqCst) => {
                 let why = "the token's key is unknown, and the keys are being read again";
-                asker.answer(Verdict::Unavailable(why.into()));
+                asker.answer(LoginResult::Unavailable(why.into()));
             }
             Err(UnknownKey) => {
                 // Sending can't fail, since the thread runs as long as there is a sender.
@@ -125,7 +125,7 @@ impl Shared {
         self.set.lock().expect("a panic ends the process")
     }
 
-    fn check(&self, token: &Secret, now: Wallclock) -> Result<Verdict, UnknownKey> {
+    fn check(&self, token: &Secret, now: Wallclock) -> Result<LoginResult, UnknownKey> {
         self.set().check(&self.rules, token, now)
     }
 }
@@ -193,8 +193,10 @@ impl Reader {
 
     fn answer(&self, Waiting { asker, token, now }: Waiting) {
         let verdict = self.shared.check(&token, now).unwrap_or_else(|UnknownKey| match self.last {
-            Some(_) => Verdict::Refused("the token names no key of the identity provider".into()),
-            None => Verdict::Unavailable("the identity provider's keys can't be read".into()),
+            Some(_) => {
+                LoginResult::Refused("the token names no key of the identity provider".into())
+            }
+            None => LoginResult::Unavailable("the identity provider's keys can't be read".into()),
         });
         self.shared.has_waiting.store(false, Ordering::SeqCst);
         asker.answer(verdict);

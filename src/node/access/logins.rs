@@ -7,7 +7,7 @@ use super::keys::Keys;
 use crate::mail::{Mailbox, ShardMail};
 use crate::os::host;
 use hutong_protocol::model::ids::ConnectionId;
-use hutong_protocol::security::check::{LoginCheck, Verdict, check_password};
+use hutong_protocol::security::check::{LoginCheck, LoginResult, check_password};
 
 /// The connection that waits for a verdict, and the mailbox of its shard.
 pub(super) struct Asker {
@@ -16,7 +16,7 @@ pub(super) struct Asker {
 }
 
 impl Asker {
-    pub fn answer(self, verdict: Verdict) {
+    pub fn answer(self, verdict: LoginResult) {
         // A shard that no longer receives messages has stopped.
         let checked = ShardMail::LoginChecked { connection: self.connection, verdict };
         let _ = self.mailbox.unbounded_send(checked);
@@ -48,7 +48,9 @@ impl Logins {
                     }
                     (LoginCheck::Token { token, now }, Some(keys)) => keys.check(asker, token, now),
                     (LoginCheck::Token { .. }, None) => {
-                        asker.answer(Verdict::Refused("this node has no keys for tokens".into()));
+                        asker.answer(LoginResult::Refused(
+                            "this node has no keys for tokens".into(),
+                        ));
                     }
                 }
             }

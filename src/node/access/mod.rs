@@ -23,7 +23,7 @@ use hutong_core::shard::Shard;
 use hutong_core::shard::boundary::access::{AccessConfig, FirstUser, ListenerAccess};
 use hutong_protocol::model::ids::{ConnectionId, ListenerId};
 use hutong_protocol::security::audit::AuditEvent;
-use hutong_protocol::security::check::{LoginCheck, Verdict};
+use hutong_protocol::security::check::{LoginCheck, LoginResult};
 use hutong_protocol::security::names::Mechanism;
 use hutong_protocol::security::scram::{Credential, Hash, ITERATIONS_DEFAULT, SALT_BYTES};
 use hutong_protocol::security::secret::Secret;
@@ -121,7 +121,7 @@ impl AccessHelpers {
         let asker = Asker { connection, mailbox };
         match &self.logins {
             Some(logins) => logins.check(asker, check),
-            None => asker.answer(Verdict::Refused("no listener has this mechanism".into())),
+            None => asker.answer(LoginResult::Refused("no listener has this mechanism".into())),
         }
     }
 

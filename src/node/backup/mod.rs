@@ -61,7 +61,7 @@ use dense_copy::DenseCopy;
 use hutong_core::journal::source::GroupFiles;
 use hutong_core::shard::NodeAddress;
 use hutong_core::shard::log::checkpoint::{self, Checkpoint};
-pub use hutong_core::shard::peers::cut::{COMMIT_PATIENCE, COMMIT_PAUSE};
+pub use hutong_core::shard::peers::cut::{COMMIT_PAUSE, COMMIT_TIMEOUT};
 use hutong_core::shard::start::last_node::{Alone, LastNode};
 use hutong_core::shard::start::progress::Progress;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};

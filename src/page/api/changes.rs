@@ -12,7 +12,7 @@ use super::{Form, Handler, Problem, Result, Visitor, table, unknown};
 use hutong_client::group::coordinator::Committed;
 use hutong_client::group::reset::{Reset, Target};
 use hutong_client::produce::{Entry, Receipts, SendOptions, Sender};
-use hutong_client::records::retry::Patience;
+use hutong_client::records::retry::RetryTimeout;
 use hutong_client::topic::change::{self, NewTopic};
 use hutong_client::transaction::abort;
 use hutong_protocol::model::units;
@@ -136,10 +136,10 @@ fn send_record(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         ..Entry::default()
     };
     let options = SendOptions { topic: form.text("topic"), needed_partition: None, codec: 0 };
-    let patience = Patience::new(SEND_TIMEOUT, Arc::default(), |_| ());
+    let retry_timeout = RetryTimeout::new(SEND_TIMEOUT, Arc::default(), |_| ());
     let mut answer = Value::Null;
     let receipts = SentRecord { answer: &mut answer };
-    Sender::new(&mut visitor.cluster, options, patience, receipts)?.send(vec![entry])?;
+    Sender::new(&mut visitor.cluster, options, retry_timeout, receipts)?.send(vec![entry])?;
     Ok(answer)
 }
 

@@ -15,7 +15,7 @@ pub enum LoginCheck {
 
 /// The result of a [`LoginCheck`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum LoginResult {
     /// The password is right.
     Password,
     /// The token is valid for this user, and is refused from `expires` on.
@@ -27,11 +27,11 @@ pub enum Verdict {
 }
 
 /// Checks a password. That takes some milliseconds, on purpose.
-pub fn check_password(password: &Secret, credential: &Credential) -> Verdict {
+pub fn check_password(password: &Secret, credential: &Credential) -> LoginResult {
     let Credential { hash, iterations, salt, stored_key, .. } = credential;
     let given = Credential::from_password(*hash, password, salt.clone(), *iterations);
     match given.stored_key == *stored_key {
-        true => Verdict::Password,
-        false => Verdict::Refused("the password is wrong".into()),
+        true => LoginResult::Password,
+        false => LoginResult::Refused("the password is wrong".into()),
     }
 }

@@ -9,7 +9,7 @@ use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use jsonwebtoken::{Algorithm, DecodingKey, Validation};
 use serde_json::Value;
 
-use super::check::Verdict;
+use super::check::LoginResult;
 use super::names::is_user_name;
 use super::secret::Secret;
 use crate::model::time::Wallclock;
@@ -80,8 +80,8 @@ impl KeySet {
         rules: &TokenRules,
         token: &Secret,
         now: Wallclock,
-    ) -> Result<Verdict, UnknownKey> {
-        let refused = |why: &str| Ok(Verdict::Refused(why.into()));
+    ) -> Result<LoginResult, UnknownKey> {
+        let refused = |why: &str| Ok(LoginResult::Refused(why.into()));
         // The library's errors aren't passed on, since they may quote the token.
         let Ok(header) = jsonwebtoken::decode_header(token.expose()) else {
             return refused("the token is no JWT that is signed with a known algorithm");
@@ -99,7 +99,7 @@ impl KeySet {
         signature_only.validate_exp = false;
         signature_only.validate_aud = false;
         match jsonwebtoken::decode::<Value>(token.expose(), &key.public, &signature_only) {
-            Ok(signed) => Ok(rules.check(&signed.claims, now).unwrap_or_else(Verdict::Refused)),
+            Ok(signed) => Ok(rules.check(&signed.claims, now).unwrap_or_else(LoginResult::Refused)),
             Err(_) => refused("the token's signature or form is wrong"),
         }
     }
@@ -140,7 +140,7 @@ impl Key {
 }
 
 impl TokenRules {
-    fn check(&self, claims: &Value, now: Wallclock) -> Result<Verdict, String> {
+    fn check(&self, claims: &Value, now: Wallclock) -> Result<LoginResult, String> {
         if claims["iss"] != self.issuer {
             let (found, issuer) = (quoted(&claims["iss"]), &self.issuer);
             return Err(format!("the token's issuer is {found}, and not {issuer:?}"));
@@ -168,7 +168,7 @@ impl TokenRules {
             return Err("the token isn't valid yet".into());
         }
         match claims[&self.user_claim].as_str().filter(|user| is_user_name(user)) {
-            Some(user) => Ok(Verdict::Token { user: user.into(), expires }),
+            Some(user) => Ok(LoginResult::Token { user: user.into(), expires }),
             None => Err(format!("the token has no user's name in its claim {}", self.user_claim)),
         }
     }

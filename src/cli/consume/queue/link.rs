@@ -58,11 +58,11 @@ struct Report {
 
 impl Report {
     fn partition(&self) -> Option<i32> {
-        self.acknowledgements.first().map(|&(partition, ..)| partition)
+        self.acknowledgements.first().map(|range| range.partition)
     }
 
     fn verdicts(&self) -> impl Iterator<Item = Verdict> {
-        self.acknowledgements.iter().map(|&(.., verdict)| verdict)
+        self.acknowledgements.iter().map(|range| range.verdict)
     }
 }
 

@@ -44,7 +44,7 @@ use hutong_client::cluster::Cluster;
 use hutong_client::connection::ClientError;
 use hutong_client::queue::describe::{queues, sum};
 use hutong_client::queue::member::Member;
-use hutong_client::records::retry::{Interrupted, Patience, TICK, is_final};
+use hutong_client::records::retry::{Interrupted, RetryTimeout, TICK, is_final};
 use link::Link;
 use policy::Policy;
 use runner::Runner;
@@ -62,7 +62,7 @@ struct Worker<'a> {
     args: &'a ConsumeArgs,
     board: &'a Board,
     cluster: Cluster,
-    patience: Patience,
+    retry_timeout: RetryTimeout,
     member: Member<'a>,
     /// How many rounds of fetches had been empty when the worker last checked whether it is
     /// finished.
@@ -77,11 +77,11 @@ pub fn run(
     args: &ConsumeArgs,
     group: &str,
     mut cluster: Cluster,
-    patience: Patience,
+    retry_timeout: RetryTimeout,
 ) -> Result<()> {
-    let (mut topics, _) = Topics::wait_for(args, &mut cluster, &patience)?;
+    let (mut topics, _) = Topics::wait_for(args, &mut cluster, &retry_timeout)?;
     let (_, leaders) = topics.found.pop_first().expect("it has waited for one");
-    let begun = patience.retry(|| start::begin(args, group, &mut cluster, &leaders));
+    let begun = retry_timeout.retry(|| start::begin(args, group, &mut cluster, &leaders));
     let is_placed = begun.map_err(|error| match error.downcast_ref() {
         Some(ClientError::Unsupported { .. }) => error.context(
             "queues need level 3 of a Hutong cluster ('hutong cluster upgrade'), or Kafka 4.2",
@@ -91,7 +91,7 @@ pub fn run(
     let board = &Board::new(args);
     let name = &args.topics[0];
     if args.runs_jobs() {
-        let policy = patience.retry(|| Policy::ask(&mut cluster, group, name))?;
+        let policy = retry_timeout.retry(|| Policy::ask(&mut cluster, group, name))?;
         if let Some(warning) = policy.warning(group) {
             complain(&warning);
         }
@@ -99,23 +99,23 @@ pub fn run(
     }
     let runner = &Runner::new(args, board)?;
     if let Some(post) = &runner.post {
-        post.wait_for_port(&patience)?;
+        post.wait_for_port(&retry_timeout)?;
     }
     let from_start = args.from == Position::BEGINNING
-        && patience.retry(|| start::is_unread(&mut cluster, group, name))?;
+        && retry_timeout.retry(|| start::is_unread(&mut cluster, group, name))?;
     board.lock().from_start = from_start;
-    if !is_placed && patience.retry(|| start::would_skip(args, &mut cluster, &leaders))? {
-        start::check(args, group, &mut cluster, &patience)?;
+    if !is_placed && retry_timeout.retry(|| start::would_skip(args, &mut cluster, &leaders))? {
+        start::check(args, group, &mut cluster, &retry_timeout)?;
     }
     let member = Member::new(group, name)?;
-    let routing_client = patience.retry(|| cluster.another())?;
+    let routing_client = retry_timeout.retry(|| cluster.another())?;
     let id = &member.id.clone();
     let slots = args.runs_jobs().then_some(args.jobs);
     let mut worker = Worker {
         args,
         board,
         cluster,
-        patience,
+        retry_timeout,
         member,
         empty_rounds: 0,
         dying_rounds: 0,
@@ -160,7 +160,7 @@ impl Worker<'_> {
     fn work(&mut self, runner: &Runner<'_>) -> Result<()> {
         let mut records_left = self.board.lock().records_left;
         loop {
-            self.patience.check_stop()?;
+            self.retry_timeout.check_stop()?;
             runner.check_guard()?;
             if !self.args.runs_jobs() {
                 check_reader()?;
@@ -182,9 +182,11 @@ impl Worker<'_> {
             drop(state);
             tell_refusal(refusal);
             match retriable_error {
-                Some(error) if !is_busy || is_final(&error) => self.patience.bear(error)?,
+                Some(error) if !is_busy || is_final(&error) => {
+                    self.retry_timeout.on_failure(error)?
+                }
                 None if is_failing && !is_busy => {}
-                _ => self.patience.reset(),
+                _ => self.retry_timeout.reset(),
             }
             thread::sleep(TICK);
         }
@@ -224,7 +226,7 @@ impl Worker<'_> {
     fn drain(&mut self) {
         self.board.lock().is_stopping = true;
         let running = self.board.lock().running().count();
-        if running > 0 && self.args.runs_jobs() && self.patience.check_stop().is_err() {
+        if running > 0 && self.args.runs_jobs() && self.retry_timeout.check_stop().is_err() {
             complain(&format!("finishing {}; a second signal ends all", plural(running, "job")));
         }
         let mut busy_at = Instant::now();

@@ -10,7 +10,7 @@ use hutong_client::connection::code_of;
 use hutong_client::group::settings::settings;
 use hutong_client::queue::describe::{alter_starts, queues};
 use hutong_client::records::leaders::Leaders;
-use hutong_client::records::retry::Patience;
+use hutong_client::records::retry::RetryTimeout;
 use hutong_protocol::kafka::admin_fields::UP_TO_DATE_TAG;
 use hutong_protocol::kafka::error_code::ErrorCode;
 
@@ -72,13 +72,15 @@ pub fn check(
     args: &ConsumeArgs,
     group: &str,
     cluster: &mut Cluster,
-    patience: &Patience,
+    retry_timeout: &RetryTimeout,
 ) -> Result<()> {
-    let all = patience.retry(|| queues(cluster, group))?;
+    let all = retry_timeout.retry(|| queues(cluster, group))?;
     let why = if all.keys().any(|(name, _)| name.as_str() != args.topics[0]) {
         "the group's members read other topics, so it can't begin this one at --from: stop them \
          once"
-    } else if args.from == Position::BEGINNING && patience.retry(|| knows_from_start(cluster))? {
+    } else if args.from == Position::BEGINNING
+        && retry_timeout.retry(|| knows_from_start(cluster))?
+    {
         return Ok(());
     } else {
         "the group has members, so it can't begin this topic at --from: stop them once (a killed \

@@ -11,7 +11,7 @@ use hutong_protocol::limits::{CONSUMER_GROUP_BYTES_MAX, GIVEN_MEMBER_IDS_MAX};
 
 /// The longest that a new member waits in a rebalance. It doesn't know its id yet and sends no
 /// heartbeats, so it may be dead, or may have joined again as another member.
-const NEWCOMER_PATIENCE: Duration = Duration::from_secs(300);
+const NEWCOMER_TIMEOUT: Duration = Duration::from_secs(300);
 
 impl Classic<'_> {
     /// A member joins. It is answered when the rebalance is complete, or at once.
@@ -131,7 +131,7 @@ impl Classic<'_> {
     }
 
     fn add_member(&mut self, context: Context<'_>, id: &Rc<str>, member_id: String, join: Join) {
-        let patience = context.now.time + NEWCOMER_PATIENCE;
+        let deadline = context.now.time + NEWCOMER_TIMEOUT;
         let group = self.at(id);
         if group.members().is_empty() {
             group.protocol_type = join.protocol_type;
@@ -148,11 +148,11 @@ impl Classic<'_> {
             protocols: join.protocols,
             joining: Some(join.caller),
             is_new: true,
-            deadline: Some(patience),
+            deadline: Some(deadline),
             ..Member::default()
         };
         group.insert(member_id, member);
-        self.groups.wake_at(id, patience);
+        self.groups.wake_at(id, deadline);
         self.prepare_rebalance(context, id);
     }
 

@@ -24,17 +24,17 @@ impl Classic<'_> {
     fn begin_rebalance(&mut self, context: Context<'_>, id: &Rc<str>) {
         let delay = context.settings.initial_rebalance_delay;
         let group = self.at(id);
-        let patience = group.rebalance_timeout();
+        let timeout = group.rebalance_timeout();
         group.unsynced.clear();
         group.sync_deadline = None;
         group.storing = false;
         let wait = if group.state == State::Empty && !delay.is_zero() {
             // More members are likely to join soon, and one rebalance for all of them is cheaper.
-            group.first_wait_left = Some(patience.saturating_sub(delay));
+            group.first_wait_left = Some(timeout.saturating_sub(delay));
             group.newcomers = false;
             delay
         } else {
-            patience
+            timeout
         };
         let until = context.now.time + wait;
         group.join_deadline = Some(until);

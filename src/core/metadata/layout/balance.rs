@@ -73,9 +73,9 @@ impl Layout {
     /// of them is news. The first facts are recorded for all nodes at once.
     ///
     /// Groups move in two cases, in which they were placed without these facts. A cluster that
-    /// `is_formed_so`, at `FeatureLevel::SHARDS_IN_LAYOUT` or later, is balanced with its first facts. And an added
-    /// node gets another share if racks count, or if it has another number than was assumed. An
-    /// older cluster, or one whose node has restarted with other facts, stays as it is until it is
+    /// `is_formed_so`, at level 3 or later, is balanced with its first facts. And an added node
+    /// gets another share if racks count, or if it has another number than was assumed. An older
+    /// cluster, or one whose node has restarted with other facts, stays as it is until it is
     /// balanced.
     pub fn with_facts<'a>(
         &self,

@@ -14,7 +14,7 @@ use hutong_protocol::model::ids::{
 };
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::release::FeatureLevel;
-use hutong_protocol::security::check::Verdict;
+use hutong_protocol::security::check::LoginResult;
 use hutong_protocol::security::names::TlsPeer;
 
 /// An event that the driver gives to a shard.
@@ -29,7 +29,7 @@ pub enum Input {
     /// or isn't valid. The runtime logs that, and closes the connection.
     CertificateRefused { connection: ConnectionId, why: String },
     /// `Output::CheckLogin` is done. The connection may be closed by now.
-    LoginChecked { connection: ConnectionId, verdict: Verdict },
+    LoginChecked { connection: ConnectionId, verdict: LoginResult },
     /// One or more complete Kafka frames from a connection, each with its length in front, in the
     /// order in which they arrived. The runtime has checked each length against `FRAME_BYTES_MAX`.
     Frames { connection: ConnectionId, frames: Bytes },

@@ -43,13 +43,13 @@ fn one_login_waits_for_new_keys_and_old_keys_outlive_a_failure() {
     assert_eq!(publish(json!({ "keys": [old.public] })), Some(alice()));
 
     assert_eq!(log_in(&new), None);
-    assert!(matches!(log_in(&new), Some(Verdict::Unavailable(_))), "only one login waits");
+    assert!(matches!(log_in(&new), Some(LoginResult::Unavailable(_))), "only one login waits");
     assert_eq!(log_in(&old), Some(alice()), "a known key doesn't wait");
-    assert!(matches!(publish(json!("an error page")), Some(Verdict::Unavailable(_))));
+    assert!(matches!(publish(json!("an error page")), Some(LoginResult::Unavailable(_))));
     assert_eq!((log_in(&old), keys.failures()), (Some(alice()), 1));
 
     assert_eq!(log_in(&new), None);
-    assert!(matches!(publish(json!({ "keys": [] })), Some(Verdict::Refused(_))));
+    assert!(matches!(publish(json!({ "keys": [] })), Some(LoginResult::Refused(_))));
     assert_eq!(log_in(&old), None, "the last key can be withdrawn");
 
     let start = || Keys::start(Oauth { keys: KeySource::File(path.clone()), rules: rules() });

@@ -7,7 +7,7 @@ use jsonwebtoken::jwk::Jwk;
 use jsonwebtoken::{Algorithm, EncodingKey, crypto};
 use serde_json::{Value, json};
 
-use super::{Secret, TokenRules, Verdict, Wallclock};
+use super::{LoginResult, Secret, TokenRules, Wallclock};
 
 pub const NOW: Wallclock = Wallclock(1_500_000);
 
@@ -69,6 +69,6 @@ pub fn rules() -> TokenRules {
     }
 }
 
-pub fn alice() -> Verdict {
-    Verdict::Token { user: "alice".into(), expires: Wallclock(2_030_000) }
+pub fn alice() -> LoginResult {
+    LoginResult::Token { user: "alice".into(), expires: Wallclock(2_030_000) }
 }

@@ -16,7 +16,7 @@ fn set(keys: &[&Value]) -> KeySet {
 
 fn refusal(key: &Value, token: &Secret) -> String {
     match set(&[key]).check(&rules(), token, NOW) {
-        Ok(Verdict::Refused(why)) => why,
+        Ok(LoginResult::Refused(why)) => why,
         other => panic!("{other:?}"),
     }
 }
@@ -125,5 +125,8 @@ fn the_rules_choose_the_users_claim_and_allow_for_clocks() {
     let claims = json!({ "aud": ["web", "brokers"], "azp": "till", "nbf": 1530, "exp": 1470.5 });
     let rules = TokenRules { user_claim: "azp".into(), ..rules() };
     let verdict = set(&[&signer.public]).check(&rules, &signer.token(claims), NOW);
-    assert_eq!(verdict, Ok(Verdict::Token { user: "till".into(), expires: Wallclock(1_500_500) }));
+    assert_eq!(
+        verdict,
+        Ok(LoginResult::Token { user: "till".into(), expires: Wallclock(1_500_500) })
+    );
 }

@@ -19,7 +19,7 @@ use crate::net::connection::Connection;
 use crate::offsets::Positions;
 use crate::pace::{Pace, Window};
 use crate::produce::STALE_ROUTES;
-use crate::report::{Alike, Interval, Kind, Trouble};
+use crate::report::{Alike, Interval, Kind, RequestFailure};
 use crate::routes::Share;
 use crate::topic::ANSWER_TIMEOUT;
 use crate::worker::{Client, Moved, Slot, Turn};
@@ -141,7 +141,7 @@ impl Consumer {
             return Got::Denied;
         }
         if !part.error.is_none() {
-            interval.trouble(Trouble::Code(part.error), 1);
+            interval.trouble(RequestFailure::Code(part.error), 1);
             let Reading { positions, leaders, .. } = &*self.reading;
             if part.error == ErrorCode::OFFSET_OUT_OF_RANGE
                 && positions.forget(part.partition, from)
@@ -159,7 +159,7 @@ impl Consumer {
             seen.bytes += header.batch_bytes as u64;
             next = header.last_offset() + 1;
             if self.reading.check_crc && !crc_matches(&part.records[range]) {
-                interval.trouble(Trouble::Corrupt, 1);
+                interval.trouble(RequestFailure::Corrupt, 1);
             }
         }
         if next <= from || !self.reading.positions.advance(part.partition, from, next) {
@@ -246,7 +246,7 @@ impl Client for Consumer {
                 })?;
             ensure!(!is_denied, Denied::READ);
             ensure!(correlation == self.correlation, "it answered another request");
-            interval.trouble(Trouble::Code(error), u64::from(!error.is_none()));
+            interval.trouble(RequestFailure::Code(error), u64::from(!error.is_none()));
             // If the broker waited because there were no records, that doesn't count as its
             // latency.
             if got_records {

@@ -9,7 +9,7 @@ use anyhow::Context;
 use super::wire::{self, Told};
 use crate::net::connection::Connection;
 use crate::pace::Window;
-use crate::report::{Alike, Flow, Kind, Trouble};
+use crate::report::{Alike, Flow, Kind, RequestFailure};
 use crate::worker::{Client, Turn};
 
 /// What all publishers have in common.
@@ -101,13 +101,13 @@ impl Client for Publisher {
             match told {
                 Told::Ping => pings += 1,
                 Told::Other => {}
-                Told::Error(_) => interval.trouble(Trouble::Refused, 1),
+                Told::Error(_) => interval.trouble(RequestFailure::Refused, 1),
                 Told::Message { token, payload } => {
                     let due = self.answered(token)?;
                     window.unanswered -= 1;
                     // A refused message isn't stored. Its reply has an error instead of a number.
                     if payload.windows(8).any(|part| part == b"\"error\":") {
-                        interval.trouble(Trouble::Refused, 1);
+                        interval.trouble(RequestFailure::Refused, 1);
                         return Ok(bytes);
                     }
                     interval.produced.add(flow);

@@ -15,7 +15,7 @@ use crate::login::Denied;
 use crate::net::connection::Connection;
 use crate::pace::{Pace, Window};
 use crate::payload::{Codec, Pool, Shape};
-use crate::report::{Alike, Flow, Kind, Trouble};
+use crate::report::{Alike, Flow, Kind, RequestFailure};
 use crate::routes::Share;
 use crate::worker::{Client, Moved, Slot, Turn};
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -210,7 +210,7 @@ impl Client for Producer {
                 alike.add(interval, due, 1);
             } else {
                 has_moved |= STALE_ROUTES.contains(&answer.error);
-                interval.trouble(Trouble::Code(answer.error), 1);
+                interval.trouble(RequestFailure::Code(answer.error), 1);
                 sending.lost(1);
                 ensure!(answer.error != ErrorCode::TOPIC_AUTHORIZATION_FAILED, Denied::WRITE);
             }

@@ -24,7 +24,7 @@ pub use summary::{Backlog, Description, Summary};
 
 /// What went wrong with one or more requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Trouble {
+pub enum RequestFailure {
     /// The broker responded with this error code.
     Code(ErrorCode),
     /// The server didn't accept a message.
@@ -39,15 +39,15 @@ pub enum Trouble {
     Unsent,
 }
 
-impl fmt::Display for Trouble {
+impl fmt::Display for RequestFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Trouble::Code(code) => f.write_str(&error_name(code.0)),
-            Trouble::Refused => f.write_str("refused"),
-            Trouble::Disconnected => f.write_str("connection broken"),
-            Trouble::Unanswered => f.write_str("never answered"),
-            Trouble::Corrupt => f.write_str("corrupt batch"),
-            Trouble::Unsent => f.write_str("never sent"),
+            RequestFailure::Code(code) => f.write_str(&error_name(code.0)),
+            RequestFailure::Refused => f.write_str("refused"),
+            RequestFailure::Disconnected => f.write_str("connection broken"),
+            RequestFailure::Unanswered => f.write_str("never answered"),
+            RequestFailure::Corrupt => f.write_str("corrupt batch"),
+            RequestFailure::Unsent => f.write_str("never sent"),
         }
     }
 }
@@ -122,7 +122,7 @@ pub struct Interval {
     pub aborted: u64,
     /// How much CPU time the worker used.
     pub cpu_nanos: u64,
-    pub troubles: BTreeMap<Trouble, u64>,
+    pub troubles: BTreeMap<RequestFailure, u64>,
 }
 
 impl Default for Interval {
@@ -154,7 +154,7 @@ impl Interval {
     }
 
     /// Records that something went wrong `times` times.
-    pub fn trouble(&mut self, trouble: Trouble, times: u64) {
+    pub fn trouble(&mut self, trouble: RequestFailure, times: u64) {
         if times > 0 {
             *self.troubles.entry(trouble).or_default() += times;
         }

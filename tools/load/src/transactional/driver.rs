@@ -12,7 +12,7 @@ use super::requests::Ask;
 use super::{Application, Call, Producer, Settings};
 use crate::leaders::Leaders;
 use crate::net::calls::Calls;
-use crate::report::{Interval, Trouble};
+use crate::report::{Interval, RequestFailure};
 use crate::routes::Routes;
 
 /// The producers of one thread, and their connections.
@@ -220,7 +220,7 @@ impl Driver {
         if is_stale {
             self.calls.leaders.are_stale();
         }
-        self.tally.trouble(Trouble::Disconnected, lost.len() as u64);
+        self.tally.trouble(RequestFailure::Disconnected, lost.len() as u64);
         for request in lost.into_iter().flatten() {
             let Some(number) = request.producer else { continue };
             self.producers[number].lost(request.ask);

@@ -10,7 +10,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::requests::{Ask, Heard, Identity};
 use super::{Batch, Call, Failure, Settings, Version};
-use crate::report::{Interval, Trouble};
+use crate::report::{Interval, RequestFailure};
 use hutong_client::connection::Endpoint;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::{BatchHeader, update_crc};
@@ -200,7 +200,7 @@ impl Producer {
     }
 
     fn failed(&mut self, code: ErrorCode, tally: &mut Interval) {
-        tally.trouble(Trouble::Code(code), 1);
+        tally.trouble(RequestFailure::Code(code), 1);
         let may_pass = ResponseError::try_from_code(code.0).is_some_and(|it| it.is_retriable());
         if matches!(code, ErrorCode::NOT_COORDINATOR | ErrorCode::COORDINATOR_NOT_AVAILABLE) {
             self.coordinator = None;

@@ -14,7 +14,7 @@ use crate::clock::{Clock, thread_cpu_nanos};
 use crate::login::Denied;
 use crate::net::links::{Broken, Links};
 use crate::pace::Arrivals;
-use crate::report::{Interval, Report, Span, Trouble};
+use crate::report::{Interval, Report, RequestFailure, Span};
 pub use client::{Client, Moved, Turn};
 pub use slot::Slot;
 
@@ -178,8 +178,8 @@ impl Worker {
             self.turn(IDLE_WAIT)?;
         }
         for Slot { window, .. } in &self.slots {
-            self.interval.trouble(Trouble::Unanswered, window.unanswered as u64);
-            self.interval.trouble(Trouble::Unsent, window.due.len() as u64);
+            self.interval.trouble(RequestFailure::Unanswered, window.unanswered as u64);
+            self.interval.trouble(RequestFailure::Unsent, window.due.len() as u64);
         }
         match (0..self.slots.len()).find(|&link| self.links.up(link).is_none()) {
             Some(link) => {
@@ -210,7 +210,7 @@ impl Worker {
             if cause.is::<Denied>() {
                 return Err(cause);
             }
-            self.interval.trouble(Trouble::Disconnected, u64::from(!cause.is::<Moved>()));
+            self.interval.trouble(RequestFailure::Disconnected, u64::from(!cause.is::<Moved>()));
             self.lose(link);
         }
         Ok(is_ready)
@@ -299,7 +299,7 @@ impl Worker {
     fn lose(&mut self, link: usize) {
         let slot = &mut self.slots[link];
         let unanswered = slot.client.cut_off(&mut slot.window);
-        self.interval.trouble(Trouble::Unanswered, unanswered as u64);
+        self.interval.trouble(RequestFailure::Unanswered, unanswered as u64);
         slot.lost.get_or_insert_with(Instant::now);
         self.look_at = self.look_at.min(self.plan.clock.nanos() + LOOK_WHILE_LOST_NANOS);
     }

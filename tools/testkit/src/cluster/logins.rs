@@ -3,7 +3,7 @@
 use hutong_core::shard::input::Input;
 use hutong_protocol::model::ids::ConnectionId;
 use hutong_protocol::model::time::Wallclock;
-use hutong_protocol::security::check::{LoginCheck, Verdict, check_password};
+use hutong_protocol::security::check::{LoginCheck, LoginResult, check_password};
 
 use super::Cluster;
 
@@ -26,19 +26,19 @@ impl Cluster {
 }
 
 /// Here, a valid token is `USER.SECONDS`, with the seconds for which it is still good.
-fn verdict(check: &LoginCheck) -> Verdict {
+fn verdict(check: &LoginCheck) -> LoginResult {
     match check {
         LoginCheck::Password { password, credential } => check_password(password, credential),
         LoginCheck::Token { token, .. } if token.expose() == b"no-keys" => {
-            Verdict::Unavailable("the keys aren't loaded".into())
+            LoginResult::Unavailable("the keys aren't loaded".into())
         }
         LoginCheck::Token { token, now } => {
             let token = String::from_utf8_lossy(token.expose());
             let Some((user, seconds)) = token.split_once('.') else {
-                return Verdict::Refused("the signature is wrong".into());
+                return LoginResult::Refused("the signature is wrong".into());
             };
             let expires = Wallclock(now.0 + 1000 * seconds.parse::<i64>().unwrap());
-            Verdict::Token { user: user.into(), expires }
+            LoginResult::Token { user: user.into(), expires }
         }
     }
 }

@@ -26,7 +26,7 @@ use crate::cli::complain;
 use crate::cli::consume::ConsumeArgs;
 use crate::cli::limits::POST_HEADER_BYTES_MAX;
 use hutong_client::connection::dial;
-use hutong_client::records::retry::{Patience, TICK};
+use hutong_client::records::retry::{RetryTimeout, TICK};
 use hutong_tls::https::agent_for;
 use pool::Pool;
 use request::Answer;
@@ -103,9 +103,9 @@ impl<'a> Post<'a> {
     }
 
     /// Waits until the endpoint's port accepts connections.
-    pub fn wait_for_port(&self, patience: &Patience) -> Result<()> {
+    pub fn wait_for_port(&self, retry_timeout: &RetryTimeout) -> Result<()> {
         while !self.try_port() {
-            patience.check_stop()?;
+            retry_timeout.check_stop()?;
             if let Some(failure) = self.board.lock().failure.take() {
                 return Err(failure);
             }

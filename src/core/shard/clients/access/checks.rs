@@ -17,7 +17,7 @@ use hutong_protocol::limits::{
 };
 use hutong_protocol::model::ids::ConnectionId;
 use hutong_protocol::model::time::Time;
-use hutong_protocol::security::check::{LoginCheck, Verdict};
+use hutong_protocol::security::check::{LoginCheck, LoginResult};
 use hutong_protocol::security::names::Mechanism;
 use hutong_protocol::security::scram::{ACTS_AS_ANOTHER, Credential, Hash, ScramServer};
 use hutong_protocol::security::secret::Secret;
@@ -193,7 +193,7 @@ impl Login<'_> {
     }
 
     /// Handles the result of a check.
-    pub(crate) fn on_checked(&mut self, connection: ConnectionId, verdict: Verdict) {
+    pub(crate) fn on_checked(&mut self, connection: ConnectionId, verdict: LoginResult) {
         self.checks.under_way -= 1;
         if let Some(Proof::Checking { token, user, check }) = self.take_proof(connection) {
             self.decide(token, user.as_deref(), check, verdict);
@@ -201,13 +201,19 @@ impl Login<'_> {
         self.start_checks();
     }
 
-    fn decide(&mut self, token: Token, claimed: Option<&str>, check: LoginCheck, verdict: Verdict) {
+    fn decide(
+        &mut self,
+        token: Token,
+        claimed: Option<&str>,
+        check: LoginCheck,
+        verdict: LoginResult,
+    ) {
         match (check, verdict) {
-            (_, Verdict::Unavailable(why)) => self.break_off(token.request_id.connection, &why),
+            (_, LoginResult::Unavailable(why)) => self.break_off(token.request_id.connection, &why),
             (LoginCheck::Password { password, credential }, verdict) => {
                 let user = claimed.unwrap_or_default();
                 match self.is_current(user, &credential) {
-                    Ok(()) if verdict == Verdict::Password => {
+                    Ok(()) if verdict == LoginResult::Password => {
                         let digest = self.digest(&password, &credential);
                         self.checks.passwords.insert(user.to_owned(), digest);
                         self.accept(token, user, "", None);
@@ -216,19 +222,19 @@ impl Login<'_> {
                     Err(why) => self.refuse(token, claimed, why),
                 }
             }
-            (_, Verdict::Token { user, .. }) if claimed.is_some_and(|other| other != user) => {
+            (_, LoginResult::Token { user, .. }) if claimed.is_some_and(|other| other != user) => {
                 self.refuse(token, Some(&user), ACTS_AS_ANOTHER);
             }
-            (_, Verdict::Token { user, expires }) => {
+            (_, LoginResult::Token { user, expires }) => {
                 let left = expires.0.saturating_sub(self.audit.now.wallclock.0).max(0);
                 self.accept(token, &user, "", Some(Duration::from_millis(left as u64)));
             }
-            (_, Verdict::Refused(why)) => {
+            (_, LoginResult::Refused(why)) => {
                 self.report_failure(token, claimed, &why);
                 self.answer(token, oauthbearer::INVALID_TOKEN, None);
                 self.go_on(token, Proof::Invalid);
             }
-            (_, Verdict::Password) => unreachable!("a token is no password"),
+            (_, LoginResult::Password) => unreachable!("a token is no password"),
         }
     }
 
