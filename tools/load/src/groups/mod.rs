@@ -24,7 +24,7 @@ use crate::process::cpu_of;
 use hutong_client::connection::{Endpoint, check};
 use hutong_client::group::coordinator::{GROUP_KEY, find, group_id};
 use hutong_client::login::Login;
-use hutong_client::records::retry::Patience;
+use hutong_client::records::retry::RetryTimeout;
 use hutong_protocol::kafka::error_code::ErrorCode;
 
 /// The topic that the groups subscribe to.
@@ -45,13 +45,13 @@ fn groups(
 ) -> anyhow::Result<Vec<(Endpoint, Vec<String>)>> {
     let topic = bootstrap.topic(TOPIC, login.clone());
     topic.prepare(Some(NewTopicArgs { partitions: None, replication: -1 }))?;
-    let (mut cluster, patience) =
-        (topic.reach()?, Patience::new(SERVED_TIMEOUT, Arc::default(), |_| ()));
+    let (mut cluster, retry_timeout) =
+        (topic.reach()?, RetryTimeout::new(SERVED_TIMEOUT, Arc::default(), |_| ()));
     let all: Vec<String> = (0..count).map(|number| format!("{name}-{number}")).collect();
     let mut by_broker: BTreeMap<i32, Vec<String>> = BTreeMap::new();
     for some in all.chunks(FOUND_AT_ONCE) {
         let ids: Vec<&str> = some.iter().map(String::as_str).collect();
-        let found = patience.retry(|| {
+        let found = retry_timeout.retry(|| {
             let found = find(&mut cluster, GROUP_KEY, &ids)?;
             found.iter().try_for_each(|it| check(it.error_code, None)).map(|()| found)
         });
@@ -66,7 +66,7 @@ fn groups(
         for some in ids.chunks(FOUND_AT_ONCE) {
             let ids = some.iter().map(|id| group_id(id)).collect();
             let request = DescribeGroupsRequest::default().with_groups(ids);
-            let described = patience.retry(|| {
+            let described = retry_timeout.retry(|| {
                 let groups = cluster.broker(broker)?.send(&request)?.groups;
                 let codes = groups.iter().map(|it| ErrorCode(it.error_code));
                 let mut codes = codes.filter(|code| *code != ErrorCode::GROUP_ID_NOT_FOUND);

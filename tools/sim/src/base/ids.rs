@@ -1,21 +1,12 @@
 //! The names of shards and partitions.
 
-use std::fmt;
-
 use hutong_protocol::model::ids::BROKERS_PER_NODE;
 
 /// A shard of a node, which clients connect to.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ShardAddress {
     pub node: usize,
     pub shard: u16,
-}
-
-/// The lines of `--trace` call a shard's address a `Place`. Two builds are compared by those lines.
-impl fmt::Debug for ShardAddress {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.debug_struct("Place").field("node", &self.node).field("shard", &self.shard).finish()
-    }
 }
 
 impl ShardAddress {
