@@ -1,5 +1,6 @@
 //! The cluster's settings for transactions, and its feature `transaction.version`.
 
+use hutong_protocol::model::release::FeatureLevel;
 use std::ops::RangeInclusive;
 
 use super::catalog::Catalog;

@@ -41,7 +41,7 @@ fn encoded(catalog: &Catalog) -> Vec<u8> {
 
 #[test]
 fn a_group_has_its_own_settings_or_else_those_of_the_brokers() {
-    let catalog = &mut catalog_at(LEVEL);
+    let catalog = &mut catalog_at(FeatureLevel::GROUP_SETTINGS);
     alter_brokers(catalog, &[("group.consumer.heartbeat.interval.ms", "2000")]);
     alter(catalog, "a:b", &[(SESSION, " 9000 ")]).unwrap();
     assert_eq!((timing(catalog, "a:b"), timing(catalog, "other")), ((9000, 2000), (45000, 2000)));
@@ -64,7 +64,8 @@ fn a_wrong_setting_is_refused_with_its_cure() {
         (&long_id, SESSION, "9000", "1 to 1024 bytes, not 1025"),
     ];
     for (id, name, value, said) in cases {
-        let refusal = alter(&mut catalog_at(LEVEL), id, &[(name, value)]).unwrap_err();
+        let refusal =
+            alter(&mut catalog_at(FeatureLevel::GROUP_SETTINGS), id, &[(name, value)]).unwrap_err();
         assert!(
             matches!(&refusal, CatalogError::InvalidConfig(why) if why.contains(said)),
             "{refusal}"
@@ -76,7 +77,7 @@ fn a_wrong_setting_is_refused_with_its_cure() {
 
 #[test]
 fn later_settings_of_the_brokers_never_lock_members_out() {
-    let catalog = &mut catalog_at(LEVEL);
+    let catalog = &mut catalog_at(FeatureLevel::GROUP_SETTINGS);
     alter(catalog, "short", &[(SESSION, "6000")]).unwrap();
     alter(catalog, "long", &[(SESSION, "600000"), (HEARTBEAT, "90000")]).unwrap();
     let max = ("group.max.session.timeout.ms", "60000");
@@ -88,7 +89,7 @@ fn later_settings_of_the_brokers_never_lock_members_out() {
 
 #[test]
 fn the_number_of_groups_with_settings_has_a_bound() {
-    let catalog = &mut catalog_at(LEVEL);
+    let catalog = &mut catalog_at(FeatureLevel::GROUP_SETTINGS);
     for id in 0..CONFIGURED_GROUPS_MAX {
         alter(catalog, &id.to_string(), &[(SESSION, "9000")]).unwrap();
     }
@@ -102,7 +103,7 @@ fn the_number_of_groups_with_settings_has_a_bound() {
 
 #[test]
 fn only_a_catalog_with_such_settings_has_the_new_format() {
-    let catalog = &mut catalog_at(LEVEL);
+    let catalog = &mut catalog_at(FeatureLevel::GROUP_SETTINGS);
     alter(catalog, "g", &[(HEARTBEAT, "1")]).unwrap();
     let with = encoded(catalog);
     let text = |text: &str| [&(text.len() as u32).to_le_bytes(), text.as_bytes()].concat();
