@@ -62,7 +62,8 @@ impl Block {
         (self.at >> BYTE_BITS) as u32
     }
 
-    /// Whether the block lies in pieces in a journal segment that was kept as a dense file.
+    /// Whether the block's runs lie apart from each other, in a journal segment that was kept as a
+    /// dense file.
     pub fn is_scattered(&self) -> bool {
         self.runs() > 0
     }

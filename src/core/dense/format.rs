@@ -27,7 +27,7 @@ pub enum Class {
     Passing = 1,
     Lasting = 2,
     Compacted = 3,
-    /// A journal segment that was kept as a dense file. It has records of any class.
+    /// A journal segment that was kept as a dense file. It may mix topics of any retention.
     Segment = 4,
     /// A kept segment with values that compaction removes, so it is rewritten in spare time.
     SegmentWithCompacted = 5,

@@ -30,8 +30,9 @@ pub fn mark(batches: &[u8]) -> u32 {
     words.iter().fold(0, |mark, word| mark ^ u32::from_le_bytes(*word))
 }
 
-/// The mark of a run whose offsets may have gaps. The base offset of a batch behind a gap can't be
-/// derived from the batch before it, so that offset is mixed into the mark.
+/// Computes the check value for the batch headers of a run whose offsets may have gaps. The base
+/// offset of a batch behind a gap can't be derived from the batch before it, so that offset is
+/// mixed into the value.
 pub fn mark_with_gaps(batches: &[u8]) -> u32 {
     let (mut sum, mut next) = (mark(batches), None);
     for (_, batch) in record_batch::batches(batches) {
@@ -82,7 +83,7 @@ pub(crate) struct Gather<M = Vec<u8>> {
     blocks: Vec<Gathered<M>>,
     /// The runs of all blocks. From the first read on, they are sorted in the order of the file.
     pieces: Vec<Piece>,
-    /// How many of `pieces` are covered by the reads that were handed out so far.
+    /// How many of the runs in `pieces` are covered by the disk reads that were requested so far.
     asked: usize,
 }
 
@@ -235,7 +236,8 @@ fn is_intact_run(run: &[u8], expected: u32, next: &mut Option<i64>) -> bool {
     end == run.len() && found == expected
 }
 
-/// Where the intact runs lie among the batches of a block, whose intact list is in `extent`.
+/// The byte ranges of the intact runs within a scattered block's `batches`. `extent` holds the
+/// block's list of runs, which must be intact.
 pub(super) fn intact_runs(block: &Block, extent: &[u8], batches: &[u8]) -> Vec<Range<usize>> {
     let (mut intact, mut end) = (Vec::new(), 0);
     for line in extent[block.stored()].as_chunks::<LINE_BYTES>().0 {

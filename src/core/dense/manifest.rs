@@ -38,7 +38,8 @@ struct Row {
     /// The files that still hold blocks which compaction has replaced. Each has the first offset at
     /// which a tombstone may have deleted one of that file's values.
     outdated: BTreeMap<DenseId, Offset>,
-    /// The places of the blocks of which a newer file has replaced only a part.
+    /// The blocks of which a newer file has replaced only a part, each as its file and its address
+    /// in that file.
     split: BTreeSet<(DenseId, u64)>,
 }
 
@@ -162,7 +163,8 @@ impl Manifest {
                 doubted.insert(key);
             }
         }
-        // Only the jobs of one lane write compaction states, so these states arrive in order.
+        // The last file's record of how far a partition is compacted can simply win. Only the jobs
+        // of one lane write such records, so they arrive in order.
         for (key, cleaned) in cleaned {
             self.rows.entry(key).or_default().cleaned = Some(cleaned);
         }
@@ -204,9 +206,9 @@ impl Manifest {
         self.rows.iter().filter(|(_, row)| !row.outdated.is_empty()).map(|(key, _)| *key)
     }
 
-    /// Lowers a partition's compaction state to match its live blocks. The stored state knows
-    /// nothing of blocks that its round hasn't reached, that another job has written meanwhile, or
-    /// that a lost file had replaced.
+    /// Lowers the offset up to which a partition counts as compacted, to match its live blocks. The
+    /// stored offset may be too high: compaction may have stopped before some blocks, another job
+    /// may have written blocks meanwhile, or a lost file may have uncovered older ones.
     fn correct_cleaned(&mut self, key: PartitionKey) {
         let Some(Row { blocks, cleaned: Some(cleaned), .. }) = self.rows.get_mut(&key) else {
             return;
@@ -326,7 +328,8 @@ impl Manifest {
         self.rows.get(&key).map_or(0, |row| row.bytes)
     }
 
-    /// The places of a partition's blocks that are only partly live, if there are any.
+    /// A partition's blocks of which a newer file has replaced only a part, each as its file and
+    /// its address in that file. `None` if there are none.
     pub(crate) fn split(&self, key: PartitionKey) -> Option<&BTreeSet<(DenseId, u64)>> {
         self.rows.get(&key).map(|row| &row.split).filter(|split| !split.is_empty())
     }
@@ -426,8 +429,8 @@ impl Row {
         let old = &self.blocks[from..until];
         let before = old.first().map(|block| Block { next: offsets.start, ..*block });
         let after = old.last().map(|block| Block { first: offsets.end, ..*block });
-        // A block that is cut at the log start isn't noted as split, because only the sizes of the
-        // blocks behind the first one matter.
+        // A block that only loses the records before the log start isn't noted as partly replaced.
+        // It is the partition's first block, and only the sizes of the later ones matter.
         let rests = before.iter().chain(&after).filter(|rest| rest.first < rest.next);
         if offsets.start > Offset(i64::MIN) {
             self.split.extend(rests.map(Block::place));

@@ -35,7 +35,7 @@ pub(crate) struct BlockReader {
     buffer: Vec<u8>,
     /// The scattered blocks that were gathered last, by their place. A damaged block has `None`.
     gathered: BTreeMap<(DenseId, u64), Option<Vec<u8>>>,
-    /// Whether a sweep has read around a bad sector.
+    /// Whether a bad sector was skipped while the runs of scattered blocks were read.
     pub met_bad_sector: bool,
 }
 

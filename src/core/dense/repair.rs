@@ -97,8 +97,8 @@ impl Wreck {
                 continue;
             };
             rest = &rest[bytes.len()..];
-            // If this batch is out of order with just one earlier batch, the earlier one is
-            // dropped. Otherwise this one is.
+            // The offsets of the found batches must rise. If the new batch conflicts with just one
+            // earlier batch, the earlier one is dropped. If it conflicts with more, the new one is.
             let before = found.partition_point(|old| old.header.last_offset() < header.base_offset);
             if found.len() - before <= 1 {
                 found.truncate(before);
@@ -174,7 +174,8 @@ impl Wreck {
         if seal == u32_at(&self.extent, self.block.stored().end) { intact } else { Vec::new() }
     }
 
-    /// The block with spares in the place of its damaged batches, if they fit.
+    /// Returns the damaged block's bytes, with batches from another node (`spares`) in the place of
+    /// its damaged ones. `None` if they don't fit.
     fn splice(&self, spares: &[Batch<'_>], replaces: Rule) -> Option<Vec<u8>> {
         // The first batches of the block may not be live any more, and so lie before `block.first`.
         let first = intact_batch(&self.batches).map_or(i64::MAX, |own| own.header.base_offset);

@@ -44,8 +44,8 @@ impl Writer {
         self.directory.file_bytes + self.buffer.len() as u64
     }
 
-    /// Adds all batches that exist of these offsets. `undated` is used as the timestamp of batches
-    /// that have none.
+    /// Adds `batches` to the file. They must be all that the partition still has within `offsets`.
+    /// `undated` is used as the timestamp of batches that have none.
     pub fn add(
         &mut self,
         storage: &mut dyn Storage,

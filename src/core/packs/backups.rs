@@ -42,8 +42,9 @@ impl Progress {
 struct Generation {
     /// The number of owners that the backup's owner has adopted, plus one for itself.
     family_size: usize,
-    /// Whether the backup was made after its owner last adopted itself. An earlier backup may come
-    /// from a copy of the cluster.
+    /// Whether the backup was made after an operator last confirmed that only one cluster uses its
+    /// owner, by letting the owner adopt itself. An earlier backup may come from a copy of the
+    /// cluster.
     is_alone: bool,
 }
 

@@ -48,8 +48,8 @@ impl Store {
     pub fn apply(&mut self, record: &Record) -> bool {
         match record {
             Record::Owner(owner) => self.owner = self.owner.or(Some(*owner)),
-            // No claim protects an object with such a low number, so the garbage collector may have
-            // deleted the object already.
+            // A new pack or index with a number below `next` is ignored. No claim protects it, so
+            // the garbage collector may have deleted it already.
             Record::Added { name, .. } | Record::Indexed { name, .. }
                 if name.number < self.next =>
             {

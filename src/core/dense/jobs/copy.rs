@@ -21,15 +21,16 @@ pub struct Parcel {
     pub key: PartitionKey,
     pub offsets: Range<Offset>,
     pub max_timestamp: i64,
-    /// The values of `Cleaned::purged` and [`Cleaned::dropped`] on the node that sends the parcel.
+    /// How far the sending node has compacted the partition: its values of `Cleaned::purged` and
+    /// [`Cleaned::dropped`].
     pub purged: Offset,
     pub dropped: Offset,
     pub batches: Bytes,
 }
 
 impl Parcel {
-    /// A parcel which says that these offsets are in the bucket, as are all earlier ones that still
-    /// exist.
+    /// Makes a notice for another node, in place of records: the partition's `offsets` are in the
+    /// bucket, as are all earlier ones that still exist.
     pub fn packed(key: PartitionKey, offsets: Range<Offset>) -> Parcel {
         let (purged, dropped) = (Offset(i64::MAX), Offset(0));
         Parcel { key, offsets, max_timestamp: i64::MAX, purged, dropped, batches: Bytes::new() }
@@ -40,8 +41,8 @@ impl Parcel {
         *self == Parcel::packed(self.key, self.offsets.clone())
     }
 
-    /// A parcel with the batches of a damaged block that look intact. Its `purged` is -1, which
-    /// makes a release that doesn't know such parcels ignore it.
+    /// Wraps the batches of a damaged block that look intact, to send them to another node.
+    /// `purged` is set to -1, so that a release which doesn't expect such batches ignores them.
     fn of_spares(key: PartitionKey, batches: Bytes) -> Parcel {
         Parcel {
             key,
@@ -58,8 +59,9 @@ impl Parcel {
         self.offsets.start == Offset(-1)
     }
 
-    /// A parcel which says that the leader lacks these offsets, and that an entry which it has yet
-    /// to commit deletes them. A release that doesn't know such parcels ignores it.
+    /// Makes a notice for another node, in place of records: the leader lacks the partition's
+    /// `offsets`, and an entry that it has yet to commit deletes them. A release that doesn't know
+    /// this notice ignores it.
     pub fn being_deleted(key: PartitionKey, offsets: Range<Offset>) -> Parcel {
         Parcel {
             key,
@@ -130,9 +132,9 @@ pub struct Store {
     pub parcels: Vec<Parcel>,
     /// Whether the parcels replace larger blocks, so that the file may use the disk's reserve.
     pub frees_space: bool,
-    /// This node's damaged blocks from which parcels must first be filled, by the parcel's index in
-    /// `parcels`. Such a parcel shrinks to the batches that can be saved with the help of the other
-    /// parcels and the `spares`.
+    /// This node's damaged blocks whose batches are to be saved, each by the index of the empty
+    /// element of `parcels` that takes them. That element shrinks to the batches that can be saved
+    /// with the help of the other `parcels` and the `spares`.
     pub wrecks: BTreeMap<usize, Block>,
     pub spares: Vec<Parcel>,
     output: NewFile,
@@ -194,8 +196,8 @@ impl Store {
         self.stored += 1;
         let offsets = parcel.offsets.clone();
         writer.add(storage, parcel.key, offsets, &parcel.batches, parcel.max_timestamp)?;
-        // Parcels aren't joined, since the sending node may have kept their blocks apart because of
-        // their age.
+        // Batches that arrived separately stay in separate blocks, since the sending node may have
+        // kept them apart because of their age.
         writer.cut(storage)?;
         Ok(Progress::Bytes(parcel.batches.len()))
     }

@@ -61,8 +61,9 @@ struct LeavingBlock {
 #[derive(Debug)]
 pub struct Compacted {
     pub partitions: BTreeMap<PartitionKey, Erasure>,
-    /// The records of partitions with at least this urgency of erasure are copied out of the
-    /// segment, into this file. `None` below feature level 4.
+    /// Which records are copied out of the segment before it is kept, and the file that takes them.
+    /// A partition is copied if its old values must be erased at least as soon as the `Erasure`
+    /// says. `None` below feature level 4.
     pub copied: Option<(Erasure, DenseId)>,
 }
 
@@ -149,8 +150,9 @@ impl Keep {
         runs.sort_unstable_by_key(|run| run.at);
         let has_deadline =
             compacted.partitions.values().any(|erasure| *erasure == Erasure::ByDeadline);
-        // An entry may be older than its topics' settings, and so lack the padding that separates
-        // their runs. The second choice is then to copy only the runs that have a deadline.
+        // Padding keeps the runs of compacted topics in disk blocks of their own, but an entry from
+        // before a change of the topics' settings may lack it. The fallback is then to copy out
+        // only the runs of topics with `max.compaction.lag.ms`.
         let mut choices =
             compacted.copied.iter().flat_map(|(least, _)| [*least, Erasure::ByDeadline]);
         let chosen = choices.find_map(|from| {
@@ -169,7 +171,8 @@ impl Keep {
         let leaves = |run: &mut Run| from.is_some_and(|from| compacted.erasure(run) >= from);
         let leaving = runs.extract_if(.., leaves).collect();
         let class = match runs.iter().map(|run| compacted.erasure(run)).max().unwrap_or_default() {
-            // The values that compaction removes would stay on the disk with their neighbours.
+            // Runs of a topic with `max.compaction.lag.ms` couldn't be copied out. Keeping the
+            // segment would leave their old values on the disk for too long.
             Erasure::ByDeadline => return Progress::Done(Done::Unkept(None)),
             Erasure::InSpareTime => Class::SegmentWithCompacted,
             Erasure::Never => Class::Segment,
@@ -243,8 +246,8 @@ impl Keep {
         Ok(Progress::Bytes((end.0 - position.0) as usize))
     }
 
-    /// Groups these runs into scattered blocks, and moves each partition's settler past them.
-    /// Returns the encoded lists of runs, and the blocks.
+    /// Groups a segment's `runs` into scattered blocks, and advances each partition's settled
+    /// offset past them. Returns the encoded lists of runs, and the blocks.
     fn list_blocks(&mut self, mut runs: Vec<Run>) -> (Vec<u8>, Vec<(PartitionKey, Block)>) {
         let Stretch { until, segment_bytes, .. } = self.stretch;
         runs.sort_unstable_by_key(|run| (run.key, run.at));

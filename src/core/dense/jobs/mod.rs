@@ -139,7 +139,8 @@ enum Progress {
 impl Job {
     /// A job that hasn't begun. It may use `memory_bytes` to put scattered blocks together.
     pub fn new(group: RaftGroupId, task: Task, is_urgent: bool, memory_bytes: usize) -> Job {
-        // A pack keeps all its blocks in memory anyway.
+        // A job that builds a pack holds all its blocks in memory anyway, so its reader may use the
+        // pack's size instead of `memory_bytes`.
         let reader =
             BlockReader::new(if let Task::Pack(pack) = &task { pack.bytes } else { memory_bytes });
         Job {

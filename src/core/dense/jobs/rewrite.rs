@@ -45,8 +45,9 @@ pub struct Round {
     /// that every fetch finds one.
     pub last: Offset,
     pub delete_retention_ms: i64,
-    /// The round isn't dated before this confirmed time. A clock that jumps back while the job runs
-    /// would otherwise make its tombstones look old.
+    /// The earliest time that may be recorded as the end of the round of compaction: the later of
+    /// the time of planning and that of the shard's evidence. A clock that jumps back while the job
+    /// runs would otherwise make the round's tombstones look old.
     pub not_before: Wallclock,
 }
 
@@ -73,7 +74,7 @@ pub struct Rewrite {
     keys: KeyMap,
     /// The first source of the file that is being written.
     first_source: usize,
-    /// The index of the source that is being worked on.
+    /// The index in `sources` of the partition that is being merged or compacted.
     source: usize,
     /// How many blocks of the current source were searched for keys.
     mapped: usize,
@@ -216,8 +217,9 @@ impl Rewrite {
         Ok(Progress::Bytes(block.read_bytes()))
     }
 
-    /// Ends the current file. Each file of a round records the whole round as done, and the
-    /// manifest works out from the blocks how far the round has really come.
+    /// Ends the dense file that is being written. Each file of a round of compaction records the
+    /// whole round as done. The manifest works out from the blocks how far the round has really
+    /// come.
     fn finish(
         &mut self,
         job_files: &mut JobFiles,
@@ -305,9 +307,9 @@ impl Round {
     /// Whether a transaction marker stays although its transaction has no batches left. Such a
     /// marker is treated like a tombstone.
     fn keeps_lone_marker(&self, offset: Offset, cleaned: &mut Cleaned) -> bool {
-        // The group's members have already agreed that markers before `dropped` may go. Without
-        // this shortcut, each round that replaces an old value would need a second round for the
-        // marker.
+        // The Raft group's members have already agreed that transaction markers before the offset
+        // `dropped` may go, so these go at once. Otherwise each round of compaction that removes a
+        // transaction's last value would need a second round for its marker.
         let stays = offset >= self.tombstones_before.max(cleaned.dropped).min(self.last);
         if stays {
             cleaned.tombstone.get_or_insert(offset);

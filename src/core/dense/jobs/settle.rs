@@ -22,8 +22,8 @@ use hutong_protocol::model::position::{Offset, Position, Term};
 pub struct Stretch {
     /// The position of the first entry to settle.
     pub from: Position,
-    /// The job ends before the first entry at or behind this position that is proven not to be
-    /// stale.
+    /// The job ends before the first journal entry at or behind this position that is proven to be
+    /// genuine, rather than left over from entries that Raft has cut off.
     pub until: Position,
     /// The end of the last entry that is committed and on disk. That entry isn't settled, so that
     /// readers of the journal can begin at an entry that exists.
@@ -80,8 +80,9 @@ enum Stage {
     /// Damage has ended the pass. The job reads on to list all later damage, so that it can be
     /// given up together.
     Scouting,
-    /// The job has skipped damage. It reads on until it has seen the next run of each of these
-    /// settlers, whose offset tells which records were lost.
+    /// The job has skipped a damaged part of the journal. It reads on until it has seen the next
+    /// run of each affected partition, whose offset tells which records were lost. The set has the
+    /// indexes in `settlers` of the partitions that are still awaited.
     Counting(FxHashSet<usize>),
     Writing,
 }
@@ -177,8 +178,8 @@ impl Settle {
         }
         for settler in self.settlers.iter_mut().filter(|settler| !settler.lost.is_empty()) {
             settler.max_timestamp = settler.max_timestamp.max(self.lost_until_ms);
-            // The lost bytes must not be added to the partition's size. The partition's index
-            // lowers this value to the one that it knows.
+            // The bytes of lost records must not count towards the partition's size. So the job
+            // reports the largest value, and the partition's index lowers it to the one it knows.
             settler.bytes_before = u64::MAX;
         }
         self.pass.met_bad_sector = walk.met_bad_sector;

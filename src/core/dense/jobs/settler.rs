@@ -20,7 +20,8 @@ pub struct Settler {
     /// The size of the partition's records before `next`.
     pub bytes_before: u64,
     pub max_timestamp: i64,
-    /// Blocks already cover the records before this offset.
+    /// The first offset of the partition that must be copied. Dense files already have the earlier
+    /// records.
     pub copy_from: Offset,
     /// The offsets before `next` that the journal has turned out to lack.
     pub lost: Vec<Range<Offset>>,

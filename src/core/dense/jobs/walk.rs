@@ -44,7 +44,8 @@ pub(super) struct Cursor {
 }
 
 impl Cursor {
-    /// The form in which the shard's repair takes the place of a damaged entry.
+    /// The cursor's journal position, and the checksum of the entry before it. The repair of the
+    /// journal takes this pair to locate a damaged entry.
     pub fn into_pair(self) -> (Position, Option<u32>) {
         (self.position, self.previous_crc)
     }
@@ -70,7 +71,8 @@ pub(super) struct Visited<'a> {
 }
 
 impl Walk {
-    /// A walk through the entries at these positions. The settlers must keep their order.
+    /// Prepares to read the journal entries within `positions`. The caller must not reorder
+    /// `settlers` afterwards, since partitions are looked up by their index in it.
     pub fn new(
         group: RaftGroupId,
         segment_bytes: u64,

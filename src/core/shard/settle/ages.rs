@@ -60,7 +60,7 @@ pub(super) fn prune<T>(table: &mut FxHashMap<PartitionKey, T>, partitions: &Part
     }
 }
 
-/// The timestamp of a record, or an earlier time.
+/// The timestamp of the partition's record at `offset`, or an earlier time if that isn't known.
 fn written(partition: &Partition, offset: Offset, manifest: &Manifest) -> i64 {
     if let Some(ReadStart::Recent(at)) = partition.index.locate(offset, Position(0))
         && let Some(run) = partition.index.recent_from(at).next()

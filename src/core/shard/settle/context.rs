@@ -34,7 +34,7 @@ pub(crate) enum Allowed {
     Compaction,
 }
 
-/// The scheduler and the six kinds of work borrow this for one call.
+/// The Raft group and the parts of the shard that the work on dense files borrows for one call.
 pub(crate) struct Context<'a> {
     pub now: Now,
     pub allowed: Allowed,
@@ -71,7 +71,7 @@ impl<'a> Context<'a> {
         log.applied().end.min(log.journal.flush_position())
     }
 
-    /// The slots of all partitions.
+    /// The range of all indexes (*slots*) in the Raft group's table of partitions.
     pub(super) fn slots(&self) -> Range<usize> {
         0..self.group.log.partitions.slot_count()
     }
@@ -88,7 +88,7 @@ impl<'a> Context<'a> {
         partition.map(|partition| partition.log_start()..partition.forgotten()).unwrap_or_default()
     }
 
-    /// Whether this time has come. If not, the work is planned again then.
+    /// Whether `time` has come. If not, a timer is set to plan the work on dense files again then.
     pub(super) fn has_come(&mut self, time: Time) -> bool {
         if time > self.now.time {
             self.group.log.settled.plan_by(time);

@@ -47,21 +47,24 @@ pub(super) struct Eraser {
     journal: Option<JournalErasure>,
     /// The segments before this position are to be settled and removed now.
     pub erased_until: Position,
-    /// No remains are erased before this time.
+    /// The earliest time for the next job that erases the remains of kept segments.
     next_job: Time,
     warnings: LogLimiter,
 }
 
-/// The erasure of the journal of a group that has a partition with a deadline.
+/// The progress of removing old values from a Raft group's journal. It is only tracked if the group
+/// has a compacted partition with `max.compaction.lag.ms`.
 #[derive(Debug)]
 struct JournalErasure {
-    /// The segments before this position may be recycled files, from before the deadline was set.
+    /// The segments before this journal position may be recycled files with old values, since they
+    /// were made before `max.compaction.lag.ms` was set.
     recycled_until: Position,
-    /// The last dense file that was made before the deadline was set.
+    /// The last dense file that was made before `max.compaction.lag.ms` was set.
     last_old_file: Option<DenseId>,
-    /// The journal must go up to this position.
+    /// The journal must be trimmed up to this position, since it may have values that compaction
+    /// has removed.
     until: Position,
-    /// When the whole journal was last found to have old values.
+    /// When it was last decided that the whole journal must be trimmed to get rid of old values.
     decided_at: Option<Time>,
     /// The sum of the offsets up to which all partitions with a deadline were compacted when
     /// `until` was last set. It changes with each round.
@@ -69,7 +72,8 @@ struct JournalErasure {
     /// Before this position, the journal may have records that blocks have as well. `None` stands
     /// for the journal's end.
     early_until: Option<Position>,
-    /// The segments before this position are closed, and may go at the end of their grace time.
+    /// The segments before this journal position are closed. They may be removed from `grace_ends`
+    /// on, which gives lagging followers time to copy them.
     closed_until: Position,
     grace_ends: Time,
 }
@@ -92,8 +96,9 @@ impl JournalErasure {
         }
     }
 
-    /// Decides how much of the `journal` must go after a round. Passes have `settled` it up to that
-    /// position. Returns false if the decision has to wait.
+    /// Decides how much of the `journal` must be trimmed after a round of compaction, to get rid of
+    /// old values. Its records are settled up to the position `settled`. Returns false if the
+    /// decision has to wait.
     fn decide(
         &mut self,
         journal: Range<Position>,
@@ -103,14 +108,15 @@ impl JournalErasure {
     ) -> bool {
         let waited_ms = self.decided_at.map(|at| now.since(at).as_millis() as i64);
         if self.early_until.is_some_and(|early| early.max(self.recycled_until) <= journal.start) {
-            // The journal is so busy that the round's records have left it by themselves.
+            // The journal is so busy that ordinary trimming has already removed the records that
+            // compaction has gone through.
             self.until = self.until.max(settled.clamp(journal.start, journal.end));
         } else if waited_ms.is_none_or(|ms| ms >= lag_ms.max(PAUSE_MIN_MS)) {
             self.until = self.recycled_until.max(journal.end);
             self.decided_at = Some(now);
         } else {
-            // A tombstone that came after the last decision hasn't reached its deadline yet, and
-            // that decision has dealt with all older ones.
+            // The whole journal was marked for removal less than `max.compaction.lag.ms` ago, which
+            // covers all earlier tombstones. Later tombstones aren't due yet, so they can wait.
             return false;
         }
         true
@@ -118,8 +124,8 @@ impl JournalErasure {
 }
 
 impl Eraser {
-    /// Has the journal settled and removed, if it may have values that a round has dropped. The
-    /// last pass was to end at `last_pass_until`.
+    /// Arranges for journal segments to be settled and removed, if they may have values that
+    /// compaction has dropped. `last_pass_until` is the position at which the last pass was to end.
     pub fn erase_journal(&mut self, context: &mut Context<'_>, last_pass_until: Position) {
         if context.allowed < Allowed::Compaction
             || context.catalog.level() < FeatureLevel::CLOSED_SEGMENTS
@@ -185,7 +191,8 @@ impl Eraser {
         }
     }
 
-    /// Blocks are made of records whose segments may stay in the journal for long.
+    /// Notes that dense files get records ahead of time, from an early pass or from another node.
+    /// The journal's segments with these records may stay for long.
     pub fn on_early_blocks(&mut self) {
         if let Some(erasure) = &mut self.journal {
             erasure.early_until = None;
@@ -208,7 +215,8 @@ impl Eraser {
             match result {
                 Ok(true) => file.unerased = None,
                 Ok(false) => self.next_job = now + RECHECK_PAUSE,
-                // A copy would need even more room.
+                // The disk is full, so the erasure is tried again later. Rewriting the file instead
+                // would need even more room.
                 Err(IoFailure::NoSpace) => self.next_job = now + PAUSE,
                 Err(failure) => {
                     file.is_frail = true;
@@ -242,7 +250,8 @@ impl Eraser {
         files
     }
 
-    /// The kept segments that may have blocks of a topic from before it had its deadline.
+    /// The kept segments that may have blocks of a compacted topic from before
+    /// `max.compaction.lag.ms` was set for it.
     fn kept_before_deadline(&self, context: &Context<'_>) -> impl Iterator<Item = DenseId> {
         let files = context.group.log.settled.manifest.files();
         let last_old = self.journal.as_ref().and_then(|erasure| erasure.last_old_file);
@@ -250,7 +259,8 @@ impl Eraser {
         old.filter(|(_, file)| file.class == Class::SegmentWithCompacted).map(|(id, _)| *id)
     }
 
-    /// Whether a deadline waits for the rewrite of a file, or for the erasure of its remains.
+    /// Whether a dense file must be rewritten, or its remains erased, to meet a topic's
+    /// `max.compaction.lag.ms`.
     pub fn is_late(&self, context: &Context<'_>) -> bool {
         let has_remains = |erasure: &JournalErasure| unerased(context, erasure.until).count() > 0;
         let with_old_values = context.group.log.settled.manifest.with_outdated();
@@ -266,7 +276,8 @@ fn partitions_with_deadline<'a>(
     context: &'a Context<'_>,
 ) -> impl Iterator<Item = (&'a Partition, i64)> {
     let log = &context.group.log;
-    // A journal that may recycle its files has no such partition, so the search is saved.
+    // A journal only recycles its files if no partition has `max.compaction.lag.ms`. In that case
+    // the partitions needn't be searched.
     let slots = if log.settled.erasures.forbids_spares { context.slots() } else { 0..0 };
     log.partitions.within(slots).filter_map(|partition| {
         let lag_ms = context.compaction(partition.key).filter(has_deadline)?.max_lag_ms;

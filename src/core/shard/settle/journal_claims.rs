@@ -14,17 +14,17 @@ pub(super) fn first_needed(context: &Context<'_>, partition: &Partition) -> Opti
     Some(partition.oldest_position()?.max(context.group.log.journal.start()))
 }
 
-/// The first entry that a partition in these slots needs. Without one, the next entry to be
-/// applied.
+/// The position of the oldest journal entry that one of the partitions still needs, or else of the
+/// next entry to be applied. `slots` are indexes into the Raft group's table of partitions.
 pub(super) fn oldest_needed(context: &Context<'_>, slots: Range<usize>) -> Position {
     let log = &context.group.log;
     let needed = log.partitions.within(slots).filter_map(|each| first_needed(context, each));
     needed.fold(log.applied().end, Position::min)
 }
 
-/// Lets a partition go of the journal before `next`. That is only done if each of its records there
-/// is in a block, or among the `lost` offsets. Returns whether the partition has let go of
-/// anything.
+/// Notes that a partition no longer needs the journal before `next`, so that this part can be
+/// trimmed. That is only done if each of its records there is in a dense file, or among the `lost`
+/// offsets. Returns whether the partition needs less of the journal than before.
 pub(super) fn release(
     context: &mut Context<'_>,
     key: PartitionKey,

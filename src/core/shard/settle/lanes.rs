@@ -110,7 +110,8 @@ impl Lanes {
         }
     }
 
-    /// A round of compaction has finished a piece. Its later pieces only read these files.
+    /// Notes that a round of compaction has finished one of its files. From now on it only reads
+    /// the old files in `still_reads`.
     pub fn on_piece(&mut self, still_reads: BTreeSet<DenseId>) {
         if let Some(job) = self.running.get_mut(&Lane::Rewrite) {
             job.reads = still_reads;

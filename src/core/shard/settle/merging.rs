@@ -29,16 +29,18 @@ const LARGE_FILE_BYTES: u64 = 2 << 30;
 const SPARSE_WAIT: Duration = Duration::from_secs(30);
 /// On a full disk, a file is rewritten at once if that frees over a thirty-second of it.
 const FULL_DISK_PART: u64 = 32;
-/// If a deadline had to hurry the thinning of a segment, the next thinning waits this many times as
-/// long as that one had run.
+/// Copying the small blocks out of a kept segment may be hurried for the sake of
+/// `max.compaction.lag.ms`. The next such copy then waits this many times as long as the hurried
+/// one had run.
 const HURRIED_PAUSE_TIMES: u32 = 20;
-/// Thinning gives way to deadlines for at most this long.
+/// The longest pause in copying small blocks out of kept segments, after such a copy was hurried
+/// for the sake of `max.compaction.lag.ms`.
 const GIVING_WAY_MAX: Duration = Duration::from_secs(600);
 
 /// Proposes the merges of one group.
 #[derive(Debug, Default)]
 pub(super) struct Merger {
-    /// Since when less than half of each such file has been live.
+    /// For each dense file of which less than half is live, since when that has been so.
     sparse_since: BTreeMap<DenseId, Time>,
     /// When the running job began, if it thins out a segment.
     thinning_since: Option<Time>,
@@ -75,8 +77,9 @@ impl Merger {
         copy_file(context, file)
     }
 
-    /// A deadline hurries the running job. If that thins out a segment, the next thinning waits.
-    /// Otherwise frequent deadlines would get all such copies done at full speed.
+    /// Notes that the running rewrite is hurried to meet `max.compaction.lag.ms`. If it copies
+    /// small blocks out of a kept segment, the next such copy waits. Otherwise a short lag would
+    /// get all these copies done at full speed.
     pub fn on_deadline(&mut self, now: Time) {
         if let Some(since) = self.thinning_since.take() {
             self.next_thinning = now + GIVING_WAY_MAX.min(HURRIED_PAUSE_TIMES * now.since(since));
@@ -99,7 +102,8 @@ impl Merger {
         let files = context.group.log.settled.manifest.files();
         self.sparse_since.retain(|id, _| files.contains_key(id));
         let wasteful = files.iter().filter(|(id, file)| {
-            // Most of such a segment had expired in the journal, so the rest is kept for longer.
+            // If most of a kept segment had already expired in the journal, its other records have
+            // a longer retention. Waiting for them to expire wouldn't pay.
             let was_sparse_at_first = file.class.is_kept() && 2 * file.batch_bytes < file.bytes;
             let stays_sparse = frees_over(2, file)
                 && (now.since(*self.sparse_since.entry(**id).or_insert(now)) >= SPARSE_WAIT
@@ -175,7 +179,8 @@ fn thin_files(context: &Context<'_>, lanes: &Lanes) -> Option<Vec<DenseId>> {
     let mut by_size_and_class: BTreeMap<_, Vec<DenseId>> = BTreeMap::new();
     for (id, file) in context.group.log.settled.manifest.files() {
         let small_bytes = match file.class {
-            // Larger files would need more room for their next round of compaction.
+            // Files of compacted topics are only merged while they are smaller than those that
+            // compaction writes. Larger files would need more disk space to be compacted again.
             Class::Compacted => SMALL_FILE_BYTES.min(rewrites::piece_bytes(context)),
             _ => SMALL_FILE_BYTES,
         };

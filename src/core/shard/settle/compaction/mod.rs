@@ -33,7 +33,7 @@ pub(super) struct Compactor {
     /// The age of each partition's first dirty record.
     dirty: Ages,
     pub tombstones: tombstones::Tombstones,
-    /// Whether a round could go further with newer evidence.
+    /// Whether a round of compaction could reach a higher offset if the shard had newer evidence.
     pub needs_evidence: bool,
 }
 
@@ -54,7 +54,8 @@ pub(super) struct Findings {
     pub due: Vec<DueRound>,
     /// The reason why each partition isn't compacted further.
     pub waits: Vec<(PartitionKey, Waits)>,
-    /// Whether a deadline has passed for records that are still in the journal.
+    /// Whether `max.compaction.lag.ms` has passed for records that are still in the journal, and so
+    /// must be settled before they can be compacted.
     pub awaits_pass: bool,
 }
 
@@ -64,7 +65,8 @@ pub(super) fn sort_by_priority(rounds: &mut [DueRound]) {
 }
 
 impl Compactor {
-    /// Checks the compacted partitions in these slots.
+    /// Finds out which compacted partitions are due for a round of compaction, and why the others
+    /// wait. `slots` are indexes into the Raft group's table of partitions.
     pub fn check(
         &mut self,
         context: &Context<'_>,
@@ -125,7 +127,8 @@ impl Compactor {
         let settled = &log.settled;
         let end = partition.high_watermark();
         let has_unsettled = partition.journal_from() < end;
-        // A pack keeps its values, so their tombstones must stay.
+        // Compaction doesn't reach the values in the bucket. So a partition with records there
+        // isn't compacted, which keeps the tombstones of those values.
         if partition.log_start() < settled.packed.end(key) {
             return Err(Some(Waits::Bucket));
         }
@@ -148,7 +151,8 @@ impl Compactor {
             |block: &Block| rules.min_lag_ms == 0 || Some(block.max_timestamp) <= old_until;
         let stable = partition.stable_offset();
         let last_stable = Offset(stable.0 - 1);
-        // The record before an open transaction must stay, and a round keeps no aborted one.
+        // Compaction stops short of the last record before an open transaction. That record must
+        // stay, and compaction would drop it if it was aborted.
         let limit = if stable < end { last_stable } else { end };
         let limit = limit.min(evidence.end(log, partition));
         let is_cleanable = |block: &&Block| block.next <= limit && is_old_enough(block);
@@ -165,8 +169,9 @@ impl Compactor {
         let until = if dirty_ppm > u128::from(rules.dirty_ratio_ppm) || is_late {
             cleanable_end
         } else {
-            // A round for another member's tombstones goes no further than that member needs.
-            // Otherwise the members would urge each other on forever.
+            // This compaction only runs so that another replica can drop its tombstones, so it goes
+            // no further than that replica needs. Otherwise the replicas would make each other
+            // compact forever.
             self.tombstones.needed_by_others(key).clamp(cleaned, cleanable_end)
         };
         let tombstones_before = match around_losses {
@@ -198,7 +203,7 @@ impl Compactor {
         Ok(DueRound { key, is_late, dirty_ppm: dirty_ppm as u32, round })
     }
 
-    /// Proposes one job for as many of these rounds as fit into it.
+    /// Proposes one job that compacts as many of the `due` partitions as fit into it.
     pub fn propose(
         &self,
         context: &mut Context<'_>,
@@ -268,7 +273,8 @@ impl AroundLosses {
         let manifest = &settled.manifest;
         let mut blocks = manifest.blocks_from(key, partition.log_start()).to_vec();
         blocks.retain(|block| manifest.flaw(block).is_none());
-        // The manifest's own state ends at the first damaged block that no round has gone through.
+        // The manifest only counts a partition as compacted up to its first damaged block that
+        // compaction hasn't gone through. So the offset is computed without the damaged blocks.
         let until = manifest.cleaned_without_flaws(key);
         let mut cleaned = manifest.cleaned(key).cloned().unwrap_or_default();
         cleaned.add_round(until, context.now.wallclock, i64::MAX);
@@ -276,9 +282,9 @@ impl AroundLosses {
     }
 }
 
-/// The free disk space that a job needs before it begins another piece. Pieces may free nothing for
-/// a while, as long as their old files have other blocks. So they leave half of a full disk's
-/// reserve, with which those files can be rewritten.
+/// The free disk space in bytes that compaction needs before it begins another file. New files may
+/// free nothing for a while, as long as the old files have other live blocks. So on a full disk
+/// they leave half of the reserve, with which the old files can be rewritten.
 fn piece_room(context: &Context<'_>) -> u64 {
     let reserve = if context.is_disk_full() { context.config.segment_bytes / 2 } else { 0 };
     piece_bytes(context) + reserve

@@ -29,7 +29,8 @@ const ANSWER_LIFE: Duration = Duration::from_secs(15);
 pub(in crate::shard::settle) struct Tombstones {
     next_question: Time,
     answers: BTreeMap<NodeId, Answer>,
-    /// How far other members need each partition compacted here, so that their tombstones can go.
+    /// For each partition, the offset up to which this node must compact it, so that other replicas
+    /// can drop their tombstones.
     needed_by_others: BTreeMap<PartitionKey, Offset>,
 }
 
@@ -47,8 +48,8 @@ impl Tombstones {
         self.needed_by_others.get(&key).copied().unwrap_or_default()
     }
 
-    /// The offset before which tombstones are ripe on all members, if there is a tombstone before
-    /// it.
+    /// The offset before which all replicas of a partition agree that tombstones may be dropped, if
+    /// there is a tombstone before it.
     pub fn droppable_before(
         &self,
         context: &Context<'_>,
@@ -64,7 +65,8 @@ impl Tombstones {
         (!ripe.is_empty()).then_some(ripe.end)
     }
 
-    /// Asks the other members whether these tombstones are ripe there, too.
+    /// Asks the Raft group's other members whether they, too, are ready to drop the tombstones that
+    /// `questions` name.
     pub fn ask(&mut self, context: &mut Context<'_>, mut questions: Vec<CleanedAsked>) {
         if context.now.time < self.next_question {
             return;
@@ -83,8 +85,8 @@ impl Tombstones {
         }
     }
 
-    /// Answers another member. This member then compacts as far as that one has, whatever the dirty
-    /// ratio is here.
+    /// Tells another replica before which offsets this node is ready to drop tombstones. This node
+    /// then compacts as far as the asker has, whatever `min.cleanable.dirty.ratio` says.
     pub fn answer(&mut self, context: &mut Context<'_>, asked: &[CleanedAsked], reply: ReplyTo) {
         let is_sure = context.allowed == Allowed::Compaction && context.group.is_current();
         let mut answers = Vec::new();
@@ -102,7 +104,8 @@ impl Tombstones {
         context.peers.answer(reply, |out| SettledAnswer::Cleaned(answers).encode(out));
     }
 
-    /// Another member has said before which offsets its tombstones are ripe.
+    /// Notes another replica's answer: for each partition, the offset before which that replica is
+    /// ready to drop tombstones.
     pub fn on_answer(
         &mut self,
         context: &mut Context<'_>,
@@ -115,7 +118,8 @@ impl Tombstones {
     }
 }
 
-/// The offsets from a partition's first tombstone to the end of the ripe ones, if that one is ripe.
+/// The offsets in which this node is ready to drop a partition's tombstones, from its first
+/// tombstone on. `None` if the first tombstone must still stay.
 pub(super) fn ripe_here(
     context: &Context<'_>,
     partition: &Partition,
@@ -138,7 +142,8 @@ fn ripe_before(context: &Context<'_>, partition: &Partition, age_ms: i64) -> Off
     settled.manifest.outdated(key).map(|(_, from)| from).fold(until, Offset::min)
 }
 
-/// How far a partition was compacted `age_ms` before the shard's evidence.
+/// The offset up to which a partition was compacted `age_ms` before the time of the shard's
+/// evidence. It is 0 without evidence.
 pub(in crate::shard::settle) fn cleaned_ago(
     context: &Context<'_>,
     key: PartitionKey,
@@ -149,8 +154,8 @@ pub(in crate::shard::settle) fn cleaned_ago(
     found.map_or(Offset(0), |(cleaned, then)| cleaned.until_at(Wallclock(then)))
 }
 
-/// Whether a new checkpoint would let more tombstones of the partitions in these slots go, here or
-/// on another member.
+/// Whether a new checkpoint would let this node or another replica drop more tombstones. Only the
+/// partitions at the indexes `slots` of the Raft group's table are considered.
 pub(in crate::shard::settle) fn await_checkpoint(
     context: &Context<'_>,
     slots: Range<usize>,
@@ -166,7 +171,8 @@ pub(in crate::shard::settle) fn await_checkpoint(
     })
 }
 
-/// The question to the other members about a partition, if its tombstones only wait for them.
+/// Builds the question whether the other replicas are ready to drop a partition's tombstones.
+/// `None` unless this node is ready to drop some itself.
 pub(in crate::shard::settle) fn question(
     context: &Context<'_>,
     key: PartitionKey,

@@ -29,7 +29,7 @@ use hutong_protocol::model::time::Time;
 /// Once copies have fallen far behind, no segment is copied for this long.
 const NO_COPIES_FOR: Duration = Duration::from_secs(60);
 
-/// The earlier events that the choice depends on.
+/// The earlier events that affect whether a segment is kept as a dense file, or copied.
 #[derive(Debug, Default)]
 pub(super) struct Choice {
     no_copies_until: Time,
@@ -38,7 +38,8 @@ pub(super) struct Choice {
     warnings: LogLimiter,
 }
 
-/// The decision to keep the segment of a stretch.
+/// The decision to settle a journal segment from its list of runs, normally by keeping it as a
+/// dense file.
 pub(super) struct Keeping {
     pub stretch: Stretch,
     /// The runs of the segment, if they are known without reading it.
@@ -54,7 +55,8 @@ impl Choice {
         self.no_copies_until = now + NO_COPIES_FOR;
     }
 
-    /// Decides to keep the segment that ends the stretch, or returns `None` for a copy.
+    /// Decides to keep the last segment of `stretch`, a part of the journal, as a dense file.
+    /// Returns `None` if its records should be copied instead.
     pub fn keep(
         &self,
         context: &mut Context<'_>,
@@ -73,8 +75,9 @@ impl Choice {
         }
         let segment = SegmentId(start.0 / stretch.segment_bytes);
         let settled = &mut context.group.log.settled;
-        // A deadline would make a copy urgent, while the small runs of a kept segment can wait for
-        // spare time. So with a deadline, small runs count in favour of keeping, too.
+        // If a topic has `max.compaction.lag.ms`, copying the segment would be urgent, while the
+        // small runs of a kept segment can be copied in spare time. So in that case small runs
+        // count in favour of keeping, too.
         let all_runs = settled.outlines.runs(segment).filter(|_| settled.erasures.has_deadline());
         let all_bytes = all_runs.map(|runs| runs.iter().map(|run| u64::from(run.bytes)).sum());
         let outline = settled.outlines.take(segment);
@@ -86,7 +89,8 @@ impl Choice {
             None => is_mostly_records(context, stretch),
         };
         let has_time_to_copy = context.now.time >= self.no_copies_until;
-        // A segment that was closed early says nothing about the load.
+        // A segment that was closed early to erase old values may be mostly empty, so it doesn't
+        // show that the journal is quiet.
         if is_dense || stretch.until > must_go.erased_until {
             context.group.log.settled.erasures.is_busy = is_dense && has_time_to_copy;
         }
@@ -100,8 +104,9 @@ impl Choice {
         })
     }
 
-    /// Decides to copy the partitions of an early pass out of its first segment, without reading
-    /// the runs between theirs. Returns `None` if the whole stretch must be read instead.
+    /// Decides to read only the runs of some partitions from the first segment of `stretch`, to
+    /// settle them ahead of the others. Returns `None` if that whole part of the journal must be
+    /// read instead.
     pub fn pick_out(
         &self,
         context: &Context<'_>,
@@ -117,7 +122,8 @@ impl Choice {
             && until < stretch.until
             && until != self.refused_until;
         let runs = settled.outlines.runs(segment).filter(|_| may_pick)?;
-        // The job is only told of runs that it copies. With no run to keep, it leaves the segment.
+        // The job is only given the runs that it copies out. With no run left to keep, it doesn't
+        // turn the segment into a dense file.
         let runs = runs.iter().filter(|run| has_deadline(run.key)).cloned().collect();
         Some(Keeping {
             stretch: Stretch { until, ..stretch },
@@ -147,7 +153,7 @@ impl Choice {
 }
 
 impl Keeping {
-    /// Proposes the job that carries the decision out for these partitions.
+    /// Proposes the job that settles the segment's records for the partitions in `settlers`.
     pub fn propose(
         self,
         context: &mut Context<'_>,
@@ -156,7 +162,8 @@ impl Keeping {
     ) -> Proposal {
         settlers.retain(|settler| settler.from < self.stretch.until);
         let mut partitions = context.group.log.settled.erasures.partitions.clone();
-        // The catalog may lag behind this journal, so an unknown partition may have a deadline.
+        // The catalog may lag behind this journal. So a partition that it doesn't know yet is
+        // treated as if it had `max.compaction.lag.ms`.
         let unknown = settlers.iter().filter(|settler| context.settings(settler.key).is_none());
         partitions.extend(unknown.map(|settler| (settler.key, Erasure::ByDeadline)));
         let may_copy =

@@ -23,7 +23,8 @@ pub(super) struct EarlyPasses {
     waiting: FxHashMap<PartitionKey, Waiting>,
     /// The latest time at which a partition began to wait.
     newest_wait: Option<Time>,
-    /// When all partitions were first checked. Records that waited then are from before the start.
+    /// When all partitions were first checked for records to settle early. Unsettled records that
+    /// were found by then date from before the node started.
     first_check: Option<Time>,
     /// The age of each partition's first record that isn't settled.
     unsettled: Ages,
@@ -39,7 +40,8 @@ struct Waiting {
 }
 
 impl EarlyPasses {
-    /// The partitions in these slots that need an early pass.
+    /// The partitions whose records must be settled now, before the journal is full. `slots` are
+    /// the indexes to check in the Raft group's table of partitions.
     pub fn due(&mut self, context: &mut Context<'_>, slots: Range<usize>) -> Vec<PartitionKey> {
         if slots.start == 0 {
             context.group.log.forget_met_urges();
@@ -47,7 +49,8 @@ impl EarlyPasses {
         let (log, now) = (&context.group.log, context.now);
         prune(&mut self.waiting, &log.partitions);
         self.unsettled.prune(&log.partitions);
-        // A review takes many turns, and only its last step completes the first check.
+        // Many partitions are checked over several turns. The first check only counts as done once
+        // it has reached the last partition.
         if log.is_current() && slots.end >= log.partitions.slot_count() {
             self.first_check.get_or_insert(now.time);
         }
@@ -97,14 +100,17 @@ impl EarlyPasses {
             let timestamp = Some(now.wallclock.0.saturating_sub(ms));
             partition.index.retained_from(&Retention { timestamp, bytes: None }, end) > Some(from)
         };
-        // When a block's oldest record reaches the deadline, its newest must have the minimum lag.
+        // Records are settled `min.compaction.lag.ms` before `max.compaction.lag.ms` is over. The
+        // newest record of their block is then old enough to compact when the oldest one is due.
         let lag_ms = rules.max_lag_ms - rules.min_lag_ms;
         let is_late = has_deadline(rules)
             && (self.unsettled.of(partition, from, manifest, now.wallclock) >= Some(lag_ms)
                 || has_records_older_than(lag_ms));
-        // Producers may send old timestamps. So these only stand in for the time before a start.
+        // Producers may send old timestamps. So timestamps only count towards `segment.ms` for
+        // records from before the node started, whose waiting time is unknown.
         let is_from_before_start = self.first_check.is_none_or(|first| since <= first);
-        // The pause keeps tiny settings from making a file of each entry.
+        // A partition always waits for `PAUSE`. Otherwise a tiny `segment.ms` or `segment.bytes`
+        // would make a dense file of each journal entry.
         waited >= PAUSE
             && (is_late
                 || waited.as_millis() as i64 >= rules.segment_ms

@@ -14,7 +14,8 @@ use hutong_protocol::model::position::Position;
 
 /// So many passes in a row stop at a hole, before the next one goes around it.
 const STOPS_MIN: u32 = 2;
-/// The pause between those passes if reads have failed, since a disk may recover from that.
+/// The pause before a pass tries a damaged part of the journal again after the disk has failed to
+/// read it. A disk may recover from that.
 const BAD_SECTOR_PAUSE: Duration = Duration::from_secs(30);
 
 /// The known holes of a journal.

@@ -48,9 +48,11 @@ pub(super) struct Keeper {
     last_pass: Option<LastPass>,
     /// The journal's last entry, if a pass has ended at it. A pass can't settle that entry.
     last_entry: Option<Range<Position>>,
-    /// Whether the pass whose report is being taken in has released a partition.
+    /// Whether the pass that has just ended lets at least one partition do without a part of the
+    /// journal.
     has_released: bool,
-    /// The bytes a second of the last copy, if it has released a partition.
+    /// The speed in bytes per second of the last pass that copied records, if it has let a
+    /// partition do without a part of the journal.
     copy_speed: Option<u64>,
     slow_warnings: LogLimiter,
 }
@@ -84,7 +86,8 @@ impl MustGo {
 pub(super) struct PassNotes {
     /// The first entry that a partition needs.
     pub oldest: Position,
-    /// The journal was applied and on disk up to here when the notes were begun.
+    /// The position up to which the journal was applied and on disk when the search through the
+    /// partitions began.
     pub limit: Position,
     /// Whether a checkpoint would let tombstones go.
     pub tombstones_await_checkpoint: bool,
@@ -92,7 +95,8 @@ pub(super) struct PassNotes {
     pub settlers: Option<Settlers>,
 }
 
-/// The partitions of either kind of pass.
+/// The partitions that the next pass would settle: one list for a pass over the oldest segment, and
+/// one for a pass that settles single partitions early.
 #[derive(Debug, Default)]
 pub(super) struct Settlers {
     of_segment: Vec<Settler>,
@@ -115,7 +119,8 @@ impl Keeper {
         self.not_before = time;
     }
 
-    /// Adds the partitions in these slots to the lists of a review.
+    /// Adds partitions to the `lists` from which the next pass is planned. `slots` are their
+    /// indexes in the Raft group's table of partitions.
     pub fn list(&mut self, context: &mut Context<'_>, slots: Range<usize>, lists: &mut Settlers) {
         lists.of_segment.extend(all_settlers(context, slots.clone()));
         lists.early.extend(self.early_settlers(context, slots));
@@ -235,8 +240,8 @@ impl Keeper {
         }
     }
 
-    /// Lets the partitions of a pass go of the journal before `entry`. Returns false if a snapshot
-    /// has replaced the journal since the pass began.
+    /// Notes that the partitions of a finished pass no longer need the journal before the position
+    /// `entry`. Returns false if a snapshot has replaced the journal since the pass began.
     pub fn release(
         &mut self,
         context: &mut Context<'_>,
@@ -295,7 +300,8 @@ impl Keeper {
     }
 }
 
-/// The partitions in these slots that have records in the journal.
+/// The partitions that have records in the journal, among those at the indexes `slots` of the Raft
+/// group's table.
 fn all_settlers(context: &Context<'_>, slots: Range<usize>) -> Vec<Settler> {
     let partitions = context.group.log.partitions.within(slots);
     partitions.filter_map(|partition| settler(context, partition)).collect()

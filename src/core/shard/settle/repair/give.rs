@@ -39,9 +39,10 @@ struct Question {
 #[derive(Debug)]
 struct PendingAnswer {
     reply: ReplyTo,
-    /// How many of the wanted ranges the answer deals with in full.
+    /// How many of the offset ranges that the other node has asked for are answered in full.
     done: u32,
-    /// The offset at which the answer ends in the next range.
+    /// The offset at which the answer ends, within the first requested range that it doesn't cover
+    /// in full.
     next: Offset,
 }
 
@@ -93,7 +94,8 @@ impl Giver {
                 parcels.push((parcel, block));
             }
             answer.done += 1;
-            // If these don't fit, they come with a later visit, which asks for less.
+            // Notices of records that are about to be deleted may not fit into the answer. They are
+            // then sent when the other node asks again, for fewer records.
             let room = SETTLED_QUESTION_ITEMS_MAX - parcels.len();
             let being_deleted = deletions.parcels(context, key, offsets).into_iter().take(room);
             parcels.extend(being_deleted.map(|parcel| (parcel, None)));
@@ -104,8 +106,9 @@ impl Giver {
     }
 }
 
-/// The parcels for all that this node knows of these offsets, in their order. A parcel that gets
-/// batches comes with the block from which a job fills it.
+/// Lists in order all that this node can tell another one about a partition's `offsets`, without
+/// reading any batches. Each part that has records comes with the block from which a job reads
+/// them.
 fn empty_parcels(
     context: &Context<'_>,
     asker: NodeId,

@@ -39,7 +39,8 @@ impl PendingDeletions {
                     let until = deleted_until.entry(*partition).or_insert(*offset);
                     *until = (*offset).max(*until);
                 }
-                // Only group 0 has commands. Other groups hear of them once group 0 works again.
+                // Only the journal of Raft group 0 has commands that delete topics. Other groups
+                // hear of such a deletion once group 0 can commit again.
                 ControlItem::Command { command: Command::DeleteTopic { id, .. }, .. } => {
                     let topic = context.catalog.topic_by_id(id);
                     let partitions = topic.into_iter().flat_map(|topic| &topic.partitions);
@@ -69,7 +70,8 @@ impl PendingDeletions {
     }
 }
 
-/// On the receiver: whether the leader has `named` all the `missing` records.
+/// Whether all records that the receiver of a snapshot is `missing` are among those that the leader
+/// has `named` as about to be deleted.
 pub(super) fn cover(named: &[Wanted], missing: &[Wanted]) -> bool {
     let by_start = named.iter().map(|(key, offsets)| ((*key, offsets.start), offsets.end));
     let by_start = BTreeMap::from_iter(by_start);

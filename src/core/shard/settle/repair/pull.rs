@@ -44,18 +44,21 @@ pub(in crate::shard::settle) struct Pull {
     doublings: u32,
     /// Set while a job stores the parcels of a visit.
     storing: Option<Purpose>,
-    /// The pause after parcels for a snapshot have found no room.
+    /// The pause before a snapshot's records are fetched again, after the disk had no room for
+    /// them.
     backoff: Backoff,
     /// How many visits have brought nothing. The members take turns by this count.
     vain_visits: usize,
-    /// Whether the last vain visit has ended a round over all members.
+    /// Whether the last fruitless attempt to fetch missing records has completed a turn through all
+    /// members of the Raft group.
     has_asked_all: bool,
     /// A damaged entry that no other journal could replace.
     lost_entry: Option<Position>,
-    /// The end of that entry's segment, which is to be settled and removed.
+    /// The journal position at which the segment with an unrepairable entry ends. That segment is
+    /// to be settled and removed.
     pub damaged_until: Position,
-    /// Set when a partition has let go of the journal up to the lost entry. The scheduler clears
-    /// it.
+    /// Set when a partition has stopped needing the journal up to an unrepairable entry. The
+    /// scheduler clears the flag.
     pub has_bypassed_entry: bool,
     replacing: Replacing,
     /// The records that the leader is about to delete, as the last visit has heard.
@@ -67,13 +70,14 @@ pub(in crate::shard::settle) struct Pull {
     has_logged_loss: bool,
 }
 
-/// Why parcels are stored.
+/// Why records from another node are written to a dense file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// Their records are missing here.
+    /// This node lacks the records.
     #[default]
     Repair,
-    /// They replace a larger file.
+    /// The other node has compacted the records further, so they replace a larger file on this
+    /// node.
     Refetch,
 }
 
@@ -123,7 +127,8 @@ impl Pull {
         }
         let has_others = !context.is_only_member();
         if lanes.is_running(Lane::Rewrite) {
-            // In the disk's spare time, that job could put the repair off for hours.
+            // The repair needs the lane of rewrites, so the job in it is hurried. Left to the
+            // disk's spare time, that job could put the repair off for hours.
             return has_others.then_some(Proposal::Hurry(Lane::Rewrite));
         }
         if !context.has_come(self.not_before) {
@@ -199,8 +204,8 @@ impl Pull {
         wanted
     }
 
-    /// Lets the partitions go of the journal up to the lost entry. Returns the records that they
-    /// must get from another member before they can.
+    /// Frees the partitions from needing the journal up to an unrepairable entry. Returns the
+    /// records that some of them must first get from another replica.
     fn bypass_lost_entry(&mut self, context: &mut Context<'_>) -> Vec<Wanted> {
         let lost = self.lost_entry.take().filter(|_| !context.group.is_filling());
         let Some(lost) = lost else { return Vec::new() };
@@ -256,7 +261,8 @@ impl Pull {
         self.being_deleted = being_deleted;
         let purpose = match refetches {
             None => Purpose::Repair,
-            // A part of a file would take the disk's reserve, and free nothing.
+            // Refetched records are only stored if they replace the whole old file. A part of it
+            // would take the disk's reserve, and free nothing.
             Some(file) if wanted.is_empty() && refetch::pays(context, file, &parcels) => {
                 Purpose::Refetch
             }
@@ -269,7 +275,8 @@ impl Pull {
         self.store(context, parcels, spares, &wrecks, purpose)
     }
 
-    /// Proposes to write a file with these parcels, and with what can be saved of the wrecks.
+    /// Proposes to write a dense file with the records from another node (`parcels`), and with the
+    /// batches that can be saved from this node's damaged blocks (`wrecks`).
     fn store(
         &mut self,
         context: &mut Context<'_>,
@@ -300,7 +307,7 @@ impl Pull {
         self.vain_visits += 1;
         self.has_asked_all = self.vain_visits.is_multiple_of(context.other_members().len() + 1);
         self.not_before = context.now.time + if self.has_asked_all { PAUSE } else { RETRY_PAUSE };
-        // Other rewrites can use the pause.
+        // Other jobs can use the lane of rewrites until the next replica is asked for records.
         context.group.log.settled.plan_now();
     }
 
@@ -333,7 +340,8 @@ impl Pull {
             }
             Some(_) => {
                 self.not_before = now + PAUSE;
-                // The batches that the job has saved from wrecks are in no file.
+                // The job has failed, so the batches that it saved from damaged blocks are in no
+                // file. These blocks must be tried again.
                 self.salvaged = Salvaged::default();
             }
         }
@@ -363,7 +371,9 @@ fn cleaned_with(context: &Context<'_>, parcels: &[Parcel]) -> Option<(PartitionK
     let own = context.group.log.settled.manifest.cleaned(key);
     let mut cleaned = own.cloned().unwrap_or_default();
     for Parcel { offsets, purged, dropped, .. } in parcels {
-        // Stale blocks behind this parcel must be noticed again after a restart.
+        // `dropped` is raised no further than this node's blocks are known to be up to date. Later
+        // blocks may have values whose tombstones the sender has dropped, and a restart must notice
+        // that again.
         let known_until = cleaned.purged().max(offsets.end);
         cleaned.dropped = cleaned.dropped.max(known_until.min(*dropped));
         if offsets.start < cleaned.until() {

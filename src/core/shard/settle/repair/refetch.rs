@@ -15,14 +15,16 @@ use hutong_protocol::model::time::Time;
 /// Chooses the files to refetch. They take turns.
 #[derive(Debug, Default)]
 pub(super) struct Refetch {
-    /// This file is next, or the first one behind it.
+    /// The search for the next dense file to replace with another node's records begins at this
+    /// file number.
     next: DenseId,
     not_before: Time,
     backoff: Backoff,
 }
 
 impl Refetch {
-    /// The file that is to be refetched now, if any, and its records of compacted topics.
+    /// Chooses a dense file whose records are fetched from another node now, in case that node has
+    /// compacted them further. Returns the file, and its offset ranges of compacted topics.
     pub fn next_file(&mut self, context: &Context<'_>) -> Option<(DenseId, Vec<Wanted>)> {
         if context.now.time < self.not_before {
             return None;
@@ -36,7 +38,8 @@ impl Refetch {
         Some((file, wanted))
     }
 
-    /// A refetch has freed space, so the next one needn't wait.
+    /// Ends the pause between attempts, since replacing a file with another node's compacted
+    /// records has freed space.
     pub fn on_stored(&mut self) {
         *self = Refetch { next: self.next, ..Refetch::default() };
     }

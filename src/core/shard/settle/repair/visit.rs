@@ -95,7 +95,8 @@ impl Visit {
             return true;
         }
         if parcel.has_spares() {
-            // Spares have a limit of their own, so that useless ones keep no records from coming.
+            // Batches from the other node's damaged blocks have a memory limit of their own. They
+            // may be useless, and must not crowd out intact records.
             if self.spare_bytes < memory_bytes(context) && self.refetches.is_none() {
                 self.spare_bytes += bytes;
                 self.spares.push(parcel);
@@ -110,14 +111,15 @@ impl Visit {
         }
         let own = settled.manifest.cleaned(key).cloned().unwrap_or_default();
         let replaced_until = replacing.get(&key).copied().unwrap_or_default();
-        // Before this offset, the tombstones and abort markers are gone here. A parcel that may
-        // still have their values is refused.
+        // This node no longer has the tombstones and abort markers before the offset `dropped`.
+        // Fetched records are refused if they may include values that those had deleted or aborted.
         let dropped = own.dropped.max(replaced_until).max(forgotten);
         if parcel.offsets.start < dropped && parcel.purged < dropped {
             return true;
         }
         if parcel.offsets.start < forgotten {
-            // The new file must say that it is compacted, even if the member still has the markers.
+            // This node has forgotten the aborted transactions of these records. So their new file
+            // must say that they are compacted, even if the sender still has the abort markers.
             parcel.dropped = parcel.dropped.max(forgotten);
         }
         if parcel.dropped > own.purged().max(replaced_until) {

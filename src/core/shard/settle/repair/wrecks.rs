@@ -1,5 +1,5 @@
 //! Chooses the *wrecks*: damaged blocks from which a job saves the batches that it can prove intact
-//! (`dense/mend`). *Spares* are the batches that look intact in another member's damaged block.
+//! (`dense/repair`). *Spares* are the batches that look intact in another member's damaged block.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -15,15 +15,18 @@ use hutong_protocol::kafka::record_batch;
 use hutong_protocol::model::ids::{DenseId, PartitionKey};
 use hutong_protocol::model::position::Offset;
 
-/// How many wrecks a job without spares takes. It has them all in memory.
+/// How many damaged blocks one job tries to save without batches from another node. The job holds
+/// all these blocks in memory.
 const WRECKS_MAX: usize = 8;
 
-/// The wrecks from which a job has tried to save batches without spares, by file and place in it.
+/// The damaged blocks that a job has already tried to save without batches from another node, each
+/// as its file and its address in that file.
 #[derive(Debug, Default)]
 pub(super) struct Salvaged(BTreeSet<(DenseId, u64)>);
 
 impl Salvaged {
-    /// Some damaged blocks among the missing records, which this call hasn't returned before.
+    /// Returns a few damaged blocks that hold `missing` records, so that a job saves their intact
+    /// batches. Blocks that an earlier call has returned are skipped.
     pub fn next_wrecks(
         &mut self,
         context: &Context<'_>,
@@ -50,7 +53,8 @@ fn rotten_within(
     rotten.map(move |block| (key, *block))
 }
 
-/// This member's damaged blocks to which these spares belong.
+/// This node's damaged blocks that overlap the offsets of `spares`, the batches that look intact in
+/// another node's damaged blocks.
 pub(super) fn of_spares(context: &Context<'_>, spares: &[Parcel]) -> Vec<(PartitionKey, Block)> {
     let mut wrecks = Vec::new();
     for Parcel { key, batches, .. } in spares {
@@ -63,8 +67,9 @@ pub(super) fn of_spares(context: &Context<'_>, spares: &[Parcel]) -> Vec<(Partit
     wrecks
 }
 
-/// Adds an empty parcel for each part of the wrecks that no parcel replaces. Returns the index of
-/// each added parcel, with the block from which the job fills it.
+/// Adds an empty element to `parcels` for each offset range of the damaged blocks (`wrecks`) that
+/// no fetched records replace. Returns the index of each added element, with the block from which
+/// the job fills it.
 pub(super) fn add_parcels(
     context: &Context<'_>,
     parcels: &mut Vec<Parcel>,

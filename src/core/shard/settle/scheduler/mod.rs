@@ -56,7 +56,8 @@ pub(crate) struct Scheduler {
     compactor: Compactor,
     eraser: Eraser,
     repairer: Repairer,
-    /// The shard hands the bucket's events to it directly, since they start no job.
+    /// The work of tiered storage. The shard hands the bucket's events to it directly, since they
+    /// start no job.
     pub tiering: Tiering,
     lanes: Lanes,
     /// The index in [`REWRITE_TURNS`] of the work that was asked last.
@@ -66,7 +67,8 @@ pub(crate) struct Scheduler {
     /// The reports that aren't taken in yet, oldest first.
     reports: VecDeque<Report>,
     review: Option<review::Review>,
-    /// Whether another review follows.
+    /// Whether the partitions must be gone through once more to plan jobs, after any search that is
+    /// under way.
     wants_review: bool,
     failure_warnings: LogLimiter,
 }
@@ -160,7 +162,8 @@ impl Scheduler {
         let proposal = self.repairer.pull.propose(context, &self.lanes);
         self.accept(context, proposal);
         if std::mem::take(&mut self.repairer.pull.has_bypassed_entry) {
-            // The next entry may be lost, too. A pause for each would add up to hours.
+            // The next pass may start at once after an unrepairable journal entry was skipped. The
+            // next entry may be lost, too, and a pause for each would add up to hours.
             self.keeper.wait_until(context.now.time);
         }
     }
@@ -215,8 +218,9 @@ impl Scheduler {
         self.accept(context, proposal);
     }
 
-    /// Finds the due rounds of compaction among these slots. If a deadline waits for records that
-    /// are still in the journal, the running pass is hurried.
+    /// Finds the partitions that are due for compaction, among those at the indexes `slots`. If
+    /// `max.compaction.lag.ms` has passed for records that are still in the journal, the running
+    /// pass is hurried.
     fn check_compaction(
         &mut self,
         context: &mut Context<'_>,
@@ -279,7 +283,8 @@ impl Scheduler {
         context.outputs.extend(unread.map(|file| Output::RemoveDense { group: log.id, file }));
     }
 
-    /// Another member asks something.
+    /// Handles another replica's request for settled records, or its question whether tombstones
+    /// may be dropped.
     pub fn on_question(
         &mut self,
         context: &mut Context<'_>,

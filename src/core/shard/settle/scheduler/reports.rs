@@ -15,12 +15,13 @@ use crate::shard::settle::scheduler::Scheduler;
 use hutong_protocol::model::failure::IoFailure;
 
 impl Scheduler {
-    /// A job is over, or a piece of it.
+    /// Handles the report that a job is over, or that a round of compaction has finished a file.
     pub fn on_report(&mut self, context: &mut Context<'_>, report: Report) {
         if matches!(report.lane, Lane::Answer | Lane::Pack) {
             return self.finish(context, report);
         }
-        // Any other outcome changes which records a pass must copy, so a review's notes are void.
+        // Except for a compaction, a merge or a check, a job's outcome changes which records a pass
+        // must copy. So the facts gathered so far for planning the next jobs are dropped.
         if !matches!(report.outcome, Ok(Done::Compacted { .. } | Done::Merged | Done::Checked(_))) {
             self.review = None;
         }
@@ -49,7 +50,7 @@ impl Scheduler {
         self.reports.push_front(report);
     }
 
-    /// Takes in the rest of a report.
+    /// Adds the files that are left in a job's report to the manifest, and handles its outcome.
     fn finish(&mut self, context: &mut Context<'_>, report: Report) {
         if report.is_last() {
             self.lanes.on_finished(report.lane);

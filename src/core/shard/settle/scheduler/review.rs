@@ -21,9 +21,9 @@ use hutong_protocol::model::position::Position;
 /// The notes of a review that is under way.
 #[derive(Debug, Default)]
 pub(super) struct Review {
-    /// The slot with which the next step begins.
+    /// The index in the Raft group's table of partitions at which the next step begins.
     next_slot: usize,
-    /// `None` once the pass is planned.
+    /// The facts gathered for planning the next pass. `None` once that pass is planned.
     for_pass: Option<PassNotes>,
     for_tiering: TieringNotes,
     /// The partitions whose tombstones only wait for other members.
@@ -77,7 +77,8 @@ impl Scheduler {
         self.review = Some(review);
     }
 
-    /// Adds the partitions in these slots to the notes.
+    /// Gathers the facts for planning jobs from the partitions at the indexes `slots`, and adds
+    /// them to `review`.
     fn take_notes(&mut self, context: &mut Context<'_>, slots: Range<usize>, review: &mut Review) {
         let log = &mut context.group.log;
         log.settled.forget_aborted(&mut log.partitions, slots.clone());
@@ -111,7 +112,8 @@ impl Scheduler {
         }
     }
 
-    /// Plans all work but the pass.
+    /// Plans the jobs on dense files, once `review` has the facts of all partitions. Only the pass
+    /// is planned separately.
     fn end_review(&mut self, context: &mut Context<'_>, review: Review) {
         let log = &mut context.group.log;
         log.settled.waits = review.waits.into_iter().collect();

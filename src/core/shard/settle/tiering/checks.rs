@@ -24,9 +24,11 @@ use hutong_protocol::model::time::Time;
 const CHECKS_MAX: usize = 8;
 /// The pause before a pack that was missing is checked again.
 const MISSING_PAUSE: Duration = Duration::from_secs(30);
-/// While more checks are under way, blocks are freed this long after one has passed.
+/// The delay between finding a pack in the bucket and removing its blocks from the disk, while
+/// other packs are still being checked.
 const FREEING_DELAY: Duration = Duration::from_millis(300);
-/// The shortest time for which a local list is used, before it is built anew.
+/// The shortest time before a node rebuilds its list of the packs whose records are also on its
+/// disk.
 const LIST_LIFE_MIN: Duration = Duration::from_secs(600);
 
 /// The checks of one member, by the number of their pack.
@@ -38,9 +40,11 @@ pub(super) struct Checks {
     failed: BTreeMap<u32, Time>,
     /// The packs that are checked next.
     wanted: BTreeSet<u32>,
-    /// The checks under way, and whether each is thorough.
+    /// The numbers of the packs that are being checked in the bucket, and whether each check is
+    /// thorough.
     asked: BTreeMap<u32, bool>,
-    /// Whether the local list lacks a packed block of this disk.
+    /// Whether a block on this disk has been uploaded, but is missing from the list that says which
+    /// pack has it.
     pub list_lacks_block: bool,
     list_made_at: Time,
 }
@@ -53,8 +57,8 @@ pub(super) struct Passed {
 }
 
 impl Checks {
-    /// Whether these offsets are all in packs that have passed a check which `is_enough`. The packs
-    /// that haven't are checked next.
+    /// Whether all of a partition's `offsets` are in packs that were found in the bucket, by a
+    /// check that `is_enough` accepts. Packs without such a check are checked next.
     pub fn vouch_for(
         &mut self,
         packed: &Packed,
@@ -86,13 +90,15 @@ impl Checks {
         }
     }
 
-    /// Keeps the local list up to date, and checks its packs that have passed no check yet.
+    /// Updates the list of the packs whose records are also on this disk. Checks that these packs
+    /// are in the bucket, unless they have passed a check already.
     pub fn plan(&mut self, context: &mut Context<'_>) {
         if context.bucket_owner().is_none() || !context.group.is_current() {
             return;
         }
         let (log, now) = (&mut context.group.log, context.now.time);
-        // Blocks may have come back to the disk after the list has forgotten them.
+        // The list of packs whose records are on this disk is rebuilt if it lacks a block. Blocks
+        // may have come back to the disk after the list has forgotten them.
         let is_outdated = self.list_lacks_block && now.since(self.list_made_at) >= LIST_LIFE_MIN;
         log.settled.packed.local.take_if(|list| is_outdated && list.is_whole());
         let Some(list) = &mut log.settled.packed.local else {

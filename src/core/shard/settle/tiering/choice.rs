@@ -35,7 +35,7 @@ pub(super) struct Choice {
 struct Waiting {
     end: Offset,
     since: Time,
-    /// Whether they were too few for a block of a pack.
+    /// Whether the partition's records that wait for upload were too few for a block of a pack.
     is_small: bool,
 }
 
@@ -71,9 +71,10 @@ impl RetentionClass {
 #[derive(Debug, Default)]
 struct Candidates {
     keys: Vec<PartitionKey>,
-    /// Their bytes that aren't on their way yet.
+    /// The size of these partitions' settled records that are neither in the bucket nor being
+    /// uploaded.
     bytes: u64,
-    /// The longest time that one of them has been a candidate.
+    /// The longest time that one of the partitions has been ready for upload.
     waited: Duration,
 }
 
@@ -89,7 +90,8 @@ impl TieringNotes {
 }
 
 impl Choice {
-    /// Adds the partitions in these slots to the notes, if they have records for the bucket.
+    /// Adds the partitions that have records to upload to the `notes`. `slots` are the indexes to
+    /// check in the Raft group's table of partitions.
     pub fn note_unpacked(
         &mut self,
         context: &Context<'_>,
@@ -122,7 +124,8 @@ impl Choice {
             let candidates = notes.candidates.entry(RetentionClass::of(topic)).or_default();
             candidates.waited = candidates.waited.max(waited);
 
-            // The uploads under way may leave a rest that is too small for a block. That waits.
+            // Running uploads may leave a partition too few records for a block of a pack. These
+            // records wait for a later pack.
             let mut blocks = unpacked(context, uploads, partition);
             let first_blocks = blocks.by_ref().take(sizes.index_lines);
             let left =
@@ -171,7 +174,8 @@ pub(super) fn next_pack(
     is_disk_short: bool,
 ) -> Option<PackBlocks> {
     let wait = if !uploads.is_empty() {
-        // The records that have waited may be the ones that are on their way.
+        // The wait for a pack that isn't full is doubled during uploads. The records that have
+        // waited longest may be the ones that are being uploaded already.
         2 * pack_wait(context)
     } else if is_disk_short {
         Duration::ZERO
@@ -237,7 +241,8 @@ fn choose_blocks(context: &Context<'_>, uploads: &Uploads, keys: &[PartitionKey]
         }
         let (key, blocks) = &mut unchosen[index];
         let taken = chosen.entry(*key).or_default();
-        // A partition's first turn takes enough for one block of the pack.
+        // The first time that a partition is chosen for a pack, it gives enough bytes for a whole
+        // block of the pack. Later it gives one block of the disk at a time.
         let enough = bytes + if taken.is_empty() { sizes.block } else { 1 };
         while let Some(block) = blocks.next_if(|_| bytes < enough) {
             bytes += block.bytes as usize;

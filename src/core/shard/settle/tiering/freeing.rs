@@ -25,10 +25,10 @@ use hutong_protocol::model::time::Time;
 
 /// How long the check of a pack is valid while the bucket answers.
 const CHECK_LIFE: Duration = Duration::from_secs(5);
-/// How long the disk counts as short after the runtime has said so.
+/// How long uploaded records leave the disk early, after a report that the disk is 80 % full.
 const SHORT_FOR: Duration = Duration::from_secs(10);
-/// Each time the runtime says so, another sixteenth of the files lose their packed blocks, oldest
-/// first.
+/// With each report that the disk is 80 % full, another sixteenth of the dense files lose their
+/// uploaded blocks, oldest first.
 const SHORT_STEPS: usize = 16;
 /// A topic with at most this local retention, by time or by size, is about to leave the disk.
 const SOON_MS: i64 = 3_600_000;
@@ -41,7 +41,8 @@ pub(super) struct Freeing {
     /// the future, the time of their upload is used as their age.
     earlier_ends: FxHashMap<PartitionKey, End>,
     short_until: Time,
-    /// While the disk is short, the packed blocks in the files before this one go.
+    /// While the disk is 80 % full, uploaded blocks are removed from the dense files with lower
+    /// numbers than this one.
     first_spared_file: DenseId,
     next_checkpoint: Time,
 }
@@ -61,7 +62,7 @@ impl Freeing {
         context.now.time < self.short_until || context.is_disk_full()
     }
 
-    /// The runtime says that the disk is short.
+    /// Handles a report that the disk is 80 % full: more files lose their uploaded blocks early.
     pub fn on_short_disk(&mut self, context: &mut Context<'_>) {
         let files = context.group.log.settled.manifest.files();
         let next = files.range(self.first_spared_file..).take(files.len().div_ceil(SHORT_STEPS));
@@ -85,8 +86,8 @@ impl Freeing {
         }
     }
 
-    /// Frees the blocks of the partitions in these slots that are due, and whose packs have passed
-    /// their checks.
+    /// Removes the uploaded blocks that needn't stay on the disk, if their packs were found in the
+    /// bucket. `slots` are indexes into the Raft group's table of partitions.
     pub fn free_blocks(
         &mut self,
         context: &mut Context<'_>,

@@ -26,7 +26,8 @@ const KEPT_FOR: Duration = Duration::from_secs(600);
 pub(super) struct Loading {
     /// The reads under way.
     asked: BTreeSet<u32>,
-    /// The last index that was read for the local list.
+    /// The number of the last index that was read from the bucket to learn which packs have the
+    /// records on this disk.
     for_local: Option<u32>,
     /// When each failed read may be repeated.
     failed: BTreeMap<u32, Time>,
@@ -47,8 +48,8 @@ impl Loading {
             packed.list.get_or_insert_with(|| PackList::new(&log.stores.packs));
         }
         self.failed.retain(|_, again| now < *again);
-        // A failed read keeps its place during its pause, unless its index is lost. A lost index
-        // must not keep the others from being read.
+        // A failed read of an index counts towards `READS_MAX` until it may be repeated. A lost
+        // index doesn't count, since it must not keep the others from being read.
         let pausing = self.failed.keys().filter(|index| !packed.lost.contains_key(index)).count();
         let room = READS_MAX.saturating_sub(self.asked.len() + pausing);
         let is_due = |index: &&u32| !self.asked.contains(index) && !self.failed.contains_key(index);

@@ -35,7 +35,8 @@ pub(super) struct Maintenance {
     sparse_indexes: Vec<u32>,
     /// Since when each sparse pack has been sparse.
     sparse_since: BTreeMap<u32, Wallclock>,
-    /// When the running sweep began.
+    /// When the leader began to rewrite all packs that have deleted records, if it is still doing
+    /// so.
     sweep_began: Option<Wallclock>,
     packs_to_rewrite: BTreeSet<u32>,
     /// Indexes that are lost, or that name records in lost packs.
@@ -94,7 +95,8 @@ impl Maintenance {
         let items_max = 4 * context.config.step_items;
         let partitions = dead_partitions(context, uploads, emptied, items_max);
         let objects = self.dead_objects(context, items_max);
-        // The packs of a deleted topic only show its records as deleted once it is forgotten.
+        // Rewrites of packs are only planned once no partition is left to forget. A deleted topic's
+        // records only count as deleted in its packs after its partitions are forgotten.
         let swept = if partitions.is_empty() { self.plan_rewrites(context) } else { None };
         if !partitions.is_empty() {
             append(context, &Record::Forgotten(partitions));
@@ -113,7 +115,8 @@ impl Maintenance {
         let store = &log.stores.packs;
         self.sparse_indexes.clear();
         if store.ends.is_empty() {
-            // No partition has packed records. That needs no list, so a lost index goes, too.
+            // No partition has records in the bucket, so all packs and indexes can be dropped. No
+            // index must be read to know that, so a lost index is dropped, too.
             return store.spans().flat_map(|span| span.first..=span.last).take(packs_max).collect();
         }
         let Some(list) = &log.settled.packed.list else { return Vec::new() };
@@ -133,7 +136,8 @@ impl Maintenance {
         dead
     }
 
-    /// Notes which packs should be rewritten. If that ends a sweep, returns when it began.
+    /// Notes which packs should be rewritten. Every `hutong.bucket.erase.ms`, all packs with
+    /// deleted records are. If such a sweep has just ended, returns the time at which it began.
     fn plan_rewrites(&mut self, context: &Context<'_>) -> Option<Wallclock> {
         let (log, now) = (&context.group.log, context.now.wallclock);
         let list = log.settled.packed.whole_list().filter(|list| !list.packs().is_empty())?;

@@ -52,7 +52,8 @@ const RESCUE_DELAY: Duration = Duration::from_millis(30);
 /// Proposes the packs of one group, and frees its disk of packed records.
 #[derive(Debug, Default)]
 pub(crate) struct Tiering {
-    /// The term in which this node leads, as of the last check. The next four end with that term.
+    /// The Raft term in which this node leads, as of the last check. The next four fields hold the
+    /// leader's work on the bucket, which is given up when that term ends.
     term: Option<Term>,
     choice: choice::Choice,
     uploads: uploads::Uploads,
@@ -90,8 +91,8 @@ impl Tiering {
         leads
     }
 
-    /// Frees the disk of the records that the partitions in these slots have in the bucket, and
-    /// notes which records they lack there.
+    /// Removes uploaded records from the disk, and notes which records are still to be uploaded.
+    /// `slots` are the indexes to check in the Raft group's table of partitions.
     pub(super) fn check_partitions(
         &mut self,
         context: &mut Context<'_>,
@@ -291,7 +292,8 @@ impl Tiering {
     /// The state of the node's bucket has changed.
     pub fn on_bucket_state(&mut self, context: &mut Context<'_>) {
         if context.config.bucket == BucketState::Unproven {
-            // The next bucket at this address may be another one.
+            // The checks that packs exist are forgotten, since the bucket's address may lead to a
+            // different bucket from now on.
             self.checks = checks::Checks::default();
         }
         context.group.log.settled.plan_now();

@@ -31,9 +31,9 @@ pub(super) struct Rescue {
 
 /// The next step of a rescue.
 pub(super) enum Step {
-    /// These blocks on this disk have lost records.
+    /// Upload these blocks from this disk, since they have records of lost packs.
     Upload(PackBlocks),
-    /// The records must come to this disk first.
+    /// The records of lost packs must first be settled, or fetched from another node.
     Propose(Proposal),
 }
 
@@ -59,7 +59,8 @@ impl Rescue {
         self.search_elsewhere(context, lost, may_fetch).map(Step::Propose)
     }
 
-    /// Has the records settled or fetched from another member, so that the next search finds them.
+    /// Arranges for the records of lost packs to be settled from the journal, or fetched from
+    /// another replica. The next search then finds them in this node's dense files.
     fn search_elsewhere(
         &mut self,
         context: &mut Context<'_>,

@@ -33,9 +33,10 @@ pub(super) type PackBlocks = BTreeMap<PartitionKey, Vec<Block>>;
 /// The uploads of this term whose records aren't applied yet.
 #[derive(Debug, Default)]
 pub(super) struct Uploads {
-    /// In the order of their numbers.
+    /// The uploads to the bucket, in the order of their object numbers.
     uploads: VecDeque<Upload>,
-    /// The random part of their names. It changes after a failure, so that no name is sent twice.
+    /// The random part of the uploaded objects' names. It changes after a failure, so that no name
+    /// is sent twice.
     token: Option<u64>,
     /// Numbers aren't used again, not even in a later term. So the report of a job that was given
     /// up fits no upload.
@@ -49,8 +50,8 @@ pub(super) struct Uploads {
 struct Upload {
     name: Name,
     replaces: Option<u32>,
-    /// The offset up to which each partition is packed after it. It is empty unless the upload is a
-    /// pack of new records.
+    /// For each partition, the offset up to which its records are in the bucket after this upload.
+    /// The map is empty unless the upload is a pack of new records.
     ends: BTreeMap<PartitionKey, Offset>,
     stage: Stage,
 }
@@ -67,11 +68,11 @@ enum Stage {
 
 /// Where the blocks of a pack come from.
 pub(super) enum PackOf {
-    /// They lie on this disk, and follow the records that are packed already.
+    /// The pack's blocks lie on this disk, and follow the records that are in the bucket already.
     NewRecords,
-    /// They lie on this disk, and were in packs that are lost.
+    /// The pack's blocks lie on this disk, and were in packs that are lost.
     LostRecords,
-    /// They lie in this pack, which the new one replaces.
+    /// The blocks come from this old pack, which the new one replaces.
     OldPack { number: u32, bytes: Bytes },
 }
 
@@ -98,7 +99,7 @@ impl Uploads {
             && !lanes.is_running(Lane::Pack)
     }
 
-    /// The term is over.
+    /// Gives up all uploads to the bucket, because this node's term as leader is over.
     pub fn give_up_all(&mut self) {
         *self = Uploads { next_number: self.next_number, ..Uploads::default() };
     }
