@@ -48,8 +48,8 @@ impl Coordinator {
         self.carry(&member.group, records, caller, Answer::Sync(answer));
     }
 
-    /// A member reports that it is alive. The answer needn't wait for any record, since the worst
-    /// outcome is that the member joins again.
+    /// A member of a consumer group reports that it is alive. The answer needn't wait for any
+    /// journal record, since the worst outcome is that the member joins again.
     ///
     /// # Errors
     /// The fault tells the member to join again, or to join as a new member.
@@ -92,7 +92,8 @@ impl Coordinator {
         self.carry(group, records, caller, Answer::Left(left));
     }
 
-    /// Whether a request of this version may commit offsets for this member, or without a member.
+    /// Whether a request of this version may commit offsets for this member of a consumer group, or
+    /// without a member.
     ///
     /// # Errors
     /// The reason why the member may not commit offsets.

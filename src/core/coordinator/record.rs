@@ -107,8 +107,8 @@ pub struct CommittedOffset {
     pub committed_at: i64,
     /// When the offset expires, if the consumer has set that, in milliseconds since 1970.
     pub expires_at: Option<i64>,
-    /// The offset that a mirror has last committed here. In a journal record, only a mirror's
-    /// commit has it.
+    /// The offset that a mirror has last committed for this consumer group and partition. In a
+    /// journal record, only a mirror's commit has it.
     pub copied: Option<i64>,
 }
 
@@ -117,7 +117,7 @@ pub struct CommittedOffset {
 pub struct ClassicState {
     /// Counts rebalances.
     pub generation: i32,
-    /// The kind of the group's members: `consumer`, `connect`, ...
+    /// The kind of the consumer group's members: `consumer`, `connect`, ...
     pub protocol_type: String,
     /// The assignor that the members agreed on. `None` without members.
     pub protocol: Option<String>,
@@ -125,28 +125,28 @@ pub struct ClassicState {
     pub leader: Option<String>,
     /// When the group entered this state, in milliseconds since 1970.
     pub changed_at: i64,
-    /// The members, sorted by id.
+    /// The consumer group's members, sorted by id.
     pub members: Vec<ClassicMember>,
 }
 
 /// A member of a classic group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClassicMember {
-    /// The id that the coordinator gave the member.
+    /// The member id that the coordinator gave the consumer.
     pub id: String,
-    /// The id that the user gave the member, if it is a static one.
+    /// The consumer's `group.instance.id`, if it is a static member.
     pub instance_id: Option<String>,
     /// The client's name for itself.
     pub client_id: String,
-    /// The address from which the member connects.
+    /// The address from which the consumer connects.
     pub client_host: String,
-    /// After how many milliseconds without a heartbeat the member is taken to be dead.
+    /// After how many milliseconds without a heartbeat the consumer is taken to be dead.
     pub session_timeout_ms: i32,
-    /// How many milliseconds the member has to join again in a rebalance.
+    /// How many milliseconds the consumer has to join again in a rebalance.
     pub rebalance_timeout_ms: i32,
-    /// The member's metadata for the chosen protocol.
+    /// The consumer's metadata for the assignor that its consumer group has chosen.
     pub subscription: Bytes,
-    /// The assignment that the group's leader gave the member.
+    /// The assignment that the consumer group's leader gave this member.
     pub assignment: Bytes,
 }
 

@@ -92,8 +92,8 @@ impl Registry {
         self.groups.get(id).map(|entry| &entry.group)
     }
 
-    /// A live group, to be changed. Unless the change was only a heartbeat of a classic group,
-    /// [`Registry::finish_event`] must be called afterwards.
+    /// The coordinator's working state of a consumer group, to be changed. Unless the change was
+    /// only a heartbeat of a classic group, [`Registry::finish_event`] must be called afterwards.
     pub fn get_mut(&mut self, id: &str) -> Option<&mut LiveGroup> {
         self.groups.get_mut(id).map(|entry| &mut entry.group)
     }

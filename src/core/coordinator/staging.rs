@@ -8,7 +8,8 @@ use super::record::Record;
 use super::registry::LiveGroup;
 
 impl Coordinator {
-    /// Whether a producer may stage offsets of these partitions for this member.
+    /// Whether a producer may send offsets of these partitions in its transaction, on behalf of
+    /// this member of a consumer group.
     ///
     /// # Errors
     /// The reason why the member may not send offsets in a transaction. A rebalance is no reason,

@@ -50,7 +50,7 @@ pub struct StoredGroup {
     pub offsets: BTreeMap<PartitionKey, CommittedOffset>,
     /// The offsets that wait for the end of a transaction.
     pub staged: Staged,
-    /// The group's members, in the form of the protocol that it uses.
+    /// The consumer group's members, in the form of the protocol that it uses.
     pub members: Members,
 }
 
@@ -76,13 +76,13 @@ impl StoredGroup {
         self.offsets.is_empty() && self.staged.is_empty() && self.member_count() == 0
     }
 
-    /// The group's weight in a step of background work, which handles a limited number of items.
-    /// Four offsets weigh as much as one member.
+    /// The consumer group's weight in a step of background work, which handles a limited number of
+    /// items. Four offsets weigh as much as one member.
     pub(crate) fn items(&self) -> usize {
         1 + self.offsets.len() / 4 + self.member_count()
     }
 
-    /// How many members the group has.
+    /// How many members the consumer group has.
     pub fn member_count(&self) -> usize {
         match &self.members {
             Members::None => 0,
@@ -199,8 +199,8 @@ impl Store {
         self.groups.iter().for_each(|(id, group)| encode_group(id, group, has_staged, out));
     }
 
-    /// Appends the format version and the number of groups. Returns whether the groups must list
-    /// their staged offsets.
+    /// Appends the format version and the number of consumer groups. Returns whether each group's
+    /// encoding must list the offsets that open transactions have sent.
     fn encode_head(&self, out: &mut Vec<u8>) -> bool {
         let has_staged = self.staged_bytes() > 0;
         out.push(if has_staged { WITH_STAGED } else { PLAIN });

@@ -138,14 +138,16 @@ impl Live {
         Ok(live.into_iter().any(|(_, verdict)| verdict != Verdict::Renew))
     }
 
-    /// For how many of these offsets a member may get its lost lock back.
+    /// How many of these offsets had a lock that ended with a connection or a leader, and that this
+    /// member of a share group may get back.
     fn lost_by(&self, member: u64, offsets: &Range<i64>) -> u64 {
         let all = self.lanes.iter().flat_map(|lane| lane.lost_locks.within(offsets.clone()));
         let own = all.filter(|(_, lost)| lost.member.is_none_or(|loser| loser == member));
         own.map(|(part, _)| size(&part)).sum()
     }
 
-    /// Restores the lost locks on these offsets, for the acknowledgement that follows.
+    /// Locks these offsets again where their locks ended with a connection or a leader, so that the
+    /// consumer's acknowledgement can be carried out.
     fn lock_again(&mut self, owner: Owner, offsets: &Range<i64>) {
         for (lane, at) in self.lanes.iter_mut().zip(0..) {
             for (offsets, LostLock { deliveries, due, .. }) in lane.lost_locks.take(offsets.clone())
@@ -216,13 +218,14 @@ impl Live {
         self.next_expiry = next.max(env.now.time.after_ms(EXPIRY_INTERVAL_MS));
     }
 
-    /// Ends the locks of a session. If its connection was lost, `member` may get them back until
-    /// the records are delivered again.
+    /// Ends the locks of a share session. If its connection was lost, the share group's `member`
+    /// may get them back until the records are delivered again.
     pub fn release_all(&mut self, env: &Env<'_>, owner: Owner, member: Option<u64>) {
         self.unlock(env, member, |lock| lock.owner == owner);
     }
 
-    /// Lets the locks of a lost session end soon, unless `member` comes back for them.
+    /// Shortens the locks of a share session whose connection was lost. They end soon, unless the
+    /// share group's `member` connects again and uses them.
     pub fn keep_for(&mut self, env: &Env<'_>, owner: Owner, member: u64) {
         let soon = env.now.time.after_ms(RECONNECT_MS);
         let own = Vec::from_iter(self.locks.iter().filter(|(_, lock)| lock.owner == owner));

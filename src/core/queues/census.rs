@@ -17,11 +17,12 @@ use hutong_protocol::kafka::record_batch::BatchHeader;
 use hutong_protocol::kafka::share_offsets::QueueState;
 use hutong_protocol::limits::TURN_DECOMPRESSED_BYTES;
 
-/// How many outdated counts of one priority are read again in one survey of a queue.
+/// How many outdated counts of records are renewed for one priority, each time that a queue is
+/// sampled for the metrics.
 const RECOUNTS_MAX: usize = 16;
 
-/// The counts of the unlisted records from some offset up to `end`. Times are in milliseconds since
-/// 1970.
+/// The counts of a queue's records from some offset up to `end`, for records that the queue doesn't
+/// track one by one. Times are in milliseconds since 1970.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Tally {
     end: i64,
@@ -34,7 +35,8 @@ pub(super) struct Tally {
     bytes: usize,
 }
 
-/// The counts of one priority's unlisted records, by the first offset that each covers.
+/// The counts of one priority's records that the queue doesn't track one by one. Each is found by
+/// the first offset that it covers.
 #[derive(Debug, Default)]
 pub(super) struct Tallies {
     pub of_stretches: BTreeMap<i64, Tally>,
@@ -50,7 +52,7 @@ pub(super) struct Tallies {
 struct FrontRecord {
     offset: i64,
     due: i64,
-    /// When the record was last seen to be the next one.
+    /// When the record was last seen to be the next one for a first delivery.
     seen_at: i64,
 }
 
@@ -62,7 +64,7 @@ struct CountingRules {
     filter: Option<(String, Vec<String>)>,
 }
 
-/// Offsets whose count is out of date.
+/// A range of a queue's offsets whose records must be counted again.
 struct Recount {
     /// Since when the count is out of date, in milliseconds since 1970.
     since: i64,
@@ -70,13 +72,13 @@ struct Recount {
     offsets: Range<i64>,
 }
 
-/// The records that a read counts.
+/// The kind of a queue's records that are read in order to count them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Subject {
     /// The next record that was never delivered.
     Front,
-    /// A stretch of delayed records. Has its floor: the records due by that time were already
-    /// taken.
+    /// A stretch of delayed records. The value is a due time: records due by then were already
+    /// taken out of the stretch.
     Stretch(i64),
     /// Unread records whose count is out of date.
     Outdated,
@@ -129,15 +131,15 @@ impl PriorityLane {
         self.tallies.unseen.last_key_value().map_or(0, |(_, tally)| tally.end).max(self.next)
     }
 
-    /// The offset of the next record that was never delivered, unless a tally already covers that
-    /// record.
+    /// The offset of the next record that was never delivered, unless that record was already
+    /// counted among the unread ones.
     fn front(&self, env: &Env<'_>) -> Option<i64> {
         let is_next = self.next < env.end && self.uncounted() == self.next && !self.is_held(env);
         self.fresh.first().map(|(offsets, _)| offsets.start).or(is_next.then_some(self.next))
     }
 
     /// The counts of all records that the lane doesn't list one by one: those in stretches, and the
-    /// unread ones that have a tally.
+    /// unread ones that were counted.
     fn unlisted(&self, now: i64) -> Tally {
         let mut sum = Tally::of(self.stretched, i64::MAX);
         for (start, stretch) in self.due_stretches(now) {
@@ -180,8 +182,9 @@ impl PriorityLane {
         due.into_iter().take(RECOUNTS_MAX)
     }
 
-    /// Stores a tally. Returns `None` and drops it if consumers have changed its records during the
-    /// read, or if there are too many tallies.
+    /// Stores the result of counting a range of a queue's records. Returns `None` and drops the
+    /// result if consumers have changed those records during the read, or if too many results are
+    /// stored.
     fn keep(&mut self, env: &Env<'_>, count: &Count, tally: Tally) -> Option<()> {
         let (start, is_next) = (count.offsets.start, count.offsets.start == self.uncounted());
         let Tallies { of_stretches, unseen, front, .. } = &mut self.tallies;

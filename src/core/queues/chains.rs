@@ -60,7 +60,8 @@ pub struct Backlog {
 /// in order.
 #[derive(Debug, Default)]
 pub(super) struct Chains {
-    /// The listed offsets whose keys must be read before anything is delivered.
+    /// The offsets of an ordered queue's unfinished records whose keys are still unknown. The keys
+    /// must be read before anything is delivered.
     pub unread: Ranges<()>,
     /// How many due records wait for an earlier record with their key.
     pub parked: u64,
@@ -69,13 +70,13 @@ pub(super) struct Chains {
     chains: FxHashMap<u64, Chain>,
     /// The number of records from which a key's backlog is reported.
     long: u64,
-    /// The printable starts of the keys with such a backlog, by their hashes.
+    /// The printable starts of the keys that have a long backlog of records, by the keys' hashes.
     names: BTreeMap<u64, String>,
 }
 
 impl Chains {
-    /// Chains whose `unread` keys must first be read. The `seed` of the hash keeps producers from
-    /// choosing keys that collide.
+    /// Begins to order records by key. The keys at the `unread` offsets must be read first. The
+    /// `seed` of the hash keeps producers from choosing keys that collide.
     pub fn new(unread: Ranges<()>, seed: u64, long: u64) -> Chains {
         Chains { unread, hasher: SipHasher13::new_with_keys(seed, 0), long, ..Chains::default() }
     }

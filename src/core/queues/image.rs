@@ -18,7 +18,7 @@ const STRETCH_MAX: u32 = 1 << 30;
 
 impl Queue {
     /// The queue's state for a mirror. It leaves out what only matters in this cluster, such as the
-    /// queue's number.
+    /// number that tells the queue's resets apart.
     pub(crate) fn image(&self) -> Image {
         let start = self.start();
         let seen = self.lanes.iter().map(|lane| lane.next).fold(start, i64::max);

@@ -20,7 +20,7 @@ pub enum Bound {
     Unfinished,
     /// There are too many stretches of delayed records.
     Stretches,
-    /// The limit that all queues of the Raft group share.
+    /// All queues of the Raft group together have too many spans or stretches.
     Shared,
 }
 
@@ -50,7 +50,7 @@ struct Delayed {
     deliveries: u16,
 }
 
-/// The failure for which records wait for their dead letters.
+/// The number of deliveries and the cause of failure of records that wait for their dead letters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Failure {
     pub deliveries: u16,
@@ -101,8 +101,8 @@ pub(super) struct PriorityLane {
     /// The order of the records by key. Only an ordered queue has it.
     pub chains: Option<Box<Chains>>,
     pub tallies: Tallies,
-    /// The first offset of a stretch whose beginning was deleted with the log. Only a read tells
-    /// how many delayed records it has lost.
+    /// The first offset of a stretch of delayed records that the log start has moved into. Only a
+    /// read tells how many of its records were deleted.
     pub cut_stretch: Option<i64>,
     /// The time of the lane's last use, in milliseconds since 1970.
     pub now: i64,
@@ -131,8 +131,8 @@ impl PriorityLane {
         lane
     }
 
-    /// Gives a state to offsets that the lane doesn't list yet, or finishes them if `span` is
-    /// `None`.
+    /// Gives a state to offsets that the lane doesn't track yet, or marks their records as finished
+    /// if `span` is `None`.
     pub fn put(&mut self, offsets: Range<i64>, span: Option<Span>) {
         self.note(offsets.clone(), span);
         match span {
@@ -205,8 +205,8 @@ impl PriorityLane {
         }
     }
 
-    /// The ready records from which a read of this kind delivers. `None` if it takes records that
-    /// aren't listed.
+    /// The due records from which a read of this kind delivers. `None` if the read is for another
+    /// purpose, or for records that the lane doesn't track one by one.
     pub fn source(&mut self, kind: Kind) -> Option<&mut Ranges<u16>> {
         match kind {
             Kind::Again => Some(&mut self.retries.again),
@@ -216,7 +216,8 @@ impl PriorityLane {
         }
     }
 
-    /// Takes the ready ones of these offsets, with their numbers of deliveries.
+    /// Removes those of these offsets whose records are ready for delivery. Returns them with their
+    /// numbers of deliveries.
     pub fn take_ready(&mut self, offsets: Range<i64>) -> Vec<(Range<i64>, u16)> {
         [self.fresh.take(offsets.clone()), self.retries.take(offsets)].concat()
     }
@@ -328,8 +329,8 @@ impl PriorityLane {
         }
         let (Footprint { spans, stretches }, bounds) = (env.places, &env.bounds);
         let (listed, own) = (self.unfinished(), self.stretches.len());
-        // A queue that lists nothing ignores the shared limit, so that other queues can't hold it
-        // up.
+        // A lane that tracks no waiting records one by one ignores the limit that all queues of the
+        // Raft group share, so that other queues can't hold it up.
         let parks_many = self.parked() > bounds.unfinished / 100;
         if listed >= bounds.unfinished {
             return Err(Bound::Unfinished);

@@ -88,8 +88,8 @@ impl Leader {
             .flat_map(|(_, id)| self.queues[id].locks.iter().map(|(_, lock)| lock.owner))
     }
 
-    /// The number with which a queue was last begun or reset (see [`Record::Begin`]). `None` if it
-    /// hasn't begun.
+    /// The catalog version that last began or reset a queue (see [`Record::Begin`]). `None` if the
+    /// queue hasn't begun.
     pub(crate) fn number(&self, store: &Store, id: QueueId) -> Option<u64> {
         self.live(id).map(|live| live.number).or_else(|| Some(store.get(id)?.number))
     }
@@ -111,7 +111,8 @@ impl Leader {
     /// for it.
     pub(crate) fn import(&mut self, store: &Store, id: QueueId, queue: &Queue) -> bool {
         let (all, old, new) = (store.places(), store.places_of(id), queue.places());
-        // As with deliveries, the last queue that is let in may exceed the limit.
+        // The Raft group's limit on spans and stretches only has to hold without this queue. So the
+        // last queue that is imported may exceed it, as a delivery may.
         let fits = |all, old, new| new <= old || all - old < self.bounds.places;
         fits(all.spans, old.spans, new.spans)
             && fits(all.stretches, old.stretches, new.stretches)

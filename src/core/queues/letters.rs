@@ -36,7 +36,7 @@ pub struct Origin<'a> {
     pub topic: &'a str,
     pub partition: i32,
     pub group: &'a str,
-    /// The value of [`LETTER_SOURCE`].
+    /// The value of the header [`LETTER_SOURCE`]: the ids of the cluster and of the record's topic.
     pub source: &'a str,
 }
 

@@ -109,8 +109,8 @@ impl Kind {
 /// The next read for a fetch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
-    /// The queue's number when the read was planned. If the number differs after the read, the
-    /// queue was reset meanwhile.
+    /// The catalog version that had last begun or reset the queue when the read was planned. If it
+    /// differs after the read, the queue was reset meanwhile.
     pub number: u64,
     pub lane: usize,
     pub kind: Kind,
@@ -125,7 +125,8 @@ pub struct Step {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Lock {
     pub owner: Owner,
-    /// The hash of the member's id, if the owner has lost its connection.
+    /// The hash of the consumer's member id, if the share session that holds the lock has lost its
+    /// connection.
     pub kept_for: Option<u64>,
     pub until: Time,
     pub lane: u8,
@@ -177,24 +178,28 @@ pub struct Oldest {
 pub struct Live {
     pub(super) number: u64,
     pub(super) lanes: Vec<PriorityLane>,
-    /// Each lane's `next` as the journal will have it once all changes so far are applied.
+    /// Each lane's first unread offset, as the journal will have it once all changes so far are
+    /// applied.
     stored_next: Vec<i64>,
     pub(super) locks: Ranges<Lock>,
     /// No lock ends before this time.
     pub(super) next_expiry: Time,
     /// The log start up to which the queue has dropped its records.
     pub(super) log_start: i64,
-    /// The number of the leader's batch of changes in which the queue was begun, or 0.
+    /// The leader numbers the batches of queue changes that it appends to the journal. This is the
+    /// number of the one that began the queue, or 0.
     pub(super) begun_in: u64,
     pub counts: Counts,
     /// How many lost records were already reported in the node's log.
     pub lost_in_log: u64,
-    /// The latest sample of the record at the start offset. `None` if the queue was empty then.
+    /// The latest sample of the queue's oldest unfinished record. `None` if the queue was empty
+    /// then.
     pub oldest: Option<Oldest>,
 }
 
 impl Live {
-    /// A queue without locks. Records that consumers may still have wait until `held_until`.
+    /// Builds the leader's working state of a queue, without locks. Records that consumers may
+    /// still have from the previous leader wait until `held_until`.
     pub(crate) fn of(stored: &Queue, held_until: Option<i64>) -> Live {
         Live {
             number: stored.number,
@@ -318,7 +323,7 @@ impl Live {
     /// Whether the result of a read still applies, because the queue was neither reset nor made an
     /// ordered one since `step` was planned.
     pub fn knows(&self, step: &Step) -> bool {
-        // Order may have been switched on during the read.
+        // The queue may have been switched to order by key during the read.
         let fits = |chains: &Chains| match step.kind {
             Kind::New => false,
             kind => kind == Kind::Keys || chains.unread.count() == 0,
@@ -353,8 +358,8 @@ impl Live {
             lane.skipped += size(&(lane.next..offsets.end));
             lane.pass(offsets.end);
         }
-        // Finishing a record may make the next record of its key ready. That one may lie in the gap
-        // too.
+        // Finishing a record may make the next record of its key ready. That one may also lie among
+        // these offsets, which have no records any more.
         while let Some(ready) = lane.source(step.kind)
             && let gone = ready.take(offsets.clone())
             && !gone.is_empty()
@@ -366,8 +371,9 @@ impl Live {
         }
     }
 
-    /// Locks the available ones of these offsets, as far as `step` and `want` allow, and reduces
-    /// both by the number of records. Returns whether no available offset is left.
+    /// Locks the available records among these offsets for a share session. The planned read `step`
+    /// and the fetch's `want` both limit their number, and are reduced by it. Returns whether no
+    /// available offset is left.
     pub fn acquire(
         &mut self,
         env: &Env<'_>,
@@ -414,8 +420,9 @@ impl Live {
             lane.has_given_last = is_alone;
             lane.skipped = 0;
             if !is_alone {
-                // The turn is noted now, because the limits on bytes or locks may end the fetch
-                // before it has all the records that it wants.
+                // Retries and new records take turns at being first in a fetch. The next turn is
+                // noted now, because the limits on bytes or locks may end the fetch before it has
+                // all the records that it wants.
                 lane.is_new_first = before > 0;
             }
             let lock = Lock { owner, kept_for: None, until, lane: step.lane as u8, deliveries };

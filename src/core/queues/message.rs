@@ -14,8 +14,8 @@ pub const QUEUES_PER_MESSAGE: usize = 10_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Asked {
     pub id: QueueId,
-    /// The start offset that an administrator has set, as the pair of the change's number and the
-    /// offset.
+    /// The start offset that an administrator has set for the queue, as the pair of that change's
+    /// catalog version and the offset.
     pub altered: Option<(u64, i64)>,
 }
 

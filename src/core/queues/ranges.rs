@@ -23,11 +23,11 @@ pub struct Ranges<T> {
     offsets: u64,
 }
 
-/// The position of one range.
+/// The indexes that locate one range of offsets: of its vector, and within that vector.
 #[derive(Clone, Copy)]
 struct RangeIndex {
     chunk: usize,
-    /// The index within that chunk.
+    /// The index of the range within its vector.
     at: usize,
 }
 
@@ -178,7 +178,8 @@ impl<T: Copy + PartialEq> Ranges<T> {
         }
     }
 
-    /// The first range that ends behind an offset, or else the place behind the last chunk.
+    /// Locates the first range that ends behind an offset. If there is none, the result points
+    /// behind the last vector of ranges.
     fn find(&self, offset: i64) -> RangeIndex {
         let is_before = |(range, _): &(Range<i64>, T)| range.end <= offset;
         let chunk = self.chunks.partition_point(|ranges| ranges.last().is_some_and(is_before));

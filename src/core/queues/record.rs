@@ -41,8 +41,8 @@ pub enum Span {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stretch {
     pub end: i64,
-    /// Records due by this time were already taken out. The time never falls, even if the clock
-    /// does.
+    /// Records due by this time were already taken out of the stretch of delayed records. The time
+    /// never falls, even if the clock does.
     pub floor: i64,
     /// When the earliest waiting record is due, in milliseconds since 1970.
     pub wake: i64,
@@ -68,7 +68,8 @@ pub enum Edit {
 pub struct Copied {
     /// The fingerprint that the mirrored state had in the source cluster.
     pub print: u64,
-    /// The queue's number when it got the mirrored state. A reset gives the queue a higher number.
+    /// The catalog version that had last begun or reset the queue when it got the mirrored state. A
+    /// later reset has a higher one.
     pub number: u64,
     /// Whether the queue has delivered a record since it got the mirrored state.
     pub has_run: bool,

@@ -21,13 +21,15 @@ pub(super) struct Retries {
     pub again: Ranges<u16>,
     /// The records whose next delivery is their last one.
     pub last: Ranges<u16>,
-    /// The group's limit of deliveries, which decides whether a record is in `again` or in `last`.
+    /// The share group's limit of deliveries. It decides whether a record's next delivery is an
+    /// ordinary retry (`again`) or its final attempt (`last`).
     limit: u32,
-    /// The offsets of `again` that are left of the current round of retries.
+    /// The offsets that are left of the current round of retries. A round goes once through the
+    /// records that have more than one attempt left.
     pub round: Range<i64>,
     /// When the current round of retries began.
     round_at: i64,
-    /// No record of `again` was due before this time.
+    /// No record that has more than one attempt left was due before this time.
     since: i64,
     pile: Pile,
 }
@@ -39,7 +41,7 @@ struct Pile {
     /// How often the number of final attempts in one fetch was doubled.
     doublings: u32,
     compared: Option<PileSample>,
-    /// The fetches of final attempts since the last sample.
+    /// How many fetches have taken final attempts since the size of their backlog was last noted.
     fetches: u32,
 }
 

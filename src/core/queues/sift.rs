@@ -52,7 +52,8 @@ impl Selection {
     }
 }
 
-/// The records of a pass that aren't due soon, and so go into a stretch.
+/// The records that were read and aren't due soon. They are only summed up, in a stretch of delayed
+/// records.
 #[derive(Clone, Copy)]
 struct Waiting {
     first: i64,
@@ -61,24 +62,25 @@ struct Waiting {
     count: u32,
 }
 
-/// One pass over some records that sorts them into one lane.
+/// Sorts the records of one read into a lane, by their headers.
 struct Sieve<'a> {
     lane: &'a mut PriorityLane,
     rules: &'a Rules<'a>,
     bounds: QueueBounds,
     selection: Selection,
-    /// The offsets that the pass covers. Their end is lowered if the lane would list too many
-    /// records.
+    /// The offsets whose records are being sorted. Their end is lowered if the lane would track too
+    /// many records one by one.
     offsets: Range<i64>,
     now: i64,
-    /// Records that are due after this time go on waiting in a stretch, whose floor it becomes.
+    /// Records that are due after this time go on waiting in a stretch of delayed records. Earlier
+    /// ones are tracked one by one.
     horizon: i64,
     /// How many more records may be listed one by one.
     room: u64,
     /// Consecutive offsets with one due time, which aren't added to the lane yet.
     run: Option<(Range<i64>, i64)>,
     waiting: Option<Waiting>,
-    /// How many of the lane's records the pass has met, whether they are due or not.
+    /// How many of the lane's records this sorting has met, whether they are due or not.
     met: u32,
 }
 
@@ -100,7 +102,7 @@ impl Live {
         let soon = now.saturating_add(HORIZON_MS);
         let is_wake = step.kind == Kind::Wake;
         let start = if is_wake { step.offsets.start } else { lane.next };
-        // The stretch of delayed records that this pass replaces or extends.
+        // The stretch of delayed records that this sorting replaces or extends.
         let old =
             if is_wake { lane.stretches.get_key_value(&start) } else { lane.growing(env, soon) };
         let old = old.map(|(first, stretch)| (*first, *stretch));
@@ -112,15 +114,16 @@ impl Live {
         }
         let horizon = match old {
             Some((_, stretch)) if is_wake => stretch.floor.max(soon),
-            // When a stretch grows, its floor must stay below the due times of the records that
-            // wait in it.
+            // Records due by a stretch's `floor` count as taken out of it. So when a stretch grows,
+            // its floor must stay below the due times of the records that wait in it.
             Some((_, stretch)) => stretch.floor.max(soon.min(stretch.wake.saturating_sub(1))),
             None if env.rules.is_ordered => i64::MAX,
             None => soon,
         };
         lane.has_woken = is_wake;
-        // The pass may exceed the limit by a quarter. Stopping right at the limit would split a
-        // stretch each time that a record is finished.
+        // Sorting may exceed the limit on a lane's unfinished records by a quarter. Stopping right
+        // at the limit would split a stretch of delayed records each time that a record is
+        // finished.
         let room = (env.bounds.unfinished / 4 * 5).saturating_sub(lane.unfinished());
         let mut sieve = Sieve {
             lane,
@@ -210,8 +213,8 @@ impl Sieve<'_> {
         }
     }
 
-    /// Ends the pass: replaces or extends the `old` stretch of delayed records. The sorted batches
-    /// had this many `bytes`.
+    /// Ends the sorting: replaces or extends the `old` stretch of delayed records. The sorted
+    /// batches had this many `bytes`.
     fn finish(mut self, old: Option<(i64, Stretch)>, bytes: u32) {
         self.end_run();
         let (end, floor, lane) = (self.offsets.end, self.horizon, self.lane);

@@ -88,7 +88,7 @@ impl Queue {
         edits.collect()
     }
 
-    /// Appends the records that lead to this state.
+    /// Appends the journal records that would rebuild this queue's state.
     pub(super) fn encode(&self, id: QueueId, out: &mut Vec<u8>) {
         let (number, lanes) = (self.number, self.lanes.len() as u8);
         Record::Begin { id, number, lanes, offset: 0 }.encode(out);

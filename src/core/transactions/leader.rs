@@ -37,7 +37,8 @@ pub struct Context<'a> {
     pub now: Now,
     /// How long an unused id is kept.
     pub id_expiration_ms: i64,
-    /// When a majority last confirmed that setting and the clock. Ids expire as of then.
+    /// When a majority last confirmed this node's clock and its `id_expiration_ms`. Unused
+    /// transactional ids expire as of then.
     pub confirmed_at: Option<Time>,
     /// A producer with this epoch gets a new producer id in place of the next epoch.
     pub epoch_max: i16,

@@ -42,9 +42,11 @@ pub enum Message {
     /// To the coordinator: may the producer write here? `proven` is a term in which the coordinator
     /// is known to have led since the sender does, or 0.
     Enrol { caller: Caller, proven: Term, protocol: Protocol, parts: Vec<Part> },
-    /// To a participant: the producer may write there, once the outcomes `owed` are written.
+    /// From the coordinator to a participant: the producer may write to the participant's Raft
+    /// group, once the ends of the earlier transactions in `owed` are written there.
     Admit { asker: Asker, number: u64, timeout_ms: u32, owed: Vec<Outcome> },
-    /// To a participant: the producer may not write there.
+    /// From the coordinator to a participant: the producer may not write to the participant's Raft
+    /// group.
     Refuse { asker: Asker, fault: Fault },
     /// To a participant: the transaction has ended.
     Outcome { number: u64, commit: bool },

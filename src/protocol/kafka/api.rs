@@ -288,8 +288,8 @@ fn decode_by_hand(
         return Ok(None);
     }
     let (request, bytes) = if share::KEYS.contains(&api_key) {
-        // The `kafka_protocol` crate reads these requests as the previous version, which lacks a
-        // few flags.
+        // The `kafka_protocol` crate reads this version of a share group's request as the
+        // previous one, which lacks a few flags.
         let mut earlier = share::without_flags(api_key, body)?;
         let request = decode_body(api_key, api_version - 1, &mut earlier)?;
         (request, body.len() - earlier.len())

@@ -27,7 +27,7 @@ const LZ4_BLOCK_CHECKSUMS: u8 = 0x10;
 const LZ4_CONTENT_SIZE: u8 = 0x08;
 const LZ4_CONTENT_CHECKSUM: u8 = 0x04;
 const LZ4_DICTIONARY: u8 = 0x01;
-/// The beginning of a frame in the legacy format.
+/// The first bytes of an LZ4 frame in the legacy format.
 const LZ4_LEGACY: [u8; 4] = [0x02, 0x21, 0x4c, 0x18];
 
 /// The bytes that Java's snappy writes before its blocks: magic, version, and compatible version.

@@ -14,8 +14,9 @@ pub const PRIORITY: &str = "hutong.priority";
 /// The start of the names of the headers that a dead letter gets (KIP-1191).
 pub const LETTER_PREFIX: &str = "__dlq.errors.";
 
-/// A letter without a copy has this header, too: the ids of its cluster and its record's topic,
-/// with a slash between them. A topic that is made anew has another id.
+/// The header of a dead letter with the ids of its cluster and of its record's topic, and a slash
+/// between them. A letter has it even without a copy of its record. A topic that is made anew has
+/// another id.
 pub const LETTER_SOURCE: &str = "hutong.letter.source";
 
 /// The number in a header. `Some(None)` if the header is there but has no such number.

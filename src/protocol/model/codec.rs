@@ -21,7 +21,7 @@ pub enum DecodeError {
     /// A tag without a meaning.
     #[error("tag {tag} stands for no {what}")]
     UnknownTag {
-        /// The name of the thing that the tag should describe.
+        /// The name of the kind of value whose tag byte is unknown, for the error message.
         what: &'static str,
         /// The tag's value.
         tag: u8,
@@ -29,7 +29,7 @@ pub enum DecodeError {
     /// A length or count above its limit.
     #[error("{found} {what}, where at most {max} are allowed")]
     TooMany {
-        /// The name of the things that are counted.
+        /// The name of the things of which there are too many, for the error message.
         what: &'static str,
         /// The count found.
         found: usize,

@@ -18,7 +18,8 @@ pub struct Offset(pub i64);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogIndex(pub u64);
 
-/// Raft's term. Added to a partition's base, it is the leader epoch that Kafka clients see.
+/// Raft's term. Kafka clients see it as the leader epoch, after a number that each partition has
+/// (its *epoch base*) is added.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Term(pub u64);
 

@@ -72,13 +72,14 @@ impl FeatureLevel {
     /// The first level at which the runs of compacted topics are padded, so that they can be erased
     /// from a kept segment.
     pub const ERASING_IN_PLACE: FeatureLevel = FeatureLevel(4);
-    /// The first level at which the marker of a snapshot's receiver has the term of its last
-    /// discarded entry.
+    /// The first feature level at which a replica that discards its journal for a snapshot stores
+    /// the term of its last discarded entry.
     pub const MARKER_TERMS: FeatureLevel = FeatureLevel(4);
     /// The first level at which nodes tell each other where their partitions begin.
     pub const LOG_STARTS: FeatureLevel = FeatureLevel(4);
 
-    /// The first level at which each partition has a base for its leader epochs.
+    /// The first feature level at which each partition has a number that is added to Raft's term to
+    /// give its leader epoch.
     pub const EPOCH_BASES: FeatureLevel = FeatureLevel(5);
     /// The first level that stores all sizes which Kafka accepts in settings.
     pub const ALL_SIZES: FeatureLevel = FeatureLevel(5);

@@ -46,9 +46,9 @@ pub struct Member {
     pub client_id: String,
     /// The address it connects from.
     pub client_host: String,
-    /// How long the member may go without a heartbeat before it is removed.
+    /// How long a consumer group's member may go without a heartbeat before it is removed.
     pub session_timeout: Duration,
-    /// How long the member has to join again in a rebalance.
+    /// How long a consumer group's member has to join again in a rebalance.
     pub rebalance_timeout: Duration,
     /// The assignors it knows, with its metadata for each. The first one is its favourite.
     pub protocols: Vec<(String, Bytes)>,
@@ -58,14 +58,15 @@ pub struct Member {
     pub joining: Option<Caller>,
     /// The SyncGroup request that waits for the assignment.
     pub syncing: Option<Caller>,
-    /// Whether the member has joined for the first time and doesn't know its id yet.
+    /// Whether a consumer group's member has joined for the first time and doesn't know its id yet.
     pub is_new: bool,
-    /// When the member is removed if it stays silent. `None` while it waits for an answer.
+    /// When a consumer group's member is removed if it stays silent. `None` while it waits for an
+    /// answer.
     pub deadline: Option<Time>,
 }
 
 impl Member {
-    /// The member's metadata for an assignor.
+    /// The metadata that a consumer group's member has sent for an assignor.
     pub fn metadata(&self, protocol: Option<&str>) -> Bytes {
         let said = self.protocols.iter().find(|(name, _)| Some(name.as_str()) == protocol);
         said.map(|(_, metadata)| metadata.clone()).unwrap_or_default()

@@ -7,7 +7,7 @@ use super::{Classic, ClassicGroup, Context};
 use hutong_protocol::model::time::Time;
 
 impl ClassicGroup {
-    /// A member reports that it is alive.
+    /// A member of a classic consumer group reports that it is alive.
     ///
     /// # Errors
     /// The fault tells the member to join again, or to join as a new member.
@@ -41,7 +41,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether a request may commit offsets for this member, or without a member.
+    /// Whether a request may commit offsets for this member of a consumer group, or without a
+    /// member.
     ///
     /// # Errors
     /// The reason why the member may not commit offsets.

@@ -29,11 +29,11 @@ use hutong_protocol::limits::CONSUMER_GROUP_MEMBERS_MAX;
 /// A classic group of type "consumer" with its members' metadata and assignments parsed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SwitchedGroup {
-    /// The group's generation.
+    /// The consumer group's generation.
     pub generation: i32,
     /// The protocol in use. `None` before the first rebalance.
     pub protocol: Option<String>,
-    /// The group's members.
+    /// The consumer group's members.
     pub members: Vec<SwitchedMember>,
     /// Whether a member names partitions of an unknown topic, in its assignment or in what it
     /// claims to own. The topic was deleted, or this node's catalog is outdated.
@@ -43,7 +43,7 @@ pub struct SwitchedGroup {
 /// A member of a [`SwitchedGroup`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SwitchedMember {
-    /// The member's id.
+    /// The consumer's member id.
     pub member_id: Rc<str>,
     /// `group.instance.id`.
     pub instance_id: Option<Rc<str>>,
@@ -57,7 +57,8 @@ pub struct SwitchedMember {
     pub session_timeout_ms: i32,
     /// In milliseconds.
     pub rebalance_timeout_ms: i32,
-    /// The member's protocols with their metadata. The first one is its favourite.
+    /// The assignors that a classic consumer supports, with their metadata. The first one is its
+    /// favourite.
     pub protocols: Vec<(String, Vec<u8>)>,
     /// The topics of its subscription for the protocol in use.
     pub topics: Vec<String>,

@@ -28,13 +28,13 @@ pub struct DescribedGroup {
 /// A member, as ConsumerGroupDescribe shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedMember {
-    /// The member's id.
+    /// The consumer's member id.
     pub member_id: Rc<str>,
     /// `group.instance.id`.
     pub instance_id: Option<Rc<str>>,
     /// `client.rack`.
     pub rack_id: Option<Rc<str>>,
-    /// The member's epoch.
+    /// The consumer's member epoch.
     pub member_epoch: i32,
     /// The client's name for itself.
     pub client_id: Rc<str>,

@@ -180,11 +180,11 @@ impl ConsumerGroup {
 
 /// The relation of a request to the existing members.
 enum Membership {
-    /// The request comes from a new member.
+    /// The request comes from a new member of the consumer group.
     New,
-    /// The request comes from a known member.
+    /// The request comes from a known member of the consumer group.
     Member,
-    /// The request comes from a new member that replaces this static member.
+    /// The request comes from a consumer that replaces the static member with this member id.
     InsteadOf(Rc<str>),
 }
 

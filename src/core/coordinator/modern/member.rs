@@ -43,12 +43,12 @@ impl Subscription {
 pub struct ClassicMember {
     /// The member's session timeout, which classic members choose themselves.
     pub session_timeout_ms: i32,
-    /// The member's protocols with their metadata, in case the group becomes a classic one again.
-    /// The first one is its favourite.
+    /// The assignors that a classic consumer supports, with their metadata, in case its consumer
+    /// group becomes a classic one again. The first one is its favourite.
     pub protocols: Vec<(String, Vec<u8>)>,
 }
 
-/// The facts that a member has stated about itself.
+/// The facts that a consumer has stated about itself, such as its rack and its subscription.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Profile {
     /// `group.instance.id` of a static member.
@@ -63,7 +63,7 @@ pub struct Profile {
     pub subscription: Rc<Subscription>,
     /// The assignor that it asks for.
     pub server_assignor: Option<Rc<str>>,
-    /// How long the member may take to release partitions.
+    /// How long the consumer may take to release partitions in a rebalance.
     pub rebalance_timeout_ms: i32,
     /// Set if the member uses the classic protocol.
     pub classic: Option<ClassicMember>,
@@ -85,12 +85,12 @@ impl Profile {
 /// How close a member is to its target.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum MemberState {
-    /// The member has all the partitions that the target of its epoch gives it.
+    /// The consumer has all the partitions of its target assignment, as of its member epoch.
     #[default]
     Stable,
-    /// The member must release partitions first.
+    /// The consumer must release partitions before it gets its target assignment.
     UnrevokedPartitions,
-    /// The member waits for partitions that others haven't released yet.
+    /// The consumer waits for partitions that other consumers haven't released yet.
     UnreleasedPartitions,
 }
 
@@ -102,7 +102,7 @@ pub struct Current {
     pub epoch: i32,
     /// The epoch before it, in case the answer with the new one was lost.
     pub previous_epoch: i32,
-    /// How close the member is to its target assignment.
+    /// How close the consumer is to its target assignment.
     pub state: MemberState,
     /// The partitions that it may read.
     pub assigned: Partitions,
@@ -130,14 +130,14 @@ impl Current {
 /// A member of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// The facts that the member has stated about itself.
+    /// The facts that the consumer has stated about itself, such as its rack and its subscription.
     pub profile: Profile,
-    /// The member's partitions and epoch.
+    /// The consumer's partitions and its member epoch.
     pub current: Current,
 }
 
 impl Member {
-    /// Whether the member speaks the classic protocol.
+    /// Whether the consumer speaks the classic protocol.
     pub(crate) fn is_classic(&self) -> bool {
         self.profile.classic.is_some()
     }

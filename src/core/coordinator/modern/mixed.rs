@@ -41,14 +41,15 @@ pub struct ClassicJoin<'a> {
     pub rebalance_timeout_ms: i32,
     /// Must be "consumer".
     pub protocol_type: &'a str,
-    /// The member's protocols with their metadata. The first one is its favourite.
+    /// The assignors that a classic consumer supports, with their metadata. The first one is its
+    /// favourite.
     pub protocols: Vec<(&'a str, &'a [u8])>,
     /// The topics in the first protocol's metadata (ConsumerProtocolSubscription).
     pub topics: Vec<&'a str>,
     /// The partitions of known topics that it claims to own. Empty for eager protocols.
     pub owned: Partitions,
-    /// Whether the member also claims partitions of unknown topics. These were deleted, or this
-    /// node's catalog is outdated.
+    /// Whether the consumer also says that it owns partitions of unknown topics. These were
+    /// deleted, or this node's catalog is outdated.
     pub names_unknown: bool,
     /// The rack in the first protocol's metadata.
     pub rack_id: Option<&'a str>,

@@ -1,4 +1,4 @@
-//! Decides how soon a group's targets may be computed again.
+//! Decides how soon a consumer group's target assignments may be computed again.
 //!
 //! Computing targets takes longer the larger the group is. When a thousand members join or leave,
 //! each of them needs new targets. But the shard has other clients as well, so a group may spend

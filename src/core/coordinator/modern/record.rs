@@ -40,14 +40,14 @@ pub enum ModernRecord {
     },
     /// A member has joined, or has changed its profile.
     Member {
-        /// The member's id.
+        /// The consumer's member id.
         id: Rc<str>,
-        /// The facts that the member has stated about itself.
+        /// The facts that the consumer has stated about itself, such as its subscription.
         profile: Profile,
     },
     /// The target of a member: the partitions that it will have in the end.
     Target {
-        /// The member's id.
+        /// The consumer's member id.
         id: Rc<str>,
         /// The whole target.
         partitions: Partitions,
@@ -59,14 +59,14 @@ pub enum ModernRecord {
     },
     /// The partitions that a member has now.
     Current {
-        /// The member's id.
+        /// The consumer's member id.
         id: Rc<str>,
         /// The member's partitions and epoch.
         current: Current,
     },
     /// A member has left, and its target and partitions are gone.
     MemberGone {
-        /// The member's id.
+        /// The consumer's member id.
         id: Rc<str>,
     },
 }

@@ -73,7 +73,7 @@ pub struct Heartbeat<'a> {
     pub instance_id: Option<&'a str>,
     /// `client.rack`.
     pub rack_id: Option<&'a str>,
-    /// How long the member may take to release partitions. `None` if the request has -1.
+    /// How long the consumer may take to release partitions. `None` if the request has -1.
     pub rebalance_timeout_ms: Option<i32>,
     /// The topics that it subscribes to by name.
     pub subscribed_topic_names: Option<Vec<&'a str>>,

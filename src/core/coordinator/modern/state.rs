@@ -13,9 +13,10 @@ use super::record::ModernRecord;
 /// The state of a group, by the names of Kafka's tools.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GroupState {
-    /// The group has no members.
+    /// The consumer group has no members.
     Empty,
-    /// The group's members or topics have changed, and new targets must be computed.
+    /// The consumer group's members or topics have changed, and new target assignments must be
+    /// computed.
     Assigning,
     /// Members are still moving towards their targets.
     Reconciling,
@@ -52,8 +53,8 @@ pub struct ModernState {
     instances: BTreeMap<Rc<str>, Rc<str>>,
     /// All different subscriptions, with the number of members that have each.
     subscriptions: BTreeMap<Rc<Subscription>, usize>,
-    /// The member that holds each partition, even if it must still release it. The map is only used
-    /// for lookups, and never iterated.
+    /// The consumer that holds each partition, even if it must still release it. The map is only
+    /// used for lookups, and never iterated.
     owners: FxHashMap<TopicPartition, Rc<str>>,
     classic_members: usize,
     held_bytes: usize,

@@ -9,13 +9,13 @@ use hutong_protocol::model::time::Time;
 /// Why a member was removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fenced {
-    /// The member was silent for its session timeout.
+    /// The consumer was silent for its session timeout.
     Session,
-    /// The member didn't release partitions within its rebalance timeout.
+    /// The consumer didn't release partitions within its rebalance timeout.
     Rebalance,
-    /// The member uses the classic protocol, and didn't join again within its rebalance timeout.
+    /// The consumer uses the classic protocol, and didn't join again within its rebalance timeout.
     Join,
-    /// The member uses the classic protocol and has joined, but didn't ask for its assignment.
+    /// The consumer uses the classic protocol and has joined, but didn't ask for its assignment.
     Sync,
 }
 

@@ -10,10 +10,10 @@ use super::{Store, encode_group};
 #[derive(Clone, Debug)]
 pub(crate) struct Draft {
     has_staged: bool,
-    /// The id of the first group that isn't encoded yet.
+    /// The id of the first consumer group that isn't encoded yet.
     next: String,
-    /// The original bytes of the groups that have changed before their turn to be encoded. A group
-    /// that was created meanwhile has no bytes.
+    /// The original bytes of the consumer groups that have changed before their turn to be encoded.
+    /// A group that was created meanwhile has no bytes.
     saved: BTreeMap<String, Vec<u8>>,
 }
 
@@ -23,8 +23,8 @@ impl Draft {
         Draft { has_staged: store.encode_head(out), next: String::new(), saved: BTreeMap::new() }
     }
 
-    /// Keeps the current bytes of a group that is about to be created, changed or deleted, unless
-    /// it is already encoded.
+    /// Keeps the current bytes of a consumer group that is about to be created, changed or deleted,
+    /// unless it is already encoded.
     pub fn save(&mut self, store: &Store, id: &str) {
         if *id >= *self.next && !self.saved.contains_key(id) {
             let bytes = self.saved.entry(id.to_owned()).or_default();
@@ -34,8 +34,8 @@ impl Draft {
         }
     }
 
-    /// Appends the next groups, with a total weight of about `items`. Returns whether the encoding
-    /// is complete.
+    /// Appends the next consumer groups, until their work adds up to about `items`. A group, a
+    /// member and four offsets each count as one item. Returns whether the encoding is complete.
     pub fn step(&mut self, store: &Store, mut items: usize, out: &mut Vec<u8>) -> bool {
         for (id, group) in store.groups_from(&self.next.clone()) {
             if items == 0 {

@@ -101,7 +101,7 @@ impl Store {
         self.index.bytes
     }
 
-    /// The groups in which a producer has staged offsets.
+    /// The consumer groups for which a producer has sent offsets in its open transaction.
     pub(crate) fn staged_by(&self, producer_id: i64) -> impl Iterator<Item = &str> {
         let from = self.index.places.range((producer_id, String::new())..);
         from.map_while(move |((owner, id), _)| (*owner == producer_id).then_some(id.as_str()))

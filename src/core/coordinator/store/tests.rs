@@ -32,13 +32,13 @@ fn encoded(store: &Store) -> Vec<u8> {
 
 /// One commit or deletion of an offset.
 struct Sent {
-    /// The producer, while its transaction is open.
+    /// The id of the producer that has sent the offset, while its transaction is open.
     producer: Option<i64>,
-    /// `None` for a deletion.
+    /// The committed offset, or `None` for a deletion.
     offset: Option<i64>,
 }
 
-/// Everything that was sent for each group and partition.
+/// All commits and deletions of offsets, for each consumer group and partition.
 type History = BTreeMap<(&'static str, u32), Vec<Sent>>;
 
 fn compare(store: &Store, history: &History) {

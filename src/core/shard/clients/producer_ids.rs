@@ -42,7 +42,7 @@ pub(crate) struct ProducerIds {
     asked: bool,
     /// Whether the coordinator of a transactional id has found none left.
     wanted: bool,
-    /// A random number that chooses where this shard's first block of ids lies.
+    /// A random number that chooses where this shard's first range of producer ids lies.
     random: u64,
 }
 
@@ -56,12 +56,12 @@ impl ProducerIds {
         self.left > 0
     }
 
-    /// Asks for more ids in the next turn, unless a request for them is already under way.
+    /// Asks for more producer ids in the next turn, unless a request for them is already under way.
     pub(crate) fn want_block(&mut self) {
         self.wanted = !self.asked;
     }
 
-    /// Whether the next turn must ask the catalog for more ids.
+    /// Whether the next turn must ask the catalog for more producer ids.
     pub(crate) fn wants_block(&self) -> bool {
         self.wanted
     }
@@ -106,8 +106,8 @@ impl ProducerIds {
     ) {
         let has_own = control.catalog.level() >= FeatureLevel::MOVES;
         if self.has_one() && self.next < OWN_PRODUCER_IDS.start && has_own {
-            // The rest of the block is dropped, because it has low ids from before the feature
-            // level rose.
+            // The rest of this shard's range of producer ids is dropped. They are low ids from
+            // before the feature level rose, which another cluster may also have given out.
             self.left = 0;
             self.want_block();
         }
@@ -124,7 +124,8 @@ impl ProducerIds {
             self.asked = true;
             self.wanted = false;
             let count = PRODUCER_IDS_PER_BLOCK;
-            // Two restores of one backup have the same catalog, so each start skips some ids.
+            // Two clusters that are restored from one backup have the same catalog, and would give
+            // out the same producer ids. So a shard skips a random number of ids after each start.
             let random = if self.next < OWN_PRODUCER_IDS.start { self.random } else { 0 };
             let command = match has_own {
                 true => Command::AllocateOwnProducerIds { count, random },
@@ -146,7 +147,8 @@ impl ProducerIds {
                 self.next = *first;
                 self.left = *count;
             }
-            // Kafka gives this error while it has no block of ids. Producers ask again after it.
+            // Kafka gives this error while it has no producer ids to give out. Producers ask again
+            // after it.
             Err(CatalogError::NoLeader) => {
                 self.refuse_all(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS, connections);
             }

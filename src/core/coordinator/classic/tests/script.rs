@@ -29,7 +29,7 @@ pub fn check(script: &str, expected: &str) {
     check_with(0, script, expected);
 }
 
-/// Like [`check`], but an empty group waits this many milliseconds for more members.
+/// Like [`check`], but an empty consumer group waits this many milliseconds for more members.
 pub fn check_with(delay_ms: u64, script: &str, expected: &str) {
     let mut rig = Rig::default();
     rig.host.settings.initial_rebalance_delay = Duration::from_millis(delay_ms);
@@ -47,7 +47,7 @@ pub fn check_with(delay_ms: u64, script: &str, expected: &str) {
     assert_eq!(said, wanted, "the whole run:\n{}", rig.lines.join("\n"));
 }
 
-/// The answers that the members get while a group of two forms.
+/// The answers that two consumers get while they form a consumer group.
 pub const TWO_TOLD: &str = "
     a: generation 1 of range, leads [a]
     a: generation 2 of range, leads [a b]

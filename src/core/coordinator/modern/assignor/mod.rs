@@ -68,7 +68,8 @@ pub struct PlanMember<'a> {
     pub instance_id: Option<&'a str>,
     /// The index of its subscription in the plan.
     pub subscription: usize,
-    /// The member's previous target. No partition is in two targets.
+    /// The previous target assignment of a consumer group's member. No partition is in the targets
+    /// of two members.
     pub target: &'a Partitions,
 }
 

@@ -23,7 +23,8 @@ struct Client {
     owned: Partitions,
     /// The partitions that it was told to use.
     told: Partitions,
-    /// Whether the client's last request got no answer, so that the next one must be a full one.
+    /// Whether the consumer's last heartbeat got no answer, so that the next one must have all
+    /// fields.
     unsure: bool,
 }
 

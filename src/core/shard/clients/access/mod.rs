@@ -42,11 +42,13 @@ pub struct Sessions {
     staleness: Staleness,
     /// The slot of the session whose requests are being read.
     entered: usize,
-    /// The first bits of the entered session's [`Writable`]. They save most requests a lookup.
+    /// The first bits of the [`Writable`] (one bit for each topic) of the connection whose requests
+    /// are being read. They save most Produce requests a lookup.
     entered_writable: u64,
-    /// Whether each request of the entered session must be inspected before it is handled.
+    /// Whether each request of the connection that is being read must be inspected before it is
+    /// handled.
     pub inspects: bool,
-    /// Whether ACLs apply to the requests of the entered session.
+    /// Whether ACLs apply to the requests of the connection that is being read.
     pub checks_writes: bool,
     /// The client whose request is being handled.
     pub asker: Option<Asker>,
@@ -143,7 +145,8 @@ impl Sessions {
                 Rc::make_mut(&mut session.client).principal = principal_of(name);
             }
             (Step::Done, _) => {}
-            // The certificate only lets the client in. Its identity comes from SASL (KIP-684).
+            // A client that must log in with SASL gets its identity from there. Its certificate
+            // only lets it connect (KIP-684).
             _ => self.close_at(connection, Some(now + LOGIN_TIME)),
         }
     }

@@ -132,7 +132,8 @@ impl Admin<'_> {
                 }
                 Ok(all)
             }
-            // A group needn't exist, because its settings may be made before it.
+            // A consumer group or share group needn't exist, because its settings may be made
+            // before its first member joins.
             GROUP => {
                 check_group(name)?;
                 let catalog = &self.control.catalog;

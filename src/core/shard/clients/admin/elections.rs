@@ -100,7 +100,7 @@ impl Admin<'_> {
         }
     }
 
-    /// Notes the groups that have got their preferred leaders since the last check.
+    /// Notes the Raft groups that have got their preferred leaders since the last check.
     pub(crate) fn check_elections(&mut self) {
         for (id, mut election) in std::mem::take(&mut self.requests.elections) {
             for group in

@@ -54,8 +54,8 @@ impl Admin<'_> {
         }
         let mut change = (!starts.is_empty()).then_some(ShareChange::AlterOffsets(starts));
         if request.unknown_tagged_fields.contains_key(&MIRROR_TAG) {
-            // A mirror's request only subscribes, and the queues' state follows later. An altered
-            // offset would be taken for an operator's reset.
+            // A mirror's request only subscribes the share group to the topics, and the queues'
+            // state follows later. An altered offset would be taken for an operator's reset.
             change = change.map(|change| ShareChange::Subscribe(change.topics()));
         }
         let (command, code, message) =

@@ -99,7 +99,8 @@ impl Admin<'_> {
         self.log_without_effect(&without_effect);
         let mut partitions = topic.num_partitions;
         if !topic.assignments.is_empty() {
-            // The catalog decides where partitions are, so only the numbers are used.
+            // The catalog decides where partitions are. So an explicit assignment only gives the
+            // number of partitions and of replicas.
             if topic.num_partitions != -1 || topic.replication_factor != -1 {
                 let why = "with an assignment, partitions and replication factor must be -1";
                 return Err((ErrorCode::INVALID_REQUEST, why.to_owned()));

@@ -80,7 +80,8 @@ pub(crate) enum Reply {
 /// The parts of the shard that the handlers need.
 pub(crate) struct Coordination<'a> {
     pub now: Now,
-    /// The delay that the node was started with. A setting of the cluster overrides it.
+    /// The delay of a consumer group's first rebalance that the node was started with. A setting of
+    /// the cluster overrides it.
     pub initial_rebalance_delay_ms: u32,
     pub memory: &'a MemorySizes,
     pub catalog: &'a Catalog,

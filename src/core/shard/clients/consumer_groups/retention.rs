@@ -48,7 +48,8 @@ impl Coordination<'_> {
     /// retention is held. Returns whether another step must follow.
     pub(crate) fn apply_offset_retention(&mut self, mut items: usize) -> bool {
         if self.agreed_time().is_none() {
-            // The check goes on once the cluster has confirmed the time again.
+            // The check for expired offsets goes on once a majority has confirmed this node's clock
+            // again.
             return false;
         }
         let Some(from) = self.state.retention.take() else { return false };

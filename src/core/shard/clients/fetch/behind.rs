@@ -18,7 +18,7 @@ use hutong_protocol::model::position::Position;
 struct LaggingPart {
     group: RaftGroupId,
     position: Position,
-    /// The partition's index in its job.
+    /// The partition's index among those of its fetch.
     part: usize,
 }
 
@@ -37,7 +37,8 @@ pub struct Behind {
 }
 
 impl Behind {
-    /// Whether no partition of the fetch is behind the cache.
+    /// Whether no partition of the fetch needs journal entries that are older than those in the
+    /// cache.
     pub fn is_empty(&self) -> bool {
         self.moving.is_empty() && self.waiting.is_empty()
     }

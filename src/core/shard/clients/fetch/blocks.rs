@@ -45,7 +45,8 @@ impl BlockOf {
 enum Reading {
     /// A whole block, or the list of runs of a scattered block.
     Extent(BlockOf),
-    /// Some runs of scattered blocks, for the sweep with this number.
+    /// Some runs of scattered blocks. The number identifies the *sweep*, which reads several such
+    /// blocks of one file together.
     Runs(u64, Read),
 }
 
@@ -117,9 +118,9 @@ impl Blocks {
         }
     }
 
-    /// Adds `blocks` as a read-ahead to the sweeps for which one job has just begun to wait. It
-    /// adds none while other jobs wait for blocks, since their blocks would evict these before they
-    /// are used.
+    /// Reads scattered `blocks` ahead, together with those of the same file for which one fetch has
+    /// just begun to wait. It adds none while other fetches wait for blocks, since their blocks
+    /// would evict these before they are used.
     pub(crate) fn join_sweeps(
         &mut self,
         blocks: impl Iterator<Item = BlockOf>,
@@ -196,7 +197,7 @@ impl Blocks {
         whole.into_iter().chain(gathered)
     }
 
-    /// Caches a block that was read. Returns the parts of jobs that have waited for it.
+    /// Caches a block that was read. Returns the partitions of fetches that have waited for it.
     pub(crate) fn arrive(&mut self, now: Time, of: &BlockOf, page: Option<Page>) -> Vec<PartId> {
         if let Some(page) = page
             && self.get(of).is_none()

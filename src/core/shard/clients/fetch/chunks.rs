@@ -47,7 +47,7 @@ pub struct Chunk {
     is_unreadable: bool,
 }
 
-/// The state of the journal behind the complete entries of a chunk.
+/// The state of the journal behind the last complete entry that a read from the disk has returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Then {
     /// Another chunk, which must have at least this many bytes.
@@ -94,11 +94,12 @@ pub struct Chunks {
 pub struct Ahead {
     pub group: RaftGroupId,
     pub position: Position,
-    /// How far the chunk is ahead of one that is in use, counted in chunks.
+    /// How many reads of the journal lie between this read-ahead and the bytes that a reader is
+    /// using, counting this one.
     ahead: u32,
 }
 
-/// The purpose of a chunk's read: a job that waits for it, or a read-ahead.
+/// The purpose of a read of the journal: a fetch that waits for it, or a read-ahead.
 #[derive(Clone, Copy, Debug)]
 pub enum For {
     Job(JobId),
@@ -205,7 +206,8 @@ impl Chunks {
         let is_careful =
             self.careful.iter().any(|(of, failed)| *of == group && failed.contains(&position));
         let end = journal.chunk_end(position).filter(|end| {
-            // If the chunk's known end is nearer than `bytes_min`, no entry begins there any more.
+            // The end that is remembered for a read at this position is ignored if it is nearer
+            // than `bytes_min`. No journal entry begins there any more.
             end.0 - position.0 >= bytes_min as u64 && !is_careful
         });
         if let (For::Later(later), Some(position)) = (wanted_by, end)

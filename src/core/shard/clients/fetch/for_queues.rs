@@ -16,14 +16,14 @@ use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::Time;
 
-/// The receiver of a queue's read.
+/// The purpose for which a queue's records are read, which decides who gets the result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReadFor {
     /// A ShareFetch request.
     Call(Caller),
     /// The dead letters of a queue.
     Letters(RaftGroupId, QueueId),
-    /// The counts and ages of a queue.
+    /// The records are read to count them and to find their ages, for the metrics.
     Survey,
 }
 
@@ -32,7 +32,7 @@ pub(crate) enum ReadFor {
 pub(crate) struct Read {
     pub place: PartitionPlacement,
     pub offsets: Range<i64>,
-    /// With this limit, the read may end early once it has one batch.
+    /// With this limit on its bytes, the read may end before its last offset once it has one batch.
     pub bytes_max: Option<usize>,
     pub committed_only: bool,
     /// If set, only the first batches with this timestamp or a later one are wanted.

@@ -168,8 +168,8 @@ impl Fetches {
         keys.into_iter().for_each(|key| self.rouse(key));
     }
 
-    /// Removes the partitions from a finished job about which its fetch session has nothing new to
-    /// tell.
+    /// Removes the partitions from a finished fetch about which its fetch session has nothing new
+    /// to tell.
     ///
     /// # Errors
     /// The code for the response, if the session has ended or has gone on with a later request.
@@ -189,8 +189,8 @@ impl Fetches {
                 session.keep_news(&mut fetch.topics, &mut job.progress.parts, context, sleepers);
             }
             Some(_) => return Err(ErrorCode::INVALID_FETCH_SESSION_EPOCH),
-            // A session's first job has all its partitions, so it can be answered without the
-            // session.
+            // The first fetch of a fetch session has all its partitions, so it can be answered even
+            // if the session has ended.
             None if fetch.opens_session => fetch.session_id = NO_SESSION,
             None => return Err(ErrorCode::FETCH_SESSION_ID_NOT_FOUND),
         }

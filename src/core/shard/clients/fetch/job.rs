@@ -187,7 +187,7 @@ impl Job {
         Job::new(purpose, Progress::new(Vec::new(), Some(budget)))
     }
 
-    /// Adds the partitions that the job's request names.
+    /// Adds the partitions that the Fetch request names.
     pub fn add_request(&mut self, request: &FetchRequest, context: &FetchContext<'_>) {
         let Purpose::Fetch(fetch) = &self.purpose else { return };
         let by_id = fetch.ticket.version() >= FETCH_TOPIC_IDS_FROM;

@@ -185,8 +185,8 @@ pub(crate) fn search_from(
 ) -> Option<Offset> {
     let mut next = settled.packed.search_from(partition.key, partition.log_start(), timestamp);
     for block in settled.manifest.blocks_from(partition.key, next) {
-        // The wanted record may be among missing ones. The search then begins there, and ends with
-        // an error.
+        // A gap before this block means that records are missing, and the one with the wanted
+        // timestamp may be among them. The search then begins at the gap, and ends with an error.
         if block.first > next || block.max_timestamp >= timestamp {
             return Some(next);
         }
@@ -205,7 +205,8 @@ fn largest_known(partition: &Partition, manifest: &Manifest) -> Option<(i64, Off
     if manifest.cleaned(key).is_none() || manifest.find(key, offset).is_none() {
         return Some((largest, offset));
     }
-    // Compaction may have dropped the record with the largest timestamp, so the blocks decide.
+    // Compaction may have dropped the record with the largest timestamp, so the largest timestamp
+    // is taken from the partition's blocks and its newer batches in the journal.
     let blocks = manifest.blocks_from(key, start);
     let journal_from = blocks.last()?.next;
     let recent = partition.index.largest_recent_timestamp(journal_from, partition.high_watermark());

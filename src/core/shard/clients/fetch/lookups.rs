@@ -112,8 +112,8 @@ fn first_from(
             leader_epoch: batch.leader_epoch,
         })
     });
-    // A record without a timestamp is taken to be as old as its place in the log. So it is late
-    // enough here, because otherwise the index wouldn't have led to these batches.
+    // A record without a timestamp is taken to be as old as the records around it. The search by
+    // time has led to these batches, so such a record in them counts as late enough.
     found.or_else(|| {
         let mut undated =
             record_batch::batches(records).filter(|(_, batch)| batch.max_timestamp < 0);

@@ -212,9 +212,9 @@ impl Fetches {
         self.run(id, now, context);
     }
 
-    /// Whether memory is short, and the jobs that wait for the disk could fill it. A job holds the
-    /// pages that it has read while it waits for more. So each job is then answered after one block
-    /// or chunk.
+    /// Whether memory is short, and the fetches that wait for the disk could fill it. A fetch holds
+    /// the pages that it has read while it waits for more. So each fetch is then answered after one
+    /// block, or one read of the journal.
     fn is_crowded(&self, memory: &MemorySizes) -> bool {
         let reading = self.jobs.len().saturating_sub(self.parked_of.len());
         memory.consumer_reads.is_some() && reading * memory.fetch_response > memory.unsent
@@ -246,7 +246,8 @@ impl Fetches {
         context: &mut FetchContext<'_>,
     ) {
         if repaired {
-            // A reader that has skipped the entry would report it as damaged again.
+            // A reader that has skipped the damaged journal entry goes back to it. Otherwise it
+            // would report the repaired entry as damaged again.
             let parts = self.jobs.iter_mut().flat_map(|(_, job)| &mut job.progress.parts);
             let parts = parts.filter(|part| part.group_id == Some(group_id));
             parts.filter_map(|part| part.reader.as_mut()).for_each(|reader| reader.retry_skipped());
@@ -296,7 +297,8 @@ impl Fetches {
         {
             let line = format!("group {group_id}: a journal read failed: {failure:?}");
             context.outputs.push_back(Output::Log { level: LogLevel::Error, line });
-            // Around a bad sector, the readers go on as they do around any other damage.
+            // A bad sector doesn't fail the fetches that wait for this read. They go on as they do
+            // around any other damaged journal entry.
             if !failure.is_bad_sector() {
                 for id in &readers {
                     if let Some(job) = self.jobs.get_mut(*id) {

@@ -19,15 +19,15 @@ use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::Time;
 
-/// A cached block that no job has taken yet is protected from eviction for this long after it was
+/// A cached block that no fetch has taken yet is protected from eviction for this long after it was
 /// last wanted.
 const RESERVED_FOR: Duration = Duration::from_secs(10);
 
-/// While a job gets no memory at all, cached blocks lose their protection from eviction this soon
+/// While a fetch gets no memory at all, cached blocks lose their protection from eviction this soon
 /// after they were last wanted.
 const IDLE_AFTER: Duration = Duration::from_millis(200);
 
-/// How long a block stays cached for the next consumer, once no job needs it. Without this limit,
+/// How long a block stays cached for the next consumer, once no fetch needs it. Without this limit,
 /// the cache would stay full for ever after one replay.
 const KEPT_FOR: Duration = Duration::from_secs(20);
 
@@ -45,7 +45,8 @@ const GAP_BYTES_MAX: u64 = 64 << 10;
 
 /// How many requests to the bucket a shard has under way at most.
 const READS_MAX: usize = 32;
-/// How many read-ahead depths the cache remembers, and how many clients.
+/// For how many offsets the cache of blocks from the bucket remembers how far to read ahead. It
+/// also remembers at most this many clients.
 const REMEMBERED_MAX: usize = 16_384;
 
 /// The state of a block in the cache.
@@ -64,15 +65,16 @@ struct Entry {
     reserved_until: Time,
 }
 
-/// A block in the bucket that a job needs now or soon.
+/// A block in the bucket that a fetch needs now or soon.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Prefetch {
     /// The pack that has the block.
     pub name: Name,
     pub of: BlockOf,
-    /// A block without a rank is only read together with a neighbour that has one.
+    /// How urgent the block is. With `None`, it is only read together with a neighbouring block
+    /// that has a rank.
     pub rank: Option<Rank>,
-    /// Whether the job is waiting for this very block.
+    /// Whether the fetch is waiting for this very block.
     pub is_awaited: bool,
 }
 
@@ -80,9 +82,9 @@ pub(super) struct Prefetch {
 /// as they lie in the packs, in whatever order it names them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rank {
-    /// How many blocks of the partition the job needs before this one.
+    /// How many blocks of the partition the fetch needs before this one.
     pub blocks_before: usize,
-    /// When a job last finished a block of the partition.
+    /// When a fetch last finished a block of the partition.
     pub served_at: Time,
 }
 
@@ -100,14 +102,14 @@ impl ReadAhead {
     pub const NONE: ReadAhead = ReadAhead { depth: 1, served_at: Time(0) };
 }
 
-/// The job that asks for blocks.
+/// The fetch that asks for blocks from the bucket.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Requester {
     /// Identifies the connection or the queue. Clients get equal shares of the cache.
     pub client: u64,
-    /// Whether the job can't be answered before a block arrives.
+    /// Whether the fetch can't be answered before a block arrives.
     pub has_nothing: bool,
-    /// Whether the job has already taken records from blocks of the bucket.
+    /// Whether the fetch has already taken records from blocks of the bucket.
     pub has_blocks: bool,
 }
 
@@ -115,7 +117,7 @@ pub(super) struct Requester {
 struct Share {
     whole: usize,
     left: usize,
-    /// Whether one of the blocks that the job wants is being read.
+    /// Whether one of the blocks that the fetch wants is being read.
     is_reading: bool,
 }
 
@@ -221,7 +223,7 @@ impl PackCache {
         }
     }
 
-    /// Reads as many of a job's `wanted` blocks as its client's share of the cache allows.
+    /// Reads as many of a fetch's `wanted` blocks as its client's share of the cache allows.
     pub fn prefetch(
         &mut self,
         requester: Requester,
@@ -247,8 +249,8 @@ impl PackCache {
                 self.read(blocks.to_vec(), Attempt::First, outputs);
                 continue;
             }
-            // A job that makes progress waits until its next request fits as a whole, since a
-            // single block would cost a request of its own.
+            // A fetch that makes progress waits until its next request to the bucket fits into the
+            // cache as a whole, since a single block would cost a request of its own.
             let makes_progress = requester.has_blocks || share.is_reading;
             let waits_for_room = makes_progress && bytes <= share.whole;
             if !waits_for_room && let Some(awaited) = awaited {
@@ -259,7 +261,7 @@ impl PackCache {
         self.evict();
     }
 
-    /// The quarter of the cache that is kept for jobs which have no records yet.
+    /// The quarter of the cache that is kept for fetches which have no records yet.
     fn spare_bytes(&self) -> usize {
         self.bytes_max / 4
     }
@@ -294,7 +296,7 @@ impl PackCache {
         self.bytes_max.saturating_sub(reserved.map(|entry| entry.bytes).sum())
     }
 
-    /// Reads just the block that a job waits for, even beyond its client's share. Among many
+    /// Reads just the block that a fetch waits for, even beyond its client's share. Among many
     /// clients, a share may be less than one block. The cache has `free` unreserved bytes.
     fn read_awaited(
         &mut self,
@@ -314,8 +316,8 @@ impl PackCache {
         }
     }
 
-    /// Allows the eviction of blocks that no job has wanted for a moment. Otherwise blocks that
-    /// were only taken in part could starve other jobs.
+    /// Allows the eviction of blocks that no fetch has wanted for a moment. Otherwise blocks that
+    /// were only taken in part could starve other fetches.
     fn release_idle(&mut self) {
         let idle = self.now + (RESERVED_FOR - IDLE_AFTER);
         for entry in self.entries.values_mut().filter(|entry| entry.reserved_until < idle) {
@@ -323,7 +325,7 @@ impl PackCache {
         }
     }
 
-    /// Drops blocks that no job needs, longest unused first, until the cache is within its size.
+    /// Drops blocks that no fetch needs, longest unused first, until the cache is within its size.
     fn evict(&mut self) {
         let mut bytes: usize = self.entries.values().map(|entry| entry.bytes).sum();
         if bytes <= self.bytes_max {

@@ -24,17 +24,17 @@ use hutong_protocol::limits::FETCH_WAIT_MS_MAX;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::time::Time;
 
-/// How often the jobs that wait for the bucket are checked even if no read ends. They may be
+/// How often the fetches that wait for the bucket are checked even if no read ends. They may be
 /// waiting for memory, or for the list of the bucket's blocks.
 const CHECK_PAUSE: Duration = Duration::from_millis(50);
 
 /// How long a search by timestamp waits for the bucket. Clients give up after 30 seconds.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// How many blocks from the bucket one job may ask for at a time.
+/// How many blocks from the bucket one fetch may ask for at a time.
 const PREFETCHES_MAX: usize = 4096;
 
-/// The jobs of a shard that wait for the bucket.
+/// The fetches, searches by timestamp and reads for queues of a shard that wait for the bucket.
 #[derive(Debug, Default)]
 pub(crate) struct ColdJobs {
     pub(super) next_check: Option<Time>,
@@ -47,8 +47,8 @@ pub(crate) struct ColdJobs {
 }
 
 impl Fetches {
-    /// Asks the bucket for the next blocks of a job that has taken all that is in memory. Returns
-    /// whether the job waits for them here.
+    /// Asks the bucket for the next blocks of a fetch that has taken all that is in memory. Returns
+    /// whether the fetch now waits for them.
     #[cold]
     pub(super) fn waits_for_bucket(
         &mut self,
@@ -99,8 +99,8 @@ impl Fetches {
         false
     }
 
-    /// The blocks that a job needs from the bucket: those from each partition's next offset on that
-    /// the disk lacks.
+    /// The blocks that a fetch needs from the bucket: those from each partition's next offset on
+    /// that the disk lacks.
     fn prefetches(&mut self, id: JobId, context: &FetchContext<'_>) -> Vec<Prefetch> {
         let parts = &self.jobs[id].progress.parts;
         let mut prefetches = Vec::new();
@@ -147,7 +147,7 @@ impl Fetches {
         prefetches
     }
 
-    /// Lets the jobs that wait for the bucket take the blocks that have arrived, or time out.
+    /// Lets the fetches that wait for the bucket take the blocks that have arrived, or time out.
     #[cold]
     pub(super) fn check_cold_jobs(&mut self, now: Time, context: &mut FetchContext<'_>) {
         self.cold.next_check = None;

@@ -32,11 +32,11 @@ pub struct Progress {
     pub first: usize,
     /// The parts whose records aren't in the cache, and how far they are.
     pub behind: Behind,
-    /// The job's reads of blocks from dense files and from the bucket.
+    /// The fetch's reads of blocks from dense files and from the bucket.
     pub reads: Reads,
     /// How many parts wait for a damaged entry to be repaired.
     pub lacking: usize,
-    /// The response in which the parts of a ListOffsets request leave their results.
+    /// The response in which the partitions of a ListOffsets request leave their results.
     pub lookups: Option<Box<Lookups>>,
 }
 
@@ -47,21 +47,21 @@ pub struct Budget {
     pub bytes_min: usize,
 }
 
-/// The state of one job's reads of blocks.
+/// The state of one fetch's reads of blocks.
 #[derive(Debug, Default)]
 pub(crate) struct Reads {
     /// How many parts wait for a block.
     pub waiting: usize,
-    /// Whether a part has come to records that are only in the bucket.
+    /// Whether a partition of the fetch has come to records that are only in the bucket.
     pub has_packed: bool,
-    /// Whether a partition of the job has taken records from the bucket.
+    /// Whether a partition of the fetch has taken records from the bucket.
     pub has_blocks: bool,
-    /// The size of all blocks that the job has used or waits for.
+    /// The size of all blocks that the fetch has used or waits for.
     pub bytes: usize,
 }
 
 impl Progress {
-    /// The progress of a job that hasn't read anything yet.
+    /// The progress of a fetch that hasn't read anything yet.
     pub fn new(parts: Vec<FetchPartition>, budget: Option<Budget>) -> Progress {
         Progress {
             budget,
@@ -91,7 +91,7 @@ impl Progress {
         self.budget.map_or(0, |budget| budget.bytes_min.saturating_sub(self.taken))
     }
 
-    /// Whether the job may be answered with the records that it already has.
+    /// Whether the fetch may be answered with the records that it already has.
     pub fn may_end_early(&self) -> bool {
         self.budget.is_some() && self.taken > 0
     }
@@ -136,7 +136,7 @@ impl Progress {
         !reads
     }
 
-    /// Notes that the chunk of the journal for which the job waits couldn't be read.
+    /// Notes that the bytes of the journal for which the fetch waits couldn't be read.
     pub fn on_unreadable(&mut self) {
         for at in self.behind.failed() {
             self.parts[at].error = ErrorCode::KAFKA_STORAGE_ERROR;

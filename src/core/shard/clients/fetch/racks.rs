@@ -55,7 +55,8 @@ pub(super) fn check_rack(
     if !part.error.is_none() {
         return;
     }
-    // A consumer whose offset is out of range stays here, because only the leader can tell it so.
+    // A consumer whose offset is out of range isn't sent to a follower, because only the leader can
+    // tell it so.
     let Some(partition) = part.partition_in(context.groups) else { return };
     if !(partition.log_start()..=partition.high_watermark()).contains(&part.from()) {
         return;

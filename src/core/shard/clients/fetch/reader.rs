@@ -33,7 +33,7 @@ pub struct PartitionReader {
     goal: Goal,
     /// The offset of the next record to read.
     next: Offset,
-    /// The offset before which the reader stops. It is set before each step.
+    /// The offset before which the reader stops. It is set each time that the reader goes on.
     pub end: Offset,
     /// The reader stops at the first batch whose timestamp is later than this, because the topic
     /// has a delay.
@@ -61,8 +61,8 @@ pub struct PartitionReader {
     /// The size of all batches that the reader has taken, including aborted ones that are left out
     /// of the response.
     pub bytes: usize,
-    /// Filters out aborted batches. Once the reader has met an aborted transaction, the sieve holds
-    /// all its pieces.
+    /// Filters out aborted batches. Once the reader has met an aborted transaction, this filter
+    /// holds all the batches that the reader has taken.
     pub sieve: Option<Box<Sieve>>,
 }
 
@@ -367,8 +367,8 @@ impl PartitionReader {
     /// Returns whether the reader is behind the block.
     pub fn skips(&mut self, block: &Block) -> bool {
         let is_older = matches!(self.goal, Goal::Timestamp(wanted) if block.max_timestamp < wanted);
-        // The reader forgets its place in the journal, and asks the index again once it is behind
-        // the blocks.
+        // The reader forgets its position in the journal. It looks that up again in the partition's
+        // index once it is past the blocks of the dense files.
         self.scan = None;
         self.previous_crc = None;
         self.crc_before_damage = None;
@@ -390,7 +390,8 @@ impl PartitionReader {
         let Goal::Timestamp(wanted) = self.goal else {
             return self.take_run(page, place, Offset(block.next.0 - 1), block.max_timestamp);
         };
-        // Two batches are enough: the log start may cut the wanted record off the first one.
+        // A search by timestamp only takes the first two batches that are late enough. It needs the
+        // second if the log start has cut the wanted record off the first.
         let late = record_batch::batches(&page.bytes()[place.clone()])
             .filter(|(_, batch)| batch.max_timestamp >= wanted || batch.max_timestamp < 0);
         for (range, _) in late.take(2) {

@@ -37,7 +37,7 @@ pub struct FetchSession {
     pub epoch: i32,
     pub created: Time,
     pub used: Time,
-    /// The job of the session's latest request, until that is answered.
+    /// The id of the fetch session's latest request, until that is answered.
     pub job: Option<JobId>,
     partitions: BTreeMap<Name, Cached>,
     /// The partitions that aren't idle, in the order in which they are read.

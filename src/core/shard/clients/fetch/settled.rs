@@ -16,7 +16,7 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::{DENSE_BLOCK_BYTES, READ_AHEAD_CHUNKS};
 
 impl RecordSource {
-    /// Lets a partition of a job take its records from dense files and from the bucket. Returns
+    /// Lets a partition of a fetch take its records from dense files and from the bucket. Returns
     /// whether it goes on in the journal now.
     pub(super) fn take_settled(
         &mut self,
@@ -29,8 +29,9 @@ impl RecordSource {
         let Progress { budget, parts, taken, reads, .. } = progress;
         let (is_only_part, bytes_max) = (parts.len() == 1, context.memory.fetch_response);
         let (part, key) = (&mut parts[id.part], partition.key);
-        // A compacted partition isn't read before a gap while another member can fill it. The lost
-        // file may have replaced older blocks, whose values were deleted long ago.
+        // A compacted partition isn't read before a gap that a lost dense file has left, while
+        // another replica can fill the gap. The lost file may have replaced older blocks, whose
+        // values were deleted long ago.
         if group.log.settled.has_gap_behind(partition, part.from())
             && !group.log.replica.is_alone()
             && context
@@ -110,7 +111,7 @@ impl RecordSource {
         }
     }
 
-    /// Lets a partition of a job take its next block from the bucket, if that block is cached.
+    /// Lets a partition of a fetch take its next block from the bucket, if that block is cached.
     /// Returns whether it goes on reading.
     #[cold]
     fn take_packed(
@@ -172,7 +173,7 @@ impl RecordSource {
         self.blocks.join_sweeps(blocks, &progress.reads, context.outputs);
     }
 
-    /// Continues a partition of a job after the read of its block has ended or `has_failed`.
+    /// Continues a partition of a fetch after the read of its block has ended or `has_failed`.
     pub(super) fn on_block(
         &mut self,
         id: PartId,
@@ -194,8 +195,8 @@ impl RecordSource {
     }
 }
 
-/// Whether a job stops reading before this block. The next fetch then begins with the whole block,
-/// so that it is read only once.
+/// Whether a fetch stops reading before this block. The next fetch then begins with the whole
+/// block, so that it is read only once.
 fn has_enough(
     budget: Option<Budget>,
     taken: usize,

@@ -37,8 +37,8 @@ impl Sieve {
                 let found = aborted.next_if(|(offset, _)| *offset == batch.base_offset);
                 let first_offset = found.map_or(batch.base_offset, |(_, first)| first);
                 let item = AbortedTransaction { producer_id: batch.producer_id, first_offset };
-                // The last place in the list of aborted transactions is kept for the marker that
-                // may replace an omitted last batch.
+                // A response lists a limited number of aborted transactions. The last slot is kept
+                // for the abort marker that is sent if the response's last batch is left out.
                 let is_full = self.listed.len() + 1 == FETCH_ABORTED_MAX;
                 let is_omitted = if is_abort { is_full } else { found.is_some() };
                 self.omitted_end = is_omitted.then_some((batch, item));
@@ -88,8 +88,8 @@ impl Sieve {
         raised.collect()
     }
 
-    /// The size of the batches that are sent, including the marker that may replace an omitted last
-    /// batch.
+    /// The size of the batches that are sent. If the last batch is left out as aborted, it includes
+    /// the marker that is sent in its place.
     pub fn bytes(&self) -> usize {
         let kept: usize = self.pieces.iter().map(|piece| piece.end - piece.start).sum();
         kept + self.omitted_end.map_or(0, |_| MARKER_BYTES)

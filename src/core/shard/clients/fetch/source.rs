@@ -55,8 +55,9 @@ impl RecordSource {
 }
 
 impl RecordSource {
-    /// Continues a job's reading. Returns false if the job must wait for the disk or for a repair.
-    /// If memory `is_crowded`, a job with a budget ends after one block or chunk.
+    /// Continues a fetch's reading. Returns false if the fetch must wait for the disk or for a
+    /// repair. If memory `is_crowded`, a fetch with a limit on its bytes ends after one block, or
+    /// one read of the journal.
     pub fn read(
         &mut self,
         job: JobId,
@@ -251,7 +252,8 @@ impl RecordSource {
         outputs: &mut VecDeque<Output>,
     ) {
         while let Some(ahead) = self.chunks.next_ahead() {
-            // When memory is short, the chunk would be evicted before it is used.
+            // When memory is short, the journal isn't read ahead. The bytes would be evicted before
+            // they are used.
             if is_crowded {
                 continue;
             }
@@ -284,7 +286,8 @@ impl RecordSource {
     ) -> Vec<PartId> {
         if repaired {
             self.chunks.truncate(group_id, at);
-            // A cursor may have the checksum of a stale entry.
+            // The positions at which readers have stopped are forgotten, because they may have the
+            // checksum of a journal entry that the repair has replaced.
             self.cursors.clear();
         }
         self.lacking.remove(&(group_id, at)).unwrap_or_default()

@@ -14,10 +14,11 @@ use hutong_protocol::model::ids::{DenseId, RaftGroupId};
 /// Identifies a dense file among those of all Raft groups.
 type Name = (RaftGroupId, DenseId);
 
-/// A read that a sweep needs.
+/// One disk read of a *sweep*, which reads several scattered blocks of one file together.
 pub(super) struct SweepRead {
     pub name: Name,
-    /// The number of the sweep.
+    /// The number that identifies the joint read of scattered blocks to which this disk read
+    /// belongs.
     pub sweep: u64,
     pub read: Read,
 }
@@ -27,13 +28,15 @@ pub(super) struct SweepRead {
 pub(crate) struct Sweeps {
     /// For each file, how many blocks' lists of runs are still being read.
     expected: BTreeMap<Name, usize>,
-    /// The blocks that wait for a sweep, oldest first, each with its list of runs.
+    /// The scattered blocks that wait to be read together, oldest first, each with its list of
+    /// runs.
     listed: Vec<(BlockOf, Page)>,
-    /// The memory that the blocks in `listed` will take.
+    /// The bytes of memory that the scattered blocks in `listed` will take once they are read.
     listed_bytes: usize,
     running: BTreeMap<u64, Sweep>,
     last_sweep: u64,
-    /// The most bytes that all sweeps together gather, unless a single block is larger.
+    /// The most bytes of scattered blocks that are being read at one time, unless a single block is
+    /// larger.
     bytes_max: usize,
 }
 
@@ -42,7 +45,7 @@ struct Sweep {
     name: Name,
     gather: Gather<Page>,
     bytes: usize,
-    /// How many of the sweep's reads are under way.
+    /// How many disk reads for these scattered blocks are under way.
     reads: usize,
     next: Option<Read>,
 }
@@ -71,8 +74,8 @@ impl Sweeps {
         *self.expected.entry(name(of)).or_default() += 1;
     }
 
-    /// Whether the next sweep of this block's file hasn't begun yet, so that the block could join
-    /// it.
+    /// Whether a joint read of scattered blocks of this block's file is still being prepared, so
+    /// that the block could join it.
     pub fn is_forming(&self, of: &BlockOf) -> bool {
         self.expected.contains_key(&name(of))
     }
@@ -87,7 +90,8 @@ impl Sweeps {
         }
     }
 
-    /// The next read that a sweep needs. Begins a new sweep if the running ones need no more.
+    /// The next disk read for scattered blocks. Begins to read another set of blocks if those under
+    /// way need no more reads.
     pub(super) fn next_read(&mut self) -> Option<SweepRead> {
         if self.running.values().all(|sweep| sweep.next.is_none()) {
             self.begin();
@@ -98,8 +102,9 @@ impl Sweeps {
         Some(SweepRead { name: sweep.name, sweep: *number, read })
     }
 
-    /// Begins a sweep for the oldest waiting block and the others of its file. It waits until there
-    /// is memory for all of them, because two sweeps would read much of the file twice.
+    /// Begins to read the oldest waiting scattered block together with the others of its file. It
+    /// waits until there is memory for all of them, because reading them in two sets would read
+    /// much of the file twice.
     fn begin(&mut self) {
         let Some(file) = self.listed.first().map(|(of, _)| name(of)) else { return };
         if self.expected.contains_key(&file) && self.listed_bytes < self.bytes_max {
@@ -127,8 +132,8 @@ impl Sweeps {
         self.running.insert(self.last_sweep, Sweep { name: file, gather, bytes, reads: 0, next });
     }
 
-    /// Handles a finished read. If it was the last one of its sweep, returns the blocks, each with
-    /// its batches if they are intact.
+    /// Handles a finished disk read. If it was the last one for a set of scattered blocks, returns
+    /// the blocks, each with its batches if they are intact.
     pub(crate) fn on_read(
         &mut self,
         number: u64,

@@ -305,8 +305,8 @@ impl<'a> Produce<'a> {
             header,
             frame: frame.clone(),
             outcomes: vec![pending; count],
-            // `missing` is one more than the number of batches, so that the request can't finish
-            // within this loop.
+            // `missing` counts the batches whose outcome is still unknown. It begins one too high,
+            // so that the request can't finish while its batches are still being queued.
             missing: count + 1,
             silent,
         });

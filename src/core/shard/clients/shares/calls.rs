@@ -54,7 +54,7 @@ pub(super) struct Call {
     pub first: usize,
     /// How many of its partitions the request has been through since it last woke.
     pub visited: usize,
-    /// How much the request still takes from its current partition.
+    /// How many more records the request may take from its current partition, and of which kind.
     pub want: Option<Want>,
     /// How often the request has waited for the disk since it got its first record.
     pub disk_waits: u32,
@@ -100,8 +100,8 @@ impl Call {
         self.ordered.retain(|group| *group != raft_group);
         let is_missing = self.missing.extract_if(.., |group| *group == raft_group).count() > 0;
         for part in self.parts.iter_mut().filter(|part| part.raft_group == Some(raft_group)) {
-            // The fetch always fails with this code, because Java's consumer gives up at most other
-            // errors.
+            // The partition's fetch always fails with NOT_LEADER_OR_FOLLOWER, because Java's
+            // consumer gives up at most other errors.
             part.error = ErrorCode::NOT_LEADER_OR_FOLLOWER;
             part.taken = Taken::new();
             if is_missing && part.acknowledged == Some(Ok(())) {
@@ -263,8 +263,8 @@ impl Sharing<'_> {
         let Some(Phase::Reading(reading)) = self.phase(caller) else { return };
         let (reading, mut call) = (reading.clone(), self.take(caller).expect("it was just seen"));
         call.disk_waits += u32::from(call.has_records);
-        // Other requests may have taken these records meanwhile, so this one checks the same queue
-        // again whatever the result.
+        // Other requests may have taken the records during the read. So this request checks the
+        // same queue again, whatever the read has brought.
         self.take_found(&mut call, reading, found);
         self.go_on(caller, call);
     }

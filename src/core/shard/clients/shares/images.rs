@@ -31,7 +31,8 @@ impl Sharing<'_> {
                 let found = self.rights().group(&group);
                 let found = found.and_then(|()| self.image(&self.spot(&group, named)?));
                 if let Ok(Some(image)) = &found {
-                    // An image that was too large to send has cost as much time as the largest.
+                    // A queue's state that is too large to send still counts as the largest allowed
+                    // size, because encoding it has cost as much time.
                     let was_too_large = image.lanes.is_empty() && image.seen > image.start;
                     bytes += if was_too_large { QUEUE_IMAGE_BYTES_MAX } else { image.lanes.len() };
                 }

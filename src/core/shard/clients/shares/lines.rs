@@ -72,14 +72,14 @@ impl Lines {
         self.woken.extend(found.map(|(group, _)| (named, group.clone())));
     }
 
-    /// Wakes the lines of all share groups at a partition.
+    /// Wakes the ShareFetch requests of all share groups that wait at a partition.
     pub fn wake_all(&mut self, named: Named) {
         let lines = self.all.get(&named).into_iter().flatten();
         let lines = lines.filter(|(_, line)| !line.waiting.is_empty());
         self.woken.extend(lines.map(|(group, _)| (named, group.clone())));
     }
 
-    /// Wakes a line at this time, unless that happens earlier anyway.
+    /// Wakes the requests that wait at a queue at this time, unless that happens earlier anyway.
     pub fn wake_at(&mut self, named: Named, group: &Rc<str>, at: Time) {
         let Some(line) = self.get_mut(named, group) else { return };
         if line.timer.is_none_or(|timer| timer > at) {
@@ -90,7 +90,7 @@ impl Lines {
         }
     }
 
-    /// Wakes the lines whose time has come.
+    /// Wakes the requests that wait at the queues whose timers have run out.
     pub fn wake_due(&mut self, now: Time) {
         while self.next_deadline().is_some_and(|at| at <= now) {
             let (_, (named, group)) = self.timers.pop_first().expect("it was just seen");

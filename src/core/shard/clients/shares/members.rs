@@ -37,7 +37,8 @@ const MEMBER_ID_CHARS_MAX: usize = 36;
 /// How much of a member's client id and rack is kept.
 const LABEL_BYTES_MAX: usize = 255;
 
-/// The heartbeat intervals of a member that waits for its subscription, and for its topic.
+/// The heartbeat intervals of a share group's member while it waits for the catalog to store its
+/// subscription, and while its topic doesn't exist.
 const SUBSCRIBING_MS: u32 = 100;
 const MISSING_TOPIC_MS: u32 = 1_000;
 

@@ -64,7 +64,7 @@ struct OpenQueue {
     slots: Vec<ResponseSlot>,
 }
 
-/// The indexes of one partition in a response.
+/// The indexes that locate one partition in a DescribeShareGroupOffsets response.
 #[derive(Debug)]
 struct ResponseSlot {
     group: usize,

@@ -99,8 +99,8 @@ impl<'a> Spot<'a> {
         Output::Log { level: LogLevel::Warn, line }
     }
 
-    /// The start offset that an administrator has set, as the pair of the change's number and the
-    /// offset.
+    /// The start offset that an administrator has set for the queue, as the pair of that change's
+    /// catalog version and the offset.
     pub(super) fn altered(&self) -> Option<(u64, i64)> {
         self.subscription.starts.get(&self.partition).map(|start| (start.number, start.offset))
     }
@@ -110,8 +110,8 @@ impl<'a> Spot<'a> {
         self.partition >= self.subscription.partitions
     }
 
-    /// The number that the queue has once it follows the latest subscription or altered start
-    /// offset.
+    /// The catalog version that last began or reset the queue: that of its altered start offset, or
+    /// else that of its subscription.
     pub(super) fn number(&self) -> u64 {
         self.altered().map_or(self.subscription.key, |(number, _)| number)
     }

@@ -17,7 +17,8 @@ const STEPS_PER_TURN: usize = 64;
 /// The survey of queues ends its turn after it has examined this many bytes.
 const TURN_BYTES: usize = 256 << 10;
 
-/// How many bytes of a queue's new records are counted in one round.
+/// How many bytes of a queue's new records are counted each time that the queue is sampled for the
+/// metrics.
 const QUEUE_BYTES_MAX: usize = 8 << 20;
 
 /// The time between two samples of the queues without consumers. Each such queue adds a
@@ -26,7 +27,8 @@ const IDLE_ROUND_MS: u32 = 1_000;
 
 /// How soon a warning about a queue is repeated.
 const WARNING_MS: u32 = 300_000;
-/// How many warnings about queues may be logged between two sweeps of all queues.
+/// How many warnings about queues may be logged between two periodic checks of all queues against
+/// the catalog.
 const WARNINGS_MAX: usize = 20;
 
 /// The kinds of warnings about a queue.
@@ -37,12 +39,13 @@ enum QueueWarning {
     Backlog,
 }
 
-/// A read that the survey has planned for a queue.
+/// A read of a queue's records that is planned in order to count them, or to find the oldest one's
+/// age.
 #[derive(Debug)]
 struct PlannedRead {
     queue: QueueId,
     read: Read,
-    /// The count that the read is for. `None` if it samples the queue's oldest record.
+    /// The records that the read is to count. `None` if it samples the queue's oldest record.
     count: Option<Count>,
 }
 
@@ -70,7 +73,8 @@ impl Survey {
         self.round.insert(id);
     }
 
-    /// Renews the allowance of warnings, at each periodic sweep of all queues.
+    /// Lets warnings about queues be logged again. It is called at each periodic check of all
+    /// queues against the catalog.
     pub fn on_sweep(&mut self, now: Time) {
         self.warned.retain(|_, again| *again > now);
         self.warnings = 0;
@@ -80,7 +84,8 @@ impl Survey {
         (!self.idle.is_empty()).then_some(self.idle_at)
     }
 
-    /// Takes the queue behind the last one, so that each has its turn however long a round takes.
+    /// Takes the next queue to sample. It is the one behind the last sampled queue, so that each
+    /// has its turn however long the sampling of all takes.
     fn next_queue(&mut self) -> Option<QueueId> {
         let later = self.last.and_then(|last| self.round.range(last..).find(|id| **id != last));
         self.last = later.or(self.round.first()).copied();

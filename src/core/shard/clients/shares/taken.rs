@@ -21,7 +21,7 @@ const SMALL_BATCH_BYTES: usize = 4096;
 /// A batch from which records may be acquired.
 #[derive(Debug)]
 pub(super) enum Batch<'a> {
-    /// A batch as it was read, with its range of bytes within the piece.
+    /// A batch as it was read: the buffer that has it, and its range of bytes in that buffer.
     Stored(&'a Piece, Range<usize>, BatchHeader),
     Opened(Rc<OpenBatch>),
 }
@@ -59,8 +59,8 @@ impl<'a> Batch<'a> {
 #[derive(Debug)]
 enum Carrier {
     Whole(Piece),
-    /// The client gets a slice of this batch, which is made once all its acquired records are
-    /// known.
+    /// The client gets a smaller batch that is cut from this one. It is made once all its acquired
+    /// records are known.
     Opened(Rc<OpenBatch>),
     Slice(Vec<u8>),
 }

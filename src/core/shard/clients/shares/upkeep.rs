@@ -18,18 +18,19 @@ use hutong_protocol::model::time::Time;
 /// How often all queues are compared with the catalog and their partitions.
 const SWEEP_MS: u32 = 10_000;
 
-/// How many new queues one step of the periodic sweep may begin.
+/// How many new queues may be begun in one step of the periodic check of queues against the
+/// catalog.
 const BEGINNINGS_MAX: usize = 2_000;
 
 /// The shortest time between two log lines about queues that are stuck.
 const WARNING_PAUSE: Duration = Duration::from_secs(60);
 
-/// The point at which an unfinished sweep of a Raft group goes on.
+/// The point at which an unfinished check of a Raft group's queues against the catalog goes on.
 #[derive(Clone, Copy, Debug)]
 struct SweepCursor {
     /// The next queue to check. `None` once all are checked.
     queue: Option<QueueId>,
-    /// The slot of the next partition in which queues may be begun.
+    /// The index of the Raft group's next partition in which queues may be begun.
     slot: usize,
 }
 
@@ -133,15 +134,16 @@ impl Sharing<'_> {
                     spot.with(self.groups, now, |live, env| live.expire(env));
                     self.state.lines.wake(spot.named(), spot.group);
                 }
-                // The queue has had locks, so the catalog once had its subscription, which must
-                // have ended.
+                // The catalog lacks the queue's subscription. The queue has had locks, so the
+                // catalog once had it. So the subscription has ended, and the queue is deleted.
                 None => self.leader(raft_group).expect("it was just seen").delete(id),
             }
         }
     }
 
-    /// Does one step of a sweep: deletes the queues whose subscriptions have ended, and has the
-    /// others sampled. Returns whether another step follows.
+    /// Does one step of checking a Raft group's queues against the catalog: deletes the queues
+    /// whose subscriptions have ended, and has the others sampled. Returns whether another step
+    /// follows.
     fn sweep(&mut self, raft_group: RaftGroupId, queue: Option<QueueId>, slot: usize) -> bool {
         let log = &self.groups.get(raft_group).expect("it has a leader").log;
         if log.refuses_records(0) {
