@@ -29,7 +29,7 @@ pub struct GroupMetrics {
     /// How many batches of the current entry have waited equally long in the queue, and aren't in
     /// the histogram yet.
     alike_batches: u64,
-    /// How many nanoseconds each of those batches has waited in the queue.
+    /// How many nanoseconds each batch that `alike_batches` counts has waited in the request queue.
     alike_nanos: u64,
 }
 

@@ -17,8 +17,9 @@ pub enum BucketRequest {
     Get { name: Name },
     /// Read a part of a pack, for consumers.
     Read { name: Name, range: Range<u64>, read: u64 },
-    /// Read the last of a pack's first `length` bytes, to see that it is there and can be read.
-    /// A thorough check also reads the rest, unless the store has checksums of its own.
+    /// Read the last byte of a pack that should be `length` bytes long, to see that the pack exists
+    /// and can be read. A thorough check also reads the rest, unless the bucket has checksums of
+    /// its own.
     Check { name: Name, length: u64, is_thorough: bool },
 }
 
@@ -46,8 +47,8 @@ pub enum BucketEvent {
     Health(BucketHealth),
     /// The disk is 80 % full. This is repeated every few seconds while it is.
     DiskIsShort,
-    /// The bucket has the first claim object of this owner id. The leader of group 0 makes that id
-    /// the cluster's owner.
+    /// The bucket now has the first claim of a new owner, which has this id. The leader of group 0
+    /// records that id as the cluster's owner.
     NewOwner(u64),
     /// An encoded request (`Visit`) from the node's automatic backup, which needs no connection and
     /// no login.

@@ -57,7 +57,8 @@ pub struct ShardConfig {
     pub journal_bytes: u64,
     /// How many keys one round of compaction can know.
     pub compaction_keys: usize,
-    /// How many items one step of upkeep goes through. Only tests have fewer than `STEP_ITEMS`.
+    /// How many items, such as partitions, one step of upkeep goes through. This is `STEP_ITEMS`,
+    /// except in tests.
     pub step_items: usize,
     /// The state of the node's bucket. Unlike the other fields, it changes while the shard runs.
     pub bucket: BucketState,

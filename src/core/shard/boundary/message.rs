@@ -36,22 +36,25 @@ pub enum ShardMessage {
     Node { id: NodeId, node: Node },
     /// A client asks about the state of these groups, which run on the receiver.
     AskQuorum { request: u64, groups: Vec<RaftGroupId> },
-    /// The sender's knowledge of these groups, in the form of the client's response.
+    /// The sending shard's part of the answer to a client's DescribeQuorum request: the state of
+    /// the groups that it was asked about.
     Quorum { request: u64, told: Vec<PartitionData> },
-    /// The time that the sender's clients have spent of each quota's budget, since the last such
-    /// message.
+    /// How much of each quota the sending shard's clients have used since the last such message.
+    /// Use is measured as the time in which the quota's rate allows that much.
     QuotasSpent { spent: Vec<(u64, Duration)> },
     /// The sender has had to do with transactions, for the first time.
     HasTransactions,
-    /// The sender has coordinated offsets for a producer that may be librdkafka's, for the first
-    /// time. So this node must stay in the list of brokers for a while after it stops.
+    /// For the first time, the sending shard has coordinated a transaction's offsets for a producer
+    /// that may use librdkafka. Such a producer needs this node to stay in the list of brokers for
+    /// a while after the node stops.
     MustLinger,
     /// Another node shuts down in order, so it can leave the list of brokers at once.
     Leaves { id: NodeId },
     /// To shard 0: the sender wants a majority to confirm that the catalog is current, so that it
     /// may delete records.
     WantsConfirmation,
-    /// From shard 0: a majority has confirmed the catalog, and perhaps this time of day.
+    /// From shard 0: a majority has confirmed that the catalog is current. `agreed` is the time of
+    /// day of the confirmation, if a majority's clocks agreed with it.
     Confirmed { agreed: Option<Wallclock> },
     /// To shard 0: another node has told the sender of a newer catalog.
     NewerCatalog(CatalogMark),
@@ -66,10 +69,10 @@ pub enum ShardMessage {
 }
 
 impl ShardMessage {
-    /// Whether a full mailbox may drop the message. Those about transactions and queues are
-    /// repeated until they are answered, and nodes keep telling of their catalogs.
-    /// A quota's debt passes with time, so it is outdated when a shard gets to
-    /// it that late, and would throttle clients for no reason.
+    /// Whether the message may be dropped if the receiving shard's mailbox is full. Messages about
+    /// transactions and queues may, since they are repeated until they are answered. News of a
+    /// newer catalog is repeated, too. A report of used quota may be dropped because it would be
+    /// outdated by the time it is read, and would throttle clients for no reason.
     pub fn may_be_dropped(&self) -> bool {
         matches!(
             self,
@@ -93,7 +96,8 @@ impl ShardMessage {
             ShardMessage::QuotasSpent { spent } => size_of_val(&spent[..]),
             ShardMessage::Transactions { messages, .. } => messages.len(),
             ShardMessage::Queues { message, .. } => message.len(),
-            // These messages answer the receiver's own requests, so its limits bound them.
+            // Answers to the receiving shard's own requests count as 0 bytes, since that shard's
+            // limits on requests already bound them.
             ShardMessage::Done { .. } | ShardMessage::Quorum { .. } => 0,
             ShardMessage::Acknowledged { .. }
             | ShardMessage::Leads { .. }

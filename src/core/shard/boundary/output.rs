@@ -88,9 +88,10 @@ pub enum Output {
     /// Segments of a group must be deleted in the order of these actions, the oldest first, so that
     /// a crash leaves no gap.
     RemoveSegment { group: RaftGroupId, segment: SegmentId },
-    /// While this is on, the group's files are deleted as soon as they are removed, and none is
-    /// used again. Those that wait for either are deleted now. `RemoveGroup` turns it off. It
-    /// must take effect before the group's next `RemoveSegment`.
+    /// Turn the erasing of a group's files on or off. While it is on, a file that the group removes
+    /// is deleted at once, and never reused. Removed files that still wait for deletion or reuse
+    /// are deleted now. `RemoveGroup` turns erasing off. This action must take effect before the
+    /// group's next `RemoveSegment`.
     SetErasing { group: RaftGroupId, is_on: bool },
     /// Replace the group's checkpoint atomically. A group has one such write at a time.
     WriteCheckpoint { group: RaftGroupId, position: Position, bytes: Bytes },
@@ -139,7 +140,7 @@ pub enum LogLevel {
 }
 
 impl ResponseSlice {
-    /// The size of this part in bytes.
+    /// The size of this slice of a response in bytes.
     pub fn len(&self) -> usize {
         match self {
             ResponseSlice::Bytes(bytes) => bytes.len(),

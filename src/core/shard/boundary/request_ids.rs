@@ -39,8 +39,8 @@ impl Ticket {
 pub struct ReplyTo {
     pub connection: ConnectionId,
     pub serial: Serial,
-    /// Whether the sender waits for the answer. Otherwise the answer leaves with the next data that
-    /// is sent.
+    /// Whether the node that sent the request waits for the answer, so that it must be sent at
+    /// once. Otherwise the answer leaves with the next data on that connection.
     pub at_once: bool,
 }
 

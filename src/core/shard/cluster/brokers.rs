@@ -209,10 +209,9 @@ impl Cluster {
         broker_id(self.node, self.shard)
     }
 
-    /// The broker that changes the catalog, which is the leader of group 0. Every other shard
-    /// forwards such requests, so clients may also send them to this one.
-    ///
-    /// If clients of this listener can't reach it, they are told this node.
+    /// The broker that clients are told is the controller: the leader of group 0, which changes the
+    /// catalog. If clients of `listener` can't reach that leader, they are told a broker of this
+    /// node. That works because every shard forwards changes of the catalog to the leader.
     pub fn controller_id(&self, listener: ListenerId) -> i32 {
         let leader = self.leader(CATALOG_GROUP).map(|(broker, _)| broker);
         let reached = leader.filter(|broker| self.has_listener(*broker, listener));

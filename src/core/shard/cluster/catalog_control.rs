@@ -208,9 +208,9 @@ impl CatalogControl {
         self.submit(request, command, cluster, groups, outputs);
     }
 
-    /// Probes for, repeats or concludes the commands whose results were lost with a leader of group
-    /// 0. Called with every tick of Raft's clock. `is_open` says whether an admin request still
-    /// waits.
+    /// Deals with the catalog commands whose results were lost when group 0 changed its leader:
+    /// finds out whether each was committed, and proposes it again if need be. Called with every
+    /// tick of Raft's clock. `is_open` says whether an admin request still waits.
     pub(crate) fn repeat_lost(
         &mut self,
         is_open: impl Fn(usize) -> bool,

@@ -10,8 +10,9 @@ use crate::shard::boundary::news::{CatalogMark, Staleness};
 use hutong_protocol::model::time::Time;
 
 /// How long a node may lack a change of the catalog of which it has heard, before it stops serving
-/// clients. The time for a second change only begins when the first has arrived, so twice this must
-/// be well below ten seconds.
+/// clients. If it lacks two changes, the wait for the second only begins when the first has
+/// arrived. So a node may serve with an old catalog for twice this time, which must be well below
+/// ten seconds.
 const LAG_MAX: Duration = Duration::from_secs(4);
 /// After this node has lacked a change of the catalog for this long, a majority is asked whether
 /// the change exists. The node that has told of it may have kept entries that the cluster has lost,
@@ -26,7 +27,7 @@ pub(crate) struct CatalogLag {
 
 #[derive(Debug)]
 struct Lacking {
-    /// The first version that this node has missed, and when it heard of that.
+    /// The first catalog version that this node lacks. `since` is when it heard of that version.
     version: u64,
     since: Time,
     /// The newest catalog of which this node has heard, and when it first heard of it.

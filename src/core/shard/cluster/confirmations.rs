@@ -19,7 +19,8 @@ use hutong_protocol::model::time::{Now, Time, Wallclock};
 /// How often a voter is asked while it hasn't answered.
 const ASK_INTERVAL: Duration = Duration::from_millis(300);
 
-/// The running round, and the shards that wait for the next one.
+/// The state of asking the voters of group 0 to confirm that the catalog is current: the round of
+/// questions that is under way, and the shards that wait for the next one.
 #[derive(Debug, Default)]
 pub(crate) struct Confirmations {
     /// The shards that wait for the next round of confirmation. They can't join a running round,
@@ -34,7 +35,7 @@ pub(crate) struct Confirmations {
 struct Round {
     shards: BTreeSet<ShardId>,
     began: Now,
-    /// The last entry of each node that has answered.
+    /// The last entry in the journal of group 0, for each voter that has reported it.
     last_entries: BTreeMap<NodeId, Chain>,
     next_question: Time,
 }
@@ -76,7 +77,8 @@ impl Confirmations {
         (self.number, silent.copied().collect())
     }
 
-    /// A node has answered the question of the round with this number.
+    /// Notes a voter's `last` entry in group 0, which it reports to confirm the catalog. The answer
+    /// is ignored unless `number` is that of the current round of questions.
     pub fn on_answer(&mut self, number: u64, from: NodeId, last: Chain) {
         if number == self.number
             && let Some(round) = &mut self.round
@@ -97,7 +99,8 @@ impl Confirmations {
         let is_majority = |holds: &dyn Fn(NodeId) -> bool| {
             2 * voters.iter().filter(|node| holds(**node)).count() > voters.len()
         };
-        // Entries of an earlier term behind the applied one can never be committed.
+        // If a voter's last entry has an earlier term than the entry applied here, its entries with
+        // higher indexes can never be committed, so they need not be waited for.
         let is_applied = |last: &Chain| last.index <= applied.index || last.term < applied.term;
         let Round { shards, began, .. } = self.round.take_if(|round| {
             is_majority(&|node| round.last_entries.get(&node).is_some_and(is_applied))

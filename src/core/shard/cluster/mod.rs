@@ -66,8 +66,8 @@ pub struct Cluster {
     reaches_majority: bool,
     /// Whether a shard of this node has dealt with a transaction.
     pub has_transactions: bool,
-    /// Whether this node is the last one in the cluster, and a group of this shard still has to
-    /// remove another member or keeps something for it.
+    /// Whether all other nodes have left the cluster, but a group of this shard still has one of
+    /// them as a member, or keeps data for it.
     pub has_leavers: bool,
     /// Until when each lost node is still listed as a broker for producers and consumers.
     lingering: BTreeMap<NodeId, Time>,

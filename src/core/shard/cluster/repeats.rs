@@ -33,18 +33,19 @@ pub(super) struct Repeats {
 #[derive(Debug)]
 struct Watched {
     bytes: Rc<[u8]>,
-    /// The result of the first equal command that this shard has applied since the watched one was
-    /// proposed.
+    /// The result of the first catalog command with the same bytes as the watched command, among
+    /// those that this shard has applied since it proposed the watched one.
     seen: Option<Outcome>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Doubt {
     NeedsProbe,
-    /// The probe under way was proposed after the command had failed.
+    /// The command's result is lost, and a probe (a catalog command that changes nothing) was
+    /// proposed after that. The probe isn't applied yet.
     BehindProbe,
-    /// A probe that was proposed after the command had failed is applied. So the command is
-    /// applied, too, or gone.
+    /// A probe (a catalog command that changes nothing) was proposed after the command's result was
+    /// lost, and is applied now. So the command is applied, too, or never will be.
     Cleared,
 }
 
@@ -123,8 +124,9 @@ impl Repeats {
         self.doubts.remove(&request);
         let watched = self.watched.get_mut(&request)?;
         let command = Command::decode(&watched.bytes).expect("it was decoded when it was proposed");
-        // An equal command may be an earlier one of another client, unless it has a random id. So a
-        // command that can be carried out again is repeated, which leads to the same state.
+        // An applied command with the same bytes may have come from another client, unless it has a
+        // random id, as a new topic does. So any other command is proposed again if the catalog
+        // still accepts it, which leads to the same state.
         let is_final =
             matches!(command, Command::CreateTopic { .. }) || catalog.check(&command).is_err();
         match watched.seen.take() {
@@ -133,7 +135,9 @@ impl Repeats {
         }
     }
 
-    /// Whether a probe must be proposed now. If so, it must get this request number.
+    /// Whether a probe must be proposed now: a catalog command that changes nothing, and shows
+    /// whether the commands with lost results were committed. If so, the caller must propose it
+    /// under the number `request`.
     pub(super) fn begins_probe(&mut self, request: u64) -> bool {
         let begins =
             self.probe.is_none() && self.doubts.values().any(|doubt| *doubt == Doubt::NeedsProbe);

@@ -6,8 +6,8 @@ use crate::shard::cluster::Cluster;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 
 impl Cluster {
-    /// The brokers that hold a group, with the preferred leader first. Tools take another order for
-    /// a reassignment, so it doesn't depend on which nodes run.
+    /// The brokers that hold a group, with the preferred leader first. The order doesn't depend on
+    /// which nodes run, since Kafka's tools would mistake a changed order for a reassignment.
     pub fn replicas(&self, group: RaftGroupId) -> Vec<i32> {
         self.holding_brokers(group, |_| true)
     }
@@ -34,8 +34,8 @@ impl Cluster {
         nodes.map(|node| self.replica_of(group, *node)).collect()
     }
 
-    /// Notes which replicas are in sync, unless a later leader has spoken. Returns whether that is
-    /// new.
+    /// Notes which replicas of a group its leader reports as in sync, unless a leader of a later
+    /// term has already reported. Returns whether the report is new.
     pub(crate) fn learn_in_sync(&mut self, told: &InSync) -> bool {
         let known = self.in_sync.get(&told.group);
         let is_new = known.is_none_or(|known| known.term <= told.term && known != told);

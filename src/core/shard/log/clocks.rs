@@ -31,8 +31,8 @@ pub(crate) struct Clocks {
     /// The origin of each other node's clock, in ascending order: the time that it showed when this
     /// node's steady clock was at zero. If no node has told its time, the list holds `remembered`.
     origins: Vec<i64>,
-    /// The origin of the latest time that [`Clocks::remember`] was given since another node last
-    /// told its time.
+    /// The latest time that [`Clocks::remember`] was given since another node last told its time.
+    /// It is stored as what that clock showed when this node's steady clock was at zero.
     remembered: Option<i64>,
     /// How many other nodes make a majority with this one.
     others_needed: usize,
@@ -55,8 +55,9 @@ impl Clocks {
         }
     }
 
-    /// Chooses the time and the date for this turn while another node's clock, with the origin
-    /// `latest`, is far ahead of this node's.
+    /// Chooses the time of day to work with in this turn, and the date for new records, while
+    /// another node's clock is far ahead of this node's. `latest` is what that clock showed when
+    /// this node's steady clock was at zero.
     #[cold]
     fn settle_dispute(&mut self, now: Now, latest: i64) -> Now {
         let own = origin(now);

@@ -60,8 +60,8 @@ pub struct DiskSpace {
     next_checkpoint: Time,
     /// Whether partitions were deleted, whose segments a checkpoint may free.
     pub has_lost_partitions: bool,
-    /// The index of the last entry that has deleted records here. A member that has applied less
-    /// may still keep those records.
+    /// The index of the last entry that has deleted records on this node. A member of the group
+    /// that hasn't applied that entry may still keep those records.
     pub freed: LogIndex,
     /// When the disk last had no space for a file of the snapshot that is arriving.
     pub refused: Option<Time>,
@@ -93,8 +93,8 @@ impl Log {
     pub(crate) fn delete_partition(&mut self, key: PartitionKey) {
         if self.partitions.slot(key).is_some() {
             self.partitions.remove(key);
-            // The deletion of a topic is no entry of this group, so it is attributed to the group's
-            // next entry.
+            // A topic is deleted by an entry in the catalog's journal, so the freed space has no
+            // index in this group's journal. The index of the group's next entry stands in.
             self.space.freed = LogIndex(self.applied().index.0 + 1);
             self.space.has_lost_partitions = true;
             self.settled.plan_now();
@@ -196,8 +196,8 @@ impl Log {
             Err(IoFailure::NoSpace) => {
                 self.space.retry = Some(now + SPACE_RETRY);
                 self.journal.on_segment_failed(segment);
-                // A part of a segment is requested at most once for each request of a whole
-                // segment.
+                // After the disk has refused a whole segment, the journal may ask for a small part
+                // of one instead. It does so at most once for each refused segment.
                 let wants_part = std::mem::take(&mut self.space.wants_part);
                 if wants_part && may_be_part && self.has_nothing_left() {
                     self.journal.prepare_part();

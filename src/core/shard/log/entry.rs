@@ -98,7 +98,7 @@ pub enum LogEvent {
     Command { command: Box<Command>, request_id: Option<CommandId> },
     /// A partition's log start has moved.
     LogStart { partition: PartitionKey, request: Option<LogStartRequest> },
-    /// A batch of state records was applied, and the leader that decided on it still leads on this
-    /// node.
+    /// A numbered batch of records about consumer groups, transactions or queues was applied. This
+    /// node has led the group without a break since it made the batch.
     State { kind: StateKind, batch: u64 },
 }

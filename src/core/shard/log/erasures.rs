@@ -31,8 +31,8 @@ pub(crate) struct Erasures {
     /// Whether the journal's segments are kept as dense files. Only then does padding help a
     /// compacted topic without a deadline: it saves the rewrite of those segments.
     pub is_busy: bool,
-    /// The most urgent way of erasing that any partition needs. It is `Never` if the cluster's
-    /// level doesn't allow padding.
+    /// The most urgent need, among the group's partitions, to erase compacted values from the disk.
+    /// It is `Never` if the feature level doesn't allow the padding that erasing needs.
     largest: Erasure,
     /// Whether segment files must not be reused, because a topic may have a deadline for erasing
     /// old values.
@@ -40,7 +40,8 @@ pub(crate) struct Erasures {
     pub trust: Trust,
     /// The catalog's version when it was last read.
     seen_version: u64,
-    /// The value of `trust` when the catalog was last read.
+    /// The value of `trust` when the catalog was last read: whether the catalog was then known to
+    /// have every topic's `max.compaction.lag.ms`.
     seen_trust: Trust,
 }
 

@@ -62,8 +62,8 @@ pub(crate) struct Gate {
 pub struct Evidence<'a> {
     at: Time,
     agreed: Option<Wallclock>,
-    /// The ends of the partitions at the confirmed moment. `None` on a node without others, where
-    /// that moment is now.
+    /// The ends of the partitions at the moment for which the catalog was confirmed to be current.
+    /// `None` if this node is the only one, since its catalog is always current.
     ends: Option<&'a Ends>,
 }
 

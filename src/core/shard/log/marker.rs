@@ -20,15 +20,17 @@ pub fn marker(group: RaftGroupId, given_up: Option<LogIndex>) -> Vec<u8> {
     out
 }
 
-/// Appends the term of the entry that a marker names.
+/// Appends a term to a snapshot marker, the file that replaces the checkpoint while a snapshot is
+/// received. It is the term of the entry whose index the marker holds.
 pub fn add_term(marker: &mut Vec<u8>, term: Term) {
     marker.extend(term.0.to_le_bytes());
     let crc = checksum(&marker[8..]);
     marker.extend(crc.to_le_bytes());
 }
 
-/// The term of the entry that a marker names. `None` if the bytes there fail their checksum, as
-/// when they are left from the checkpoint that the marker has overwritten.
+/// The term stored in a snapshot marker, the file that replaces the checkpoint while a snapshot is
+/// received. `None` if the term fails its checksum, as when its bytes are left over from the
+/// overwritten checkpoint.
 pub(crate) fn term_of(marker: &[u8]) -> Option<Term> {
     let is_whole = marker.get(28..32)? == checksum(&marker[8..28]).to_le_bytes();
     is_whole.then(|| Term(u64::from_le_bytes(marker[20..28].try_into().expect("eight bytes"))))

@@ -100,7 +100,8 @@ pub struct Log {
     /// Items to append besides the queue, such as changes of the catalog and of log starts.
     pub control: Vec<ControlItem>,
     vote_file: VoteFile,
-    /// Control items that were cut off the journal, and that a request may wait for.
+    /// The broker's own items, such as moved log starts, from entries that were cut off the
+    /// journal. A client's request may still wait for one of them.
     pub lost: Vec<ControlItem>,
     /// The term in which this node led the group when `has_lost_leadership` was last called.
     led: Option<Term>,
@@ -117,7 +118,8 @@ pub struct Log {
     pub waits_for_room: bool,
     /// Votes that Raft has asked to write to the vote file, and that aren't there yet.
     votes: Votes,
-    /// The latest date of an entry that came from the disk or from another leader.
+    /// The latest wall-clock time stored in an entry that came from the disk or from another
+    /// leader.
     pub(crate) replayed_date: Wallclock,
 }
 
@@ -230,7 +232,8 @@ impl Log {
         levels.max()
     }
 
-    /// The items of the entries that were appended but not applied.
+    /// The broker's own items, such as moved log starts, in the entries that were appended but not
+    /// applied.
     pub(crate) fn unapplied_items(&self) -> impl Iterator<Item = &ControlItem> {
         self.entries.iter().flat_map(|entry| &entry.control)
     }
@@ -266,8 +269,8 @@ impl Log {
             1
         };
         let at = self.entries.len().checked_sub(enough);
-        // An entry that is committed isn't under way any more, though it is only applied later in
-        // this turn.
+        // A committed entry doesn't count among those that still wait for a disk, although it stays
+        // in `entries` until it is applied later in this turn.
         at.and_then(|at| self.entries.get(at)).is_some_and(|entry| {
             entry.end > self.progress.flush && entry.index > self.replica.committed_index()
         })

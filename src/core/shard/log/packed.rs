@@ -27,7 +27,8 @@ pub struct Saved {
     pub ends: BTreeMap<PartitionKey, End>,
 }
 
-/// One member's knowledge of its group's records in the bucket, besides the replicated store.
+/// This node's knowledge of a group's records in the bucket, beyond the list of packs and indexes
+/// that all replicas build from the journal.
 #[derive(Debug, Default)]
 pub struct Packed {
     /// The committed offset up to which each partition is in the bucket. An offset that came from a
@@ -75,7 +76,8 @@ impl Loss {
 }
 
 impl Packed {
-    /// The state of a member that continues from a checkpoint with this store.
+    /// The state of tiered storage for a replica that starts from a checkpoint. `store` is that
+    /// checkpoint's information about the bucket.
     pub fn new(store: &Store) -> Packed {
         let saved = Saved { next: store.next, ends: store.ends.clone() };
         Packed { ends: store.ends.clone(), saved, ..Packed::default() }

@@ -29,8 +29,8 @@ pub struct Partitions {
     /// Whether the producers of these partitions were checked for expiry since they were read from
     /// disk.
     pub(crate) has_checked_producers: bool,
-    /// The oldest journal position that any partition needed at the last review. It is only set if
-    /// the partitions are too many to check in one turn.
+    /// The oldest journal position that any partition needed when all partitions were last gone
+    /// through. It is only set if they are too many to check in one turn.
     pub(crate) reviewed_oldest: Option<Position>,
     /// The checkpoint that is being encoded. It gets each partition before that changes.
     pub(super) draft: Option<Box<PartitionsDraft>>,

@@ -43,8 +43,9 @@ impl Progress {
 /// The waiting requests of all levels. `T` is the data that the response needs.
 #[derive(Debug)]
 pub struct PendingResponses<T> {
-    /// The ring of an acknowledgement level is made when it is first needed. So each turn can
-    /// cheaply replace this struct by an empty one while it answers requests.
+    /// One ring buffer of waiting responses for each acknowledgement level, made when it is first
+    /// needed. So an empty struct costs no allocation, and each turn can swap one in while it
+    /// answers requests.
     rings: Vec<Ring<T>>,
 }
 

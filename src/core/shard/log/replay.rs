@@ -111,8 +111,8 @@ fn records(
     }
     let slot = partitions.slot(run.partition).expect("it was just ensured");
     let partition = partitions.get_mut(slot).expect("it was just ensured");
-    // A gap is an error and no broken invariant: the runs behind an undecodable one were never
-    // added to the partition.
+    // A gap in a partition's offsets returns an error instead of a panic. It can happen after an
+    // undecodable run, since the runs behind that one were never added to their partitions.
     if run.base_offset != partition.log_end() {
         return Err(format!("the offsets of partition key {} have a gap", run.partition));
     }

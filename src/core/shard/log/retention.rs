@@ -48,7 +48,8 @@ pub(crate) struct Upkeep {
     is_overdue: bool,
     /// Whether this node's clock was far from the other nodes' at the last check of retention.
     astray: bool,
-    /// Whether the group that is being checked still has log starts of the last check to append.
+    /// Whether the group whose retention is being checked has yet to append the new log starts that
+    /// the previous check decided on.
     is_behind: bool,
     /// How many producers of the current group this check of retention has forgotten.
     forgotten: usize,

@@ -38,7 +38,8 @@ pub struct Settled {
     /// Whether settled records may be missing or damaged. While this is false, no search through
     /// all blocks is needed.
     pub may_lack: bool,
-    /// Whether the leader has said that an entry of its journal deletes all missing records.
+    /// Whether the settled records that this replica lacks are all about to be deleted anyway, by
+    /// an entry that the leader says it has in its journal.
     lacks_only_deleted: bool,
     /// The journal position from which a running job on dense files reads.
     pub reading: Option<Position>,
@@ -213,9 +214,9 @@ impl Settled {
         for (key, dropped) in due.collect::<Vec<_>>() {
             let Some(partition) = partitions.by_key_mut(key) else { continue };
             let known_from = partition.forgotten().max(partition.log_start());
-            // Aborted transactions are only forgotten as far as the checkpoint on disk knows their
-            // records to be settled. Blocks from other nodes may cover records that a start would
-            // still find in the journal.
+            // A partition only forgets an aborted transaction once the checkpoint on disk knows
+            // that its records are settled. Until then a restart would find those records in the
+            // journal again, even if blocks fetched from other nodes already cover them.
             partition.forget_aborted(dropped.min(self.saved_until(partition)));
             self.distrust(key, known_from..partition.forgotten());
         }
@@ -303,8 +304,8 @@ impl Settled {
 
     /// Notes that a checkpoint was taken, which knows of all records that are settled so far.
     pub(crate) fn on_checkpoint_taken(&mut self) {
-        // If the last checkpoint couldn't be written, the older positions in `saving` still hold
-        // for the one on disk.
+        // `saving` isn't empty if the last checkpoint couldn't be written. Its older journal
+        // positions then win, since the checkpoint on disk still expects the records there.
         self.unsaved.append(&mut self.saving);
         self.saving = std::mem::take(&mut self.unsaved);
     }
@@ -427,8 +428,9 @@ impl Log {
         }
     }
 
-    /// Notes where the runs lie in the entry that is applied next and ends at `end`. These outlines
-    /// of segments get a quarter as much memory as the journal cache.
+    /// Notes where the runs lie in the entry that is applied next and ends at position `end`. These
+    /// notes add up to an *outline* of each segment. All outlines together may take a quarter as
+    /// much memory as the journal cache.
     pub(super) fn outline(&mut self, end: Position) {
         let cached =
             self.journal.cached_from(self.applied().end).filter(|cached| cached.end == end);

@@ -39,9 +39,11 @@ pub struct Stores {
 #[derive(Debug, Default)]
 pub struct Leaders {
     pub consumer_groups: Seat<Coordinator>,
-    /// The leader of transactions is only created once the shard has dealt with a transaction.
+    /// The state that the group's leader keeps about transactions. It is only created once the
+    /// shard has dealt with a transaction.
     pub transactions: Seat<Leader>,
-    /// The leader of queues is only created once the shard has dealt with a share group.
+    /// The state that the group's leader keeps about queues. It is only created once the shard has
+    /// dealt with a share group.
     pub queues: Seat<queues::Leader>,
 }
 
@@ -220,7 +222,8 @@ impl Leaders {
             StateKind::ConsumerGroups => self.consumer_groups.is_held_in(term),
             StateKind::Transactions => self.transactions.is_held_in(term),
             StateKind::Queues => self.queues.is_held_in(term),
-            // No client waits for records about packs, and `shard/settle` finds them in the store.
+            // Records about packs need no event when they are applied: no client waits for them,
+            // and `shard/settle` reads their effect from the replicated state.
             StateKind::Packs => false,
         }
     }
@@ -257,7 +260,8 @@ impl Log {
         if seat.term == led && seat.leader.is_some() == led.is_some() {
             return false;
         }
-        // Decisions of an earlier leader that aren't appended yet are dropped.
+        // The leadership has changed, so the records of this kind of state that were decided in an
+        // earlier term and aren't appended yet are dropped.
         self.control
             .retain(|item| !matches!(item, ControlItem::State(decided) if decided.kind == L::KIND));
         let leader = led.map(|term| Box::new(recover(self, term)));

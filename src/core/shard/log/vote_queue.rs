@@ -8,13 +8,14 @@ use crate::replica::Vote;
 /// The state of the writes of a group's vote file.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Votes {
-    /// How many of Raft's votes the current write covers.
+    /// Set while a write of the vote file is under way: how many of Raft's requests to store its
+    /// term and vote that write fulfils.
     pub out: Option<u64>,
     /// The next vote to write.
     pub waiting: Option<WaitingVote>,
     /// Set if entries were cut off the journal, and the vote file on disk doesn't say so yet.
     pub cut: Option<TruncationNote>,
-    /// How many writes are done.
+    /// How many writes of the vote file are done.
     pub done: u64,
 }
 
@@ -22,7 +23,8 @@ pub(super) struct Votes {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct WaitingVote {
     pub vote: Vote,
-    /// How many of the votes that Raft has asked to write are covered by this one.
+    /// How many of Raft's requests to store its term and vote are fulfilled once this vote is on
+    /// disk.
     pub raft_votes: u64,
 }
 

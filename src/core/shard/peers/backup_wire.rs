@@ -139,7 +139,7 @@ pub struct GroupPacks {
     pub group: RaftGroupId,
     /// The last entry, committed or not.
     pub appended: LogIndex,
-    /// Only group 0 knows the cluster's owner.
+    /// The cluster's owner id in the bucket. It is only set for group 0, which has the catalog.
     pub owner: Option<u64>,
     /// The number of the group's next object in the bucket. `spans` has the objects that are live.
     pub next: u32,

@@ -33,7 +33,7 @@ use hutong_protocol::model::position::LogIndex;
 pub const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 pub const COMMIT_PAUSE: Duration = Duration::from_millis(20);
 
-/// An entry of each group.
+/// One entry index for each Raft group.
 pub type Indexes = BTreeMap<RaftGroupId, LogIndex>;
 
 /// The shards of a cluster, numbered from 0. The backup command and the simulator each implement
@@ -59,7 +59,8 @@ pub struct Cut {
     pub ends: BTreeMap<RaftGroupId, GroupCut>,
 }
 
-/// The answers of one round, with the numbers of their shards.
+/// The answers that a backup got when it asked the shards once for the state of their groups, each
+/// with the number of its shard.
 struct Round {
     answers: Vec<(usize, Vec<GroupCut>)>,
 }
@@ -108,7 +109,8 @@ impl Cut {
 }
 
 impl Round {
-    /// Asks the shards that have answered, in the same order.
+    /// Repeats a backup's question about the state of the groups. Only the shards that answered
+    /// last time are asked, in the same order.
     fn again(&self, shards: &mut dyn Shards, hold_ms: u32) -> Round {
         let told = self
             .answers

@@ -79,7 +79,7 @@ pub enum PeerEvent {
     /// A node that hasn't opened its journals asks which entries of a group are damaged here and
     /// can't be repaired.
     AsksDamaged { group: RaftGroupId, reply: ReplyTo },
-    /// A node sends the entry that it holds at a place that is damaged here.
+    /// Another node sends its copy of a journal entry that is damaged on this node.
     Given { from: NodeId, place: JournalPlace, entry: Bytes },
     /// The answer to a request for the journal entry that follows position `at`. `bytes` is `None`
     /// if the other node doesn't have it.

@@ -62,7 +62,8 @@ pub enum Asked {
     Propose {
         proposal: u64,
     },
-    /// The entry that follows position `at`, committed or not.
+    /// Asks for the journal entry that follows position `at`, even if the asked node doesn't know
+    /// it to be committed.
     Held {
         group: RaftGroupId,
         at: Position,

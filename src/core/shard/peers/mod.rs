@@ -136,7 +136,7 @@ pub struct Peers {
 #[derive(Debug)]
 struct NodeFacts {
     shards: u16,
-    /// Empty if the node has none.
+    /// The node's rack. It is empty if the node has none.
     rack: String,
 }
 
@@ -266,8 +266,8 @@ impl Peers {
             return self.closing.push((connection, Vec::new()));
         };
         let mut link = Link::new(Some(place), self.unsent_bytes_max, now);
-        // The oldest protocol version is used for one dial only, since the other node may run
-        // another release when it is dialed again.
+        // A hello falls back to the oldest protocol version for one dial only, since the dialed
+        // node may have been upgraded by the next dial.
         let newest = match self.of_oldest.remove(&place) {
             true => PEER_PROTOCOL_OLDEST,
             false => self.hello.version,
@@ -283,7 +283,8 @@ impl Peers {
     /// A dial has failed.
     pub(crate) fn on_dial_failed(&mut self, connection: ConnectionId, reason: &str, now: Time) {
         if let Some(place) = self.dials.failed(connection, now) {
-            // The other node may come back with another release.
+            // The next dial offers the newest protocol version again, since the unreachable node
+            // may come back with another release.
             self.of_oldest.remove(&place);
             self.note_absence(place, reason);
             // The node may have fewer shards than before, but its shard 0 always exists.

@@ -200,7 +200,8 @@ impl Peers {
     fn is_founded_again_by(&self, hello: &Hello) -> bool {
         let is_alone = self.members.len() == 1;
         let exists = is_alone || self.has_cluster();
-        // A node that was left alone still names the founders that it has given up.
+        // A node that has become its cluster's only member still lists the former founders in its
+        // hello. So for such a node, even a listed founder counts as a new one.
         let is_new_founder = is_alone || !self.hello.formed.contains(&hello.node);
         let names_both =
             [hello.node, self.hello.node].iter().all(|node| hello.formed.contains(node));
@@ -250,7 +251,8 @@ impl Peers {
     /// formed by nodes that have lost their data. This node must stop. If it has seen the other
     /// node, that one was away while this node replaced an earlier one, and this node continues.
     pub(super) fn end_if_lost(&mut self, by: NodeId, refusal: &Refusal) {
-        // A cluster that serves goes on, because the other node may be the one that is new.
+        // If another node refuses this one for founding a cluster a second time, this node only
+        // stops if it has no cluster yet. Otherwise the refusing node may be the new one.
         let must_not_found = refusal.why.contains(FOUNDS_AGAIN) && !self.has_cluster();
         if must_not_found || (refusal.is_lost && !self.directories.contains_key(&by)) {
             let reason = format!("node {by} refuses this one: {}", refusal.why);

@@ -57,7 +57,7 @@ pub struct Sums {
 }
 
 impl JournalPlace {
-    /// Appends the place to a message.
+    /// Appends this place in a group's journal to a message.
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.extend(self.group.0.to_le_bytes());
         out.extend(self.at.0.to_le_bytes());

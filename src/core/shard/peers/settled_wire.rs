@@ -39,8 +39,9 @@ pub struct CleanedAsked {
 pub enum SettledAnswer {
     /// The receiver doesn't hold the group, or is too busy.
     Nothing,
-    /// The batches that the answering member has of the first `done` ranges that were asked for,
-    /// and of the next range before `next`.
+    /// The answer to a request for several ranges of settled records. It has the batches that the
+    /// answering replica holds of the first `done` ranges, and of the following range up to the
+    /// offset `next`.
     Records {
         parcels: Vec<Parcel>,
         done: u32,

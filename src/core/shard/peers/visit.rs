@@ -347,8 +347,8 @@ pub fn answer(payload: &[u8]) -> Result<Result<&[u8], String>, NotUnderstood> {
 }
 
 impl Joining {
-    /// Encodes the answer for a node that can follow this level. At the first level, the node may
-    /// not know levels yet, so none is sent.
+    /// Encodes the answer for a node that supports the feature level `level`. If that is the first
+    /// level, the answer names no level, since the node's release may not know levels.
     pub fn encode(&self, level: FeatureLevel) -> Vec<u8> {
         let mut out = Vec::new();
         match self {

@@ -129,7 +129,8 @@ pub enum Request<'a> {
     Damaged {
         group: RaftGroupId,
     },
-    /// The entry that a node holds at a place that is damaged at the receiver, committed or not.
+    /// A node's copy of a journal entry that is damaged at the receiver. The copy may not be
+    /// committed.
     Give {
         node: NodeId,
         place: JournalPlace,
@@ -143,7 +144,8 @@ pub struct Route {
     /// On each node, the shard of this group handles the request.
     pub group: RaftGroupId,
     pub origin: NodeId,
-    /// The nodes that come after the receiver. The request is meant for the last of all.
+    /// The nodes that a relayed request must still visit after the receiver. The request is meant
+    /// for the last of them, or for the receiver if there are none.
     pub onward: Vec<NodeId>,
 }
 

@@ -66,8 +66,8 @@ pub struct DamageAtStart {
     pub segment_bytes: u64,
     /// The intact entries before the damage. The first is the last one that the checkpoint covers.
     pub believed: Vec<Believed>,
-    /// An intact entry behind the damage. It is `None` once it has turned out to be among the
-    /// entries that are cut off.
+    /// An intact entry that lies behind the damaged ones in this node's journal. It becomes `None`
+    /// if another node's entries show that it was never committed and must be cut off.
     pub later: Option<Later>,
     /// Set if no later entry proves that the damaged one was on disk.
     pub doubt: Option<Doubt>,
@@ -171,8 +171,9 @@ impl DamageAtStart {
                 };
                 let before = *self.last();
                 let settled = self.settle(&mut doubt, source, other, write);
-                // The other node may have given some entries before it failed. The doubt was only
-                // about the first damaged entry, so it ends if any entry was written.
+                // Even a failed attempt may have written some entries from the asked node. `doubt`,
+                // the question whether the damaged entry was ever on disk, only concerns the first
+                // of them. So it is dropped if any entry was written.
                 self.doubt = (*self.last() == before).then_some(doubt);
                 return settled;
             }
@@ -198,8 +199,9 @@ impl DamageAtStart {
             entry.end() > later.position || index >= later.index || term > later.term
         };
         if let Some(later) = self.later.filter(rules_out) {
-            // The truncation is noted with a term above the cut entry's, since the leader that has
-            // replaced an entry has a later term than that entry.
+            // The fetched entry rules out the intact entry behind the damage, which is cut off. The
+            // vote file notes that with a term above the removed entry's, since only the leader of
+            // a later term can have replaced it.
             let term = term.max(self.term).max(Term(later.term.0.saturating_add(1)));
             self.note_cut(Some(Truncation { position: before, term }), write)?;
             self.later = None;
@@ -277,10 +279,10 @@ impl DamageAtStart {
         if let Some(found) = self.ask_behind(last, other)? {
             return Ok(Some(found));
         }
-        // The search looks for the last entry that both journals share. If the other node has a
-        // successor of any intact entry here, it has one of the first, and it has none of the last.
-        // So the search goes backwards from the last entry, in steps that double, until the node
-        // has a successor. Then it checks the entries in between one by one, from the last.
+        // Find the last entry that this journal shares with the asked node's. That node has a
+        // successor for each shared entry, and none for this journal's last intact one. So the
+        // search goes backwards from the last entry, in steps that double, until the node has a
+        // successor. Then it checks the entries in between one by one, from the last.
         let mut step = 1;
         let mut first = last;
         while first > 0 {
@@ -297,7 +299,8 @@ impl DamageAtStart {
             if there.crc == here.crc {
                 return Ok(None);
             }
-            // No checksum comes before a journal's first entry, so that of another group fits here.
+            // A journal's first entry names no previous checksum. So the entry on this disk may be
+            // the first entry of another group, written to the wrong place, and still look intact.
             let may_be_stray = there.header.index.0 == 1 && at + 1 == last;
             if there.header.term == here.term && !may_be_stray {
                 return Err(format!(

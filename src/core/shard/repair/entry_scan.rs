@@ -37,7 +37,7 @@ pub(crate) enum Scanned {
         /// Where the damaged entry ends, according to its own header.
         says: Option<Position>,
     },
-    /// No more entries lie before the end of what may be read.
+    /// The scan has reached the journal position up to which it may read.
     End,
 }
 
@@ -68,8 +68,9 @@ impl EntryScan {
         journal.segment_end(self.reading).min(limit)
     }
 
-    /// Continues with the page that was read, like `on_read`. An intact entry that isn't part of
-    /// the group's log counts as damaged.
+    /// Continues a scan of the journal with the page that was read, like `on_read`. In addition, an
+    /// intact entry counts as damaged if it isn't part of the group's log, because it was once cut
+    /// off.
     pub(crate) fn on_judged_read(
         &mut self,
         own: &RaftGroup,
@@ -125,8 +126,8 @@ impl EntryScan {
         }
     }
 
-    /// The entry isn't where the last read scanned. It may still be at the start of the next
-    /// segment.
+    /// Continues a scan whose last read didn't find the next entry. The entry may still be at the
+    /// start of the next segment.
     fn not_here(
         &mut self,
         journal: &Journal,

@@ -54,7 +54,8 @@ impl Repair<'_> {
         self.peers.answer(reply, |out| put_damaged(&places, out));
     }
 
-    /// A node is back. It may have what no other one had, so it is asked without a backoff.
+    /// Asks a node that has just come back for the damaged entries of which no other node had a
+    /// copy. It is asked at once, without a backoff.
     pub(crate) fn ask_returned(&mut self, node: NodeId) {
         for group in self.groups.iter() {
             for place in self.repairs.damaged_everywhere(self.groups, group.log.id) {
@@ -71,8 +72,8 @@ impl Repair<'_> {
         let Some(damage) = self.repairs.places.get(&(group, at)) else { return };
         let State::Hopeless { until } = damage.state else { return };
         if self.repairs.under_way().get(&group).is_some_and(|out| *out >= REPAIRS_IN_FLIGHT_MAX) {
-            // Too many repairs are under way. The entry is given again later, or asked for in the
-            // next round.
+            // Too many repairs are under way, so the received copy of the damaged entry is dropped.
+            // Its sender offers it again later, or this node asks for it again.
             return;
         }
         if let Ok(head) = check(own, at, damage.previous_crc, &entry) {

@@ -34,8 +34,8 @@ impl Repairs {
         let at = group.log.journal.entry_start(at);
         if let Some(damage) = self.places.get_mut(&(group.log.id, at)) {
             if let State::Whole { node, until } = damage.state {
-                // The entry was compared with another node's a moment ago and is intact, so a
-                // reader that waited for a repair would wait forever.
+                // A reader reports an entry as damaged that was just found equal to another node's
+                // copy. No repair can help, so the reader gets an error instead of waiting forever.
                 damage.state = State::Hopeless { until };
                 self.metrics.damaged += 1;
                 let line = format!(
@@ -57,8 +57,8 @@ impl Repairs {
             }
             return !matches!(damage.state, State::Hopeless { .. });
         }
-        // The entry was just repaired, and the reader has read it before that. The reader is told
-        // of the repair in this turn.
+        // A reader may report damage that was repaired after its read. No new repair is needed
+        // then, since the reader is told of the finished one in this turn.
         if self
             .outcomes
             .iter()
@@ -103,9 +103,10 @@ impl Repairs {
         self.due = Some(Time(0));
     }
 
-    /// Forgets the unrepairable places behind an outdated entry that was just replaced. They may
-    /// only have scanned damaged because they didn't follow that entry. If they are damaged, they
-    /// will be reported again.
+    /// Forgets the damage that no node could repair behind position `at`, where an entry that
+    /// didn't belong to the log was just replaced. The later entries may only have looked damaged
+    /// because they didn't name that entry's checksum. If they are damaged, they will be reported
+    /// again.
     fn acquit_behind(&mut self, group: RaftGroupId, at: Position) {
         let behind = (group, at)..=(group, Position(u64::MAX));
         let is_given_up = |damage: &Damage| matches!(damage.state, State::Hopeless { .. });
@@ -252,13 +253,15 @@ impl Repair<'_> {
         }
     }
 
-    /// Lets the traces, the scrub and the followers go on that have waited for a repair.
+    /// Resumes the work that has waited for the repair of an entry: checks of the chain of
+    /// checksums (`trace`), the scrub, and reads for followers.
     pub(crate) fn on_outcome(&mut self, outcome: &Outcome, now: Time) {
         self.trace_after(outcome, now);
         self.wake_readers(outcome);
     }
 
-    /// Lets the scrub and the followers go on after a repair or a trace.
+    /// Resumes the scrub and the reads for followers, after a repair or a check of the chain of
+    /// checksums (`trace`) has ended.
     pub(super) fn wake_readers(&mut self, outcome: &Outcome) {
         let Outcome { group, at, repaired } = *outcome;
         self.repairs.scrub.on_outcome(group, at, repaired);
@@ -292,8 +295,9 @@ impl Repair<'_> {
         damage.asked.iter().for_each(|node| self.peers.ask_held(*node, place));
         let is_first = damage.rounds == 0;
         if !damage.asked.is_empty() && damage.previous_crc.is_some() && own.minds_others() {
-            // The entry before this place may be an outdated one that no other node has a successor
-            // of. A trace finds that out.
+            // No node has sent a successor of the entry before the damage. That entry may itself be
+            // wrong: one that was cut off, and that the disk still returns. A check of the chain of
+            // checksums (`trace`) finds that out.
             self.repairs.trace_up_to(own, at, FoundBy::Comparison);
         }
         self.repairs.give_up(group, at, now);

@@ -44,7 +44,8 @@ pub struct Scrub {
     group: RaftGroupId,
     /// Where the scrub continues in the current group. `None` is the beginning of its journal.
     place: Option<JournalPlace>,
-    /// The first of the entries before `place` that aren't proven yet to belong to the group's log.
+    /// The first of the entries that the scrub has read last, and that aren't proven yet to belong
+    /// to the group's log. They may be entries that were once cut off.
     unproven: Option<JournalPlace>,
     /// The end of the group's journal when the scrub began with it. A journal may grow faster than
     /// it is read.
@@ -247,8 +248,9 @@ impl Repair<'_> {
     fn scrub_found(&mut self, place: JournalPlace, otherwise: JournalPlace, now: Now) {
         let Some(own) = self.groups.get(place.group) else { return };
         let (repairs, outputs) = (&mut *self.repairs, &mut *self.outputs);
-        // The entries before the place may be outdated ones that the disk has returned. A trace
-        // checks them first.
+        // The fault may lie in the entries before the one that looks damaged: they may have been
+        // cut off, and the disk still returns them. So their chain of checksums is checked first
+        // (`trace`).
         if let Some(from) = repairs.scrub.unproven.take()
             && repairs.scrub.repaired != Some(from.at)
             && own.minds_others()

@@ -35,7 +35,8 @@ const TRACES_MAX: usize = 1024;
 /// How many stale entries in a row can be found. That is more than a leader leaves uncommitted.
 const SUSPECTS_MAX: usize = 1 << 16;
 
-/// The group of a trace, and the position at which it begins.
+/// Identifies a trace, which is a check of a journal's chain of checksums, by its group and the
+/// position at which it begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct TraceId {
     pub group: RaftGroupId,
@@ -51,8 +52,8 @@ pub(super) struct Trace {
     found_by: FoundBy,
     /// The place of the next entry that the trace reads.
     place: JournalPlace,
-    /// The entries since the last one that is known to belong to the log. `earlier` has the terms
-    /// of those that found no room here.
+    /// The entries that were read since the last one that is known to belong to the log. If they
+    /// are too many, the oldest are dropped, and `earlier` keeps their terms.
     suspects: VecDeque<Suspect>,
     earlier: Lineage,
     /// The last place at which the chain broke, and the last one that was repaired.
@@ -89,7 +90,8 @@ struct Search {
 /// An intact entry that isn't known yet to belong to the group's log.
 #[derive(Clone, Copy, Debug)]
 struct Suspect {
-    /// The place by which other nodes are asked for their entry there.
+    /// The journal place that this node names when it asks other nodes for their version of the
+    /// entry.
     place: JournalPlace,
     entry: Chain,
 }
@@ -108,7 +110,8 @@ impl Trace {
         matches!(self.stage, Stage::Over(_))
     }
 
-    /// Moves the trace behind these entries. Returns whether it has reached its end.
+    /// Moves the check of the chain of checksums past the entries that were just read. Returns
+    /// whether the check is complete.
     fn follow(&mut self, own: &mut RaftGroup, heads: &[EntryHead], page: &Page) -> bool {
         let proven = own.judge().proven(heads, page.bytes());
         for (count, head) in (1..).zip(heads) {
@@ -167,7 +170,8 @@ impl Repairs {
     /// of an entry.
     pub(crate) fn trace_up_to(&mut self, own: &RaftGroup, past: Position, by: FoundBy) -> bool {
         let journal = &own.log.journal;
-        // Stale entries in a row may begin in the segment before.
+        // The check begins one segment earlier, since a series of entries that don't belong to the
+        // log may begin there.
         let first = journal.locate(past).0.0.saturating_sub(1) * journal.segment_bytes();
         let at = journal.entry_start(Position(first)).max(journal.start());
         self.trace(JournalPlace { group: own.log.id, at, previous_crc: None }, past, by)
@@ -202,7 +206,7 @@ impl Repair<'_> {
         page: Option<Page>,
         now: Time,
     ) {
-        // The journal may have been given up meanwhile.
+        // The result of the read is ignored if the journal was discarded for a snapshot meanwhile.
         if let Some((own, trace)) = self.groups.get(id.group).zip(self.repairs.traces.get(&id))
             && matches!(trace.stage, Stage::Reading)
             && trace.place == scan.place
@@ -231,8 +235,9 @@ impl Repair<'_> {
             Scanned::Bad { .. } => {
                 let is_new = trace.broken.replace(trace.place) != Some(trace.place);
                 let among = 0..if is_new { trace.suspects.len() } else { 0 };
-                // Usually all entries belong to the log, and asking for the last one shows that at
-                // once.
+                // The chain of checksums breaks here. Usually all entries before the break belong
+                // to the log, so other nodes are first asked for the last of them, which shows that
+                // at once.
                 let suspect = among.end.saturating_sub(1);
                 trace.stage = Stage::Asking(Search { among, suspect, ..Search::default() });
             }
@@ -295,8 +300,9 @@ impl Repair<'_> {
             self.repairs.due = Some(Time(0));
             let Some(bytes) = bytes else { continue };
             let Ok(head) = check(own, at, place.previous_crc, bytes) else { continue };
-            // The other node's entry may be the outdated one. It only wins if it is known to belong
-            // to the log, has a later term, or a second node has it, too.
+            // If another node's entry differs from this node's, either may be one that was cut off.
+            // The other node's only wins if it is known to belong to the log, has a later term, or
+            // a second node has it, too.
             let wins = own.judge().proven(&[head], bytes) == 1
                 || head.header.term > suspect.term
                 || search.answers.contains(&head.crc);
@@ -319,7 +325,7 @@ impl Repair<'_> {
         }
     }
 
-    /// A repair has ended, for which traces may wait.
+    /// Resumes or ends the checks of the chain of checksums that have waited for an entry's repair.
     pub(super) fn trace_after(&mut self, outcome: &Outcome, now: Time) {
         let Outcome { group, at, repaired } = *outcome;
         let mut failed = Vec::new();

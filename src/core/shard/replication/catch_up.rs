@@ -241,9 +241,9 @@ impl RaftGroup {
         up.reach = reach;
         up.sent = reach.last;
         let Reach { last, applied } = reach;
-        // Reading only continues behind the member's last entry if that entry is in this log.
-        // Behind another one, the unused end of a segment here may still hold an entry of the same
-        // old leader, which would seem to follow.
+        // The leader only reads on from the end of a follower's last entry if its own log has that
+        // entry. Otherwise that position may lie in the unused end of one of the leader's segments,
+        // where a cut-off entry of the same old term would seem to follow.
         if last == applied || self.log.replica.has_had_entry(last.index, last.term) {
             self.begin_behind(from);
         } else {

@@ -25,7 +25,8 @@ pub(super) const LAG_MAX: Duration = Duration::from_secs(30);
 const LEADER_WAIT: Duration = Duration::from_secs(60);
 /// A node that hears no leader of group 0 for this long is cut off. Elections take less time.
 const CUT_OFF_AFTER: Duration = Duration::from_secs(5);
-/// A link is missing for less time than this when the other node has just started or died.
+/// A voter only counts as unreachable once the link to it has been missing for this long. Shorter
+/// gaps are normal when its node has just started or died.
 const UNLINKED_AFTER: Duration = Duration::from_secs(3);
 
 /// Why a replica doesn't count for its group's majority.
@@ -140,8 +141,9 @@ impl RaftGroup {
         };
         let (term, last) = (self.log.replica.term(), self.log.last_entry());
         let flushed = self.log.journal.flush_position();
-        // The follower has reached the leader's goal once its disk has an entry of the goal's term
-        // at the goal's end. Its journal is then the same as the leader's up to there.
+        // `goal` is the last entry that the leader has reported. A follower has reached it once its
+        // own last entry has the same term, and its journal is on disk up to the goal's end
+        // position. Both journals are then equal up to there.
         let is_reached = |goal: Chain| last.term == goal.term && flushed >= goal.end;
         let lag = &mut self.lag;
         lag.leaderless_since = None;

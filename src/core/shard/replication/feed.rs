@@ -20,13 +20,15 @@ pub const IN_FLIGHT_MAX: usize = 4;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Feed {
     at: Position,
-    /// The size of the next entry. Without it, one chunk is read.
+    /// The size in bytes of the next entry to read from the journal. If it is unknown, a read of
+    /// the default size is made.
     bytes: Option<usize>,
     /// The read that is under way.
     read: Option<ReadId>,
     /// The place where the next entry wasn't found. It is the end of a segment, or damage.
     passed: Option<Position>,
-    /// Whether the place in `passed` holds a different entry, which was once cut off.
+    /// Whether the journal position in `passed`, where the next entry was looked for in vain, holds
+    /// an entry that was once cut off.
     left_over: bool,
     /// A read up to this position has failed, so each entry before it is read alone.
     careful_until: Position,

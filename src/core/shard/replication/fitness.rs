@@ -162,8 +162,9 @@ impl RaftGroup {
 
     /// Whether the other members must be told now that this node's disk is full.
     pub(crate) fn must_tell_of_full_disk(&mut self, now: Time) -> bool {
-        // A refused write of a snapshot's file only counts for a moment, since a report of a full
-        // disk makes the leader refuse records if it has no other member.
+        // If the disk had no space for a file of an arriving snapshot, it only counts as full for a
+        // moment. A lasting report of a full disk would make a leader without another follower
+        // refuse records.
         let was_refused = self.log.space.refused.is_some_and(|at| now.since(at) < FULL_INTERVAL);
         let is_full = match self.is_filling() {
             true => self.snapshot_lacks_segment() || was_refused,

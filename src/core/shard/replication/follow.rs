@@ -255,8 +255,9 @@ impl RaftGroup {
     ) -> Result<(), String> {
         match work {
             Work::AppendEmpty { term, index } => {
-                // A closed segment is opened again, since the last leader may have continued in a
-                // segment for which this disk has no room.
+                // A new leader reopens its last segment if that was closed, so that its first entry
+                // finds room. The previous leader may have moved on to a segment for which this
+                // disk has no room.
                 self.log.journal.reopen_segment();
                 if !self.log.append_empty(term, index, now) {
                     self.following.blocked = Some(work);

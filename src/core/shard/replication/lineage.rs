@@ -30,14 +30,16 @@ pub(crate) enum Authenticity {
     Unproven,
 }
 
-/// The last known entry of each term in a chain. The earlier ones of a term belong to it, too.
+/// A summary of a chain of journal entries: for each term, the index of its last known entry. The
+/// term's earlier entries are then part of the chain, too.
 #[derive(Debug, Default)]
 pub(crate) struct Lineage {
     last_of_term: BTreeMap<Term, LogIndex>,
 }
 
 impl Lineage {
-    /// Adds an entry. A term that finds no room must be traced again.
+    /// Notes an entry of the chain by its term and index. If `TERMS_MAX` terms are already stored,
+    /// a new term is left out, and its entries must be proven again when they are read.
     pub fn note(&mut self, term: Term, index: LogIndex) {
         if self.last_of_term.len() < TERMS_MAX || self.last_of_term.contains_key(&term) {
             let last = self.last_of_term.entry(term).or_insert(index);
@@ -45,7 +47,7 @@ impl Lineage {
         }
     }
 
-    /// Adds a chain that has turned out to be genuine.
+    /// Adds the terms of a chain of entries that has been proven to belong to the group's log.
     pub fn adopt(&mut self, proven: Lineage) {
         if self.last_of_term.len() + proven.last_of_term.len() > TERMS_MAX {
             self.last_of_term.clear();
@@ -74,8 +76,8 @@ impl Judge<'_> {
         }
         let entry = Entry::of_page(&bytes[(position.0 - start.0) as usize..], position);
         for (run, _) in entry.runs().filter(|(run, _)| run.kind == RunKind::Records) {
-            // A partition that never had a record proves nothing, since an outdated catalog may
-            // have made a deleted partition anew.
+            // A partition that never had a record can't show whether the entry belongs to the log.
+            // It may be a deleted partition that an outdated catalog has created again, empty.
             if let Some(partition) = self.log.partitions.by_key(run.partition)
                 && !partition.is_new()
                 && run.last_offset >= partition.log_start()

@@ -16,8 +16,9 @@ use hutong_protocol::limits::JOURNAL_UNWRITTEN_BYTES_MAX;
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::Time;
 
-/// A disk is slow once producers have waited for it alone at this many more ticks than they
-/// haven't. That takes 3 s at least, and followers that are more than twice as fast.
+/// The score at which a leader's disk counts as slow. The score rises with each tick at which
+/// producers wait for that disk alone, and falls with each other tick. Reaching this takes at least
+/// 3 s, and followers whose disks are more than twice as fast.
 const BLAME_SLOW: u32 = 100;
 /// A disk is also slow if it stays behind the majority at this many checks after a hang.
 const LATE_CHECKS_SLOW: u32 = 3;

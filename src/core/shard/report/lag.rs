@@ -56,7 +56,8 @@ pub struct CommittedAt {
     pub key: PartitionKey,
     /// The group whose journal has the partition.
     pub group: RaftGroupId,
-    /// The index of the partition's topic in the part's `topics`.
+    /// The index of the partition's topic in `topics`, the list of topics in the same part of the
+    /// lag report.
     pub topic: usize,
     pub partition: i32,
     pub offset: i64,

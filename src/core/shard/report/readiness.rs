@@ -22,8 +22,9 @@ impl Shard {
         self.cluster.overview.out_of_date.contains(&self.config.node)
     }
 
-    /// Why a group may not outlast the stop of another node. That is also so if this node's replica
-    /// has all entries, but couldn't take the next ones then.
+    /// Why this node's replica wouldn't help its group to keep a majority if another node stopped.
+    /// `None` if it would. There is also a reason if the replica has all entries, but couldn't
+    /// receive further ones after that stop.
     fn unready(&self, id: RaftGroupId) -> Option<Uncounted> {
         let Some(group) = self.groups.get(id) else { return Some(Uncounted::Missing) };
         // A replica that is out of sync makes its own node unready, and must not take all others

@@ -13,8 +13,9 @@ use crate::shard::log::checkpoint::Checkpoint;
 use crate::transactions::{KnownEnds, fence_all};
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 
-/// The catalog has given out no producer id from this one on. A batch may still name such an id,
-/// and moving the catalog past it could use up all ids.
+/// Producer ids from this one on were made up by a client, since the catalog never gives them out.
+/// They are ignored when the catalog's next id is moved past those found in batches, because that
+/// could use up all ids.
 const MADE_UP_FROM: i64 = 1 << 62;
 
 /// Moves the catalog past all that the groups have, and fences all transactional producers.

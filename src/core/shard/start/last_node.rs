@@ -96,7 +96,8 @@ struct Journals {
     losses: BTreeMap<RaftGroupId, Loss>,
 }
 
-/// A group whose entries are applied as far as the consumers' progress in them is kept.
+/// A group of a backup whose entries are applied up to the last one whose consumer progress, such
+/// as committed offsets, is kept.
 struct PartlyApplied {
     group: RaftGroupId,
     checkpoint: Checkpoint,
@@ -158,8 +159,8 @@ impl LastNode<'_> {
             };
             let node = next.nodes.get_mut(&self.node);
             let node = node.ok_or_else(|| format!("node {} isn't of its cluster", self.node))?;
-            // The copy forgets the original's address, since it may run anywhere. Its command line
-            // says where.
+            // A copied data directory forgets the address of the original node, since the copy may
+            // run anywhere. It gets its address from its command line.
             node.directory = directory;
             node.address = None;
             Ok(next)

@@ -167,8 +167,9 @@ fn is_harmless(config: &ShardConfig, loss: Loss, members: &Members) -> bool {
     match loss {
         // A lost vote does no harm if this node is the only voter, which can't elect two leaders.
         Loss::Vote => members.voters == [config.node],
-        // With up to two voters, no leader could be elected to send a snapshot. The other voter has
-        // all committed entries, and gives no vote to a shorter journal.
+        // A replica that has lost its last entries goes on without a snapshot if the group has up
+        // to two voters, since no leader could be elected without it to send one. That is safe: the
+        // other voter has all committed entries, and gives no vote to a shorter journal.
         Loss::Tail { .. } => !config.is_alone() && members.voters.len() <= 2,
         Loss::Folder | Loss::Journal | Loss::Checkpoint => false,
     }
@@ -310,7 +311,7 @@ pub struct Replayed {
     latest_date: Wallclock,
     /// Where the journal ends.
     pub recovered: Recovered,
-    /// The entry behind that end, if it is damaged and not just unfinished.
+    /// The entry behind the journal's last intact one, if it is damaged and not just unfinished.
     pub damaged_tail: Option<DamagedTail>,
     /// The blocks that the disk couldn't read.
     unreadable: BTreeSet<Position>,
@@ -413,8 +414,8 @@ pub fn damage_at_start(
     let group = files.group;
     let segments = files.segments.clone();
     let vote_file = vote_of(files).ok()?;
-    // The term of a later entry counts, too, since an entry may reach the disk before the vote of
-    // its term.
+    // The newest term that this node knows may be that of the intact entry behind the damage, since
+    // an entry may reach the disk before the vote file has its term.
     let term = vote_file.vote.term.max(later.map_or(Term(0), |later| later.term));
     Some(DamageAtStart {
         group,

@@ -65,15 +65,17 @@ impl Progress {
                 }
             }
             StateKind::Queues => return kept_of_queues(records),
-            // Records about packs are left out, since they may follow from a deletion that is left
-            // out. The backup has the blocks of the new packs anyway.
+            // Records about packs are left out of a backup's last entries, since they may follow
+            // from a deletion of read records, which is left out, too. The backup has the blocks of
+            // the new packs anyway.
             StateKind::Packs => {}
         }
         Ok(kept)
     }
 
-    /// Drops the staged offsets that only the later entries could commit. `ends` is what the
-    /// earlier entries of all groups know.
+    /// Drops the consumer offsets of open transactions that only a backup's entries after `until`
+    /// could commit. `ends` has the outcomes of transactions that the entries up to `until` show,
+    /// in all groups.
     pub(super) fn drop_undecided(&self, stores: &mut Stores, ends: &KnownEnds) {
         if self.has_whole_transactions || self.until.is_empty() {
             return;

@@ -44,8 +44,9 @@ impl Shard {
     pub(crate) fn accept(&mut self, id: ConnectionId, host: String, by: ListenerId, now: Now) {
         self.sessions.open(id, &host, by, now.time);
         self.connections.open(id, host, by);
-        // The limits for addresses don't apply to other nodes, and only a connection's first bytes
-        // show that it comes from a node. So they are applied later on the listener that nodes use.
+        // The limits on connections from one client address don't apply to other nodes. Only a
+        // connection's first bytes show that it comes from a node. So on the listener that nodes
+        // use, the limits are applied once those bytes have come.
         if by != ListenerId(0) || !self.cluster.has_others() || !self.limits_addresses() {
             self.is_within_limits(id, now);
         }

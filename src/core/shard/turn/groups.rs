@@ -103,8 +103,8 @@ impl Shard {
                 self.admin_requests.log_start_lost(id, part, connections);
             }
             ControlItem::LogStart { .. } => {}
-            // The clients that wait for these decisions get an answer in the next turn, which finds
-            // that the leader has gone.
+            // The clients that wait for lost records about consumer groups, transactions or queues
+            // are answered in the next turn, which notices that this node no longer leads.
             ControlItem::State(_) => {}
             // The new leader makes another change if one is still needed.
             ControlItem::Members(_) => {}

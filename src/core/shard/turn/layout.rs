@@ -286,8 +286,8 @@ impl Holding<'_> {
             }
             let has_all = |node| peers.reaches(node) && group.log.replica.has_all(node);
             if let Some(step) = members.step_towards(wanted, node, has_all) {
-                // A voter isn't removed while another voter needs a snapshot. The rest might have
-                // no majority to send it.
+                // A voter isn't removed while another voter needs a snapshot. The remaining voters
+                // might be unable to elect a leader that sends it.
                 let is_empty =
                     |voter: &NodeId| step != Step::Remove(*voter) && group.snapshots.needs(*voter);
                 let goes = |voter: &NodeId| step == Step::Remove(*voter);

@@ -145,7 +145,8 @@ impl Balance<'_> {
         // leader couldn't accept records either.
         let is_unfit = group.fitness.has_trouble() && !group.log.space.lacks_majority;
         let must_go = is_unfit || !is_holder || !layout.is_member(own);
-        // Another drained node isn't better than this one, unless this node's disk is the problem.
+        // A leader that is being drained doesn't hand over to another drained node, unless its own
+        // disk is full, slow or hanging.
         let others =
             holders.iter().filter(|node| must_go && (is_unfit || layout.is_member(**node)));
         let able = [first].into_iter().chain(others.copied()).filter(is_able);

@@ -470,8 +470,9 @@ impl Shard {
         if group.log.is_serving() {
             let before = group.log.control.len();
             self.control.append_proposals(group);
-            // Only new items cause another turn. Items that were there before wait for room in the
-            // journal, and that comes with an input.
+            // Only newly queued catalog commands cause another turn at once. Those that were queued
+            // before wait for room in the journal, and the event that brings room causes a turn
+            // anyway.
             self.again |= group.log.control.len() > before;
             return;
         }

@@ -111,7 +111,8 @@ impl Shard {
         // whether ACLs are on.
         let needs_others = self.cluster.has_others()
             || self.groups.iter().any(|group| group.log.replica.members().len() != 1);
-        // A user who has logged in must wait, too, since the user's rights are in the catalog.
+        // While the shard starts, a user who has logged in must wait until it serves, since the
+        // user's rights are in the catalog.
         let is_user =
             self.sessions.client(connection).is_some_and(|client| client.principal != ANONYMOUS);
         let is_heard = needs_others && !is_user;

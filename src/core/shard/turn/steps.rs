@@ -47,7 +47,8 @@ impl Shard {
     pub(super) fn take_steps(&mut self, now: Now) {
         self.steps.is_wanted = false;
         self.steps.not_before = now.time + INTERVAL;
-        // The next turn appends and writes the results.
+        // Another turn must follow, to append the entries and write the checkpoints that this step
+        // of upkeep produces.
         self.again = true;
         for index in self.groups.indexes() {
             let log = &mut self.groups.at_mut(index).log;

@@ -123,9 +123,10 @@ impl Shard {
                     Some(RetentionCursor { group: group.log.id, slot: slots.end });
                 return self.steps.want(true);
             }
-            // Segments can also become useless after a shutdown or when a topic is deleted. Then no
-            // log start moves that would free them, and the next checkpoint may be far away. A
-            // quiet group doesn't notice that its neighbours lack space.
+            // Segments can only be deleted once a checkpoint covers them, and the next one may be
+            // far away. So it is hurried after a topic's deletion, which moves no log start. It is
+            // also hurried on a full disk, since a quiet group doesn't notice that other groups
+            // lack space.
             if (is_full || group.log.space.has_lost_partitions) && !group.is_filling() {
                 group.log.hurry_checkpoint(now.time);
             }

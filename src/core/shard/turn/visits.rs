@@ -69,8 +69,8 @@ impl Shard {
                 self.config.node
             ))),
             Visit::Change(_) if !self.control.has_catalog() => Some(Err(self.starting())),
-            // A change is refused while there is no majority. It would otherwise be made whenever
-            // one is back, and nobody would be told.
+            // An operator's change of the cluster is refused while the catalog has no majority. It
+            // would otherwise be made whenever a majority is back, and nobody would be told.
             Visit::Change(_) if !self.leadership.can_decide(&self.groups) => {
                 Some(Err(NO_MAJORITY.into()))
             }
@@ -112,8 +112,9 @@ impl Shard {
     pub(super) fn obey_backup(&mut self, visit: &Visit, of: ConnectionId, now: Now) {
         let Backups { holds, pins, .. } = &mut self.backups;
         match *visit {
-            // While no transaction ends, the records of those that have ended are in the committed
-            // entries of all groups, whenever these are asked for.
+            // A backup stops transactions from ending for `hold_ms`. Meanwhile, the committed
+            // entries of all groups have all records of the ended transactions, no matter when the
+            // backup asks each group.
             Visit::Cut { hold_ms } => {
                 holds.insert(of, now.time.after_ms(hold_ms.min(CUT_HOLD_MS_MAX)));
                 holds.retain(|_, until| now.time < *until);

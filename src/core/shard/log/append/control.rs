@@ -36,7 +36,8 @@ fn encode_control(item: &ControlItem) -> Vec<u8> {
 /// The most bytes that an item takes in an entry, besides its own run.
 pub(super) fn control_bytes(item: &ControlItem) -> usize {
     match item {
-        // Records of replicated state can be large, and they are already encoded.
+        // Records of consumer groups and other replicated state can be large. They are already
+        // encoded, so their size is known without encoding them again.
         ControlItem::State(decided) => decided.batch.bytes(),
         item => encode_control(item).len(),
     }

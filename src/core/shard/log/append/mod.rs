@@ -56,8 +56,9 @@ enum Fate {
         base_offset: Offset,
         next: u32,
     },
-    /// The batch needs no copy from the queue: it is already in the journal, or among the entry's
-    /// batches whose offsets are set.
+    /// The batch has its offset, and needn't be copied from the request queue into the new entry.
+    /// It is already in the journal, or the entry gets it from its list of batches whose offsets
+    /// are set, as it does a mirror's.
     Placed {
         base_offset: Offset,
     },
@@ -74,8 +75,9 @@ struct RunInProgress {
     line: Run,
     /// How many offsets of the run have no record.
     unused: i64,
-    /// The part of the entry in which the run lies, which depends on how its records must be
-    /// erased. `padding` is the number of zero bytes in front of the run.
+    /// The run's part of the entry. An entry's runs are grouped into parts by how their records
+    /// must be erased from the disk after compaction. `padding` is the number of zero bytes in
+    /// front of the run.
     part: Erasure,
     padding: u16,
 }
@@ -146,7 +148,8 @@ struct EntrySize {
     bytes_max: usize,
 }
 
-/// Measures the next entry. If producers are held back (`is_held`), it only has control items.
+/// Measures the next entry. If producers are held back (`is_held`), the entry takes none of their
+/// batches, but only the broker's own items, such as moved log starts.
 fn next_entry_size(log: &Log, is_held: bool) -> EntrySize {
     let mut count = 0;
     let mut bytes = ENTRY_HEADER_BYTES;

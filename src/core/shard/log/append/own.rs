@@ -67,8 +67,8 @@ impl Epochs<'_> {
     }
 }
 
-/// Gives offsets and runs to the transaction markers and dead letters that these control items
-/// carry.
+/// Places the transaction markers and dead letters among `control`, the broker's own items for a
+/// new entry: each gets an offset, and joins its partition's run.
 pub(super) fn place_all(
     control: &[ControlItem],
     partitions: &Partitions,

@@ -10,8 +10,9 @@ use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
 
-/// The most bytes that padding adds to an entry. An entry has up to three parts, and each border
-/// between two parts also needs a line in the entry's directory of runs.
+/// The most bytes that padding adds to an entry. Padding separates the runs of compacted topics
+/// from other runs, which splits an entry into up to three parts. Each border between two parts
+/// also needs a line in the entry's directory of runs.
 pub(super) const BYTES_MAX: usize = 3 * ENTRY_ALIGN_BYTES;
 
 const PADDING: Run = Run {
@@ -32,8 +33,8 @@ pub(super) fn add_lines(workspace: &mut Workspace, erasures: &Erasures) {
     for run in runs.iter_mut() {
         run.part = erasures.part_of(run.line.partition);
     }
-    // Sorting changes the indexes of the runs, so meanwhile `own` names each run by its partition's
-    // slot.
+    // The batches in `own` refer to their runs by index, and sorting the runs changes those
+    // indexes. So during the sort they refer to their partitions' slots instead.
     for (run, _) in own.iter_mut() {
         *run = runs[*run as usize].partition.0;
     }

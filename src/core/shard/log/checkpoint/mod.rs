@@ -152,8 +152,9 @@ impl<'a> Content<'a> {
 
     fn encode(&self, level: FeatureLevel) -> Vec<u8> {
         let mut out = self.header();
-        // A group can only have queues or packs at a cluster level with tagged sections, even if
-        // this node's catalog doesn't know of that level yet.
+        // Queues and packs only exist at feature levels whose checkpoints have tagged sections. So
+        // a group that has either uses that format, even if this node's catalog doesn't know of
+        // such a level yet.
         let is_proven = !self.stores.queues.is_empty() || !self.stores.packs.is_empty();
         let version = match level >= FeatureLevel::CHECKPOINT_SECTIONS || is_proven {
             true => sections::encode(self, &mut out),

@@ -25,7 +25,8 @@ pub(super) fn encode(content: &Content<'_>, out: &mut Vec<u8>) -> u32 {
     VERSION
 }
 
-/// Appends the sections between the partitions and the stores.
+/// Appends the sections of a checkpoint that lie between the partitions and the replicated stores,
+/// such as the group's members and the catalog.
 pub(super) fn encode_middle(content: &Content<'_>, out: &mut Vec<u8>) {
     put(out, MEMBERS, |out| content.members.encode(out));
     if let Some(catalog) = content.catalog {

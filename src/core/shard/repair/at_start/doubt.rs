@@ -23,8 +23,8 @@ pub struct Doubt {
     pub unheard: BTreeSet<NodeId>,
     /// Whether the other voters can elect a leader without this node.
     others_are_majority: bool,
-    /// Of the entries that other nodes have offered without proof that they are the damaged one,
-    /// the one of the latest term.
+    /// The best candidate to replace the damaged entry: of the entries that other nodes have sent
+    /// without proof that they are the right one, the one with the latest term.
     offered: Option<OfferedEntry>,
 }
 
@@ -88,9 +88,10 @@ impl DamageAtStart {
         Ok(Repaired::CutOff)
     }
 
-    /// Writes the entry that the damaged one names by its checksum, and entries of a term that
-    /// isn't older than this node's. A running follower would take those from their leader, too.
-    /// Returns how many were written.
+    /// Fetches entries from another node to replace a journal's damaged last entries, and writes
+    /// those that are safe: one whose checksum the damaged entry names, and those of a term that
+    /// isn't older than this node's. A running follower would take the latter from their leader,
+    /// too. Returns how many were written.
     fn take_known(
         &mut self,
         doubt: &mut Doubt,

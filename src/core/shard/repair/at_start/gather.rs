@@ -40,8 +40,9 @@ impl DamageAtStart {
         if self.gathered.behind != behind {
             self.gathered = Gathered { behind, ..Gathered::default() };
         }
-        // The entries gathered so far may come from a journal that differs, so the asked node's
-        // entries are first tried alone.
+        // The entries gathered from other nodes so far may come from a journal that has diverged
+        // from this one. So the node that is asked now first gets the chance to fill the damaged
+        // range alone.
         let (mut row, known) = (Row::new(), self.gathered.row.len());
         let mut found = self.extend(&mut row, source, other)?;
         if found.is_err() && row.len() < known {
@@ -75,8 +76,9 @@ impl DamageAtStart {
             if self.later.is_none_or(|later| last.end > later.position)
                 || !self.has_segment(position)
             {
-                // The other node's journal goes past the intact entry here without leading to it,
-                // so its entries aren't the damaged ones.
+                // The fetched entries have passed this journal's first intact entry behind the
+                // damage, and their checksums didn't lead to it. So they aren't copies of the
+                // damaged entries.
                 row.clear();
                 return Ok(Err(NotHeld::Nothing));
             }

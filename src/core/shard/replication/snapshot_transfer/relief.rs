@@ -31,9 +31,11 @@ const BACKOFF_MAX: Duration = Duration::from_secs(300);
 pub(super) struct FullMember {
     /// Set while the member's journal hasn't grown although the group has freed space.
     stands: Option<Standstill>,
-    /// How far the group had freed space as of the last snapshot that the member has taken.
+    /// The group's progress in deleting and compacting records, as of the last snapshot that the
+    /// follower with the full disk has taken.
     known: Freed,
-    /// How far the group had freed space as of the snapshot that is offered to the member now.
+    /// The group's progress in deleting and compacting records, as of the snapshot that is now
+    /// offered to the follower with the full disk.
     offered: Option<Freed>,
     backoff: Duration,
     not_before: Time,
@@ -113,8 +115,8 @@ impl RaftGroup {
             {
                 (reach.last.index, reach.applied.index, true)
             }
-            // Compaction is no reason for a new snapshot here: with any snapshot, the member
-            // fetches compacted records in place of its own.
+            // A follower that is already receiving a snapshot gets no new one just because
+            // compaction has freed space. It fetches the compacted records with any snapshot.
             Standing::Filling(filled) if !self.snapshots.is_wanted_by(node) => {
                 (filled.last.index, filled.offer.until.index, false)
             }

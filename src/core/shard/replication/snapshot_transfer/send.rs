@@ -166,7 +166,8 @@ impl RaftGroup {
     /// or, if that isn't known, no later than the last entry here.
     pub(super) fn want_anew(&mut self, from: NodeId, given_up: Option<LogIndex>, now: Time) {
         let own = self.reach().last;
-        // A member that knows which entries it has given up has none left to lose by a snapshot.
+        // A follower that names the last entry that it has discarded has no journal left that a
+        // snapshot could destroy. So its journal's end is set to position 0.
         let last = given_up.map_or(own, |index| Chain { index, end: Position(0), ..own });
         let reach = Reach { last, applied: Chain::default() };
         let known = self.snapshots.members.get_mut(&from);
@@ -202,8 +203,9 @@ impl RaftGroup {
             wanting.holds_until = end;
         }
         if last < proof && self.log.is_serving() && !self.log.changes_members() {
-            // The entry that proves the leadership repeats the group's members, which nodes of
-            // every release apply as no change.
+            // Before it offers the snapshot, this node must commit a new entry to prove that it
+            // still leads. The entry repeats the group's list of members, which nodes of every
+            // release apply as no change.
             let members = self.log.replica.group_members().clone();
             self.log.control.push(ControlItem::Members(members));
         }

@@ -101,7 +101,8 @@ pub(super) struct Sending {
     /// The entry that must be committed before the member gets a snapshot, if the member has lost
     /// its vote file.
     pub(super) proof: Option<LogIndex>,
-    /// The end of the journal that the member may still have, and would give up for an offer.
+    /// The position up to which the follower may still have a journal, which it would discard when
+    /// it accepts a snapshot.
     pub(super) holds_until: Position,
     /// Whether this node must still check that its own copy of the entries is intact which the
     /// member would give up.
@@ -264,8 +265,9 @@ impl Snapshots {
     /// The journal from this position on must not be trimmed, since a transfer needs it.
     pub fn pin(&self) -> Option<Position> {
         let kept = self.kept.as_ref().map(|kept| kept.offer.start);
-        // A transfer that has met damage keeps no journal. Otherwise entries that all other nodes
-        // may have trimmed would stay for ever.
+        // A snapshot transfer that has met a damaged entry doesn't keep the journal from being
+        // trimmed. All other nodes may have trimmed that entry, so it might never be repaired, and
+        // the journal would stay for ever.
         let pins =
             |sending: &&Sending| !matches!(sending.stage, Stage::Wanting(_) | Stage::Damaged(_));
         let members = self.members.values().filter(pins);

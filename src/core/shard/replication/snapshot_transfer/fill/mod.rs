@@ -136,7 +136,8 @@ enum Stage {
 struct Offered {
     from: NodeId,
     offer: Offer,
-    /// The offer's request, whose answer tells the leader that it can send parts.
+    /// The leader's request that has offered the snapshot, until it is answered. The answer tells
+    /// the leader that it can send the snapshot's parts.
     reply: Option<ReplyTo>,
 }
 
@@ -300,9 +301,9 @@ impl RaftGroup {
         if filling.stage != Stage::Marking {
             filling.stage = Stage::Resting;
         }
-        // If the member doesn't know what it has given up, the snapshot's last entry stands for it.
-        // The leader made this offer for a member with this journal, or for one that it knew
-        // nothing about.
+        // If this replica doesn't know the last entry of the journal that it has discarded, it
+        // takes the offered snapshot's last entry for it. That is safe, since the leader chose the
+        // snapshot either knowing that journal, or assuming the worst about it.
         filling.given_up.get_or_insert(GivenUp::until(&offer.until));
         filling.offered = Some(Offered { from, offer, reply: Some(reply) });
         filling.heard = now;
