@@ -24,13 +24,13 @@ unsafe impl Send for AlignedMemory {}
 unsafe impl Sync for AlignedMemory {}
 
 impl AlignedMemory {
-    /// This many zero bytes, which must be a multiple of the alignment.
+    /// Maps `bytes` zero bytes of memory. The number must be a multiple of O_DIRECT's alignment.
     pub fn zeroed(bytes: usize) -> AlignedMemory {
         AlignedMemory::map(bytes, ENTRY_ALIGN_BYTES)
     }
 
-    /// The same in huge pages, if the system has them. It takes at least 2 MiB once it is used, but
-    /// a disk may move it several times as fast (`kernel-notes/011-*`).
+    /// Maps zeroed memory in huge pages, if the system has them. It takes at least 2 MiB once it is
+    /// used, but a disk may move it several times as fast (`kernel-notes/011-*`).
     pub fn huge(bytes: usize) -> AlignedMemory {
         let memory = AlignedMemory::map(bytes, HUGE_PAGE_BYTES);
         // SAFETY: the advice changes no content. A system without huge pages refuses it.
@@ -49,7 +49,8 @@ impl AlignedMemory {
         AlignedMemory { mapping, mapped, start, bytes }
     }
 
-    /// The first byte, for an owner that hands out parts of the memory and never borrows all of it.
+    /// A pointer to the memory's first byte, for an owner that hands out parts of the memory and
+    /// never borrows all of it.
     #[inline]
     pub fn as_ptr(&self) -> *mut u8 {
         self.start
@@ -63,26 +64,27 @@ impl AlignedMemory {
         assert!((index + 1) * HUGE_PAGE_BYTES <= self.bytes, "the page is part of the memory");
         let page = NonNull::new(self.start.wrapping_add(index * HUGE_PAGE_BYTES).cast());
         let page = page.expect("a mapping has an address");
-        // SAFETY: it lies within the mapping, and the caller has no use for its content.
+        // SAFETY: the huge page lies within the mapping, and the caller has no use for its content.
         let _ = unsafe { madvise(page, HUGE_PAGE_BYTES, MmapAdvise::MADV_DONTNEED) };
     }
 
-    /// The content.
+    /// The bytes of the aligned memory.
     pub fn bytes(&self) -> &[u8] {
         // SAFETY: these bytes lie within the mapping, and anonymous memory begins as zeros.
         unsafe { std::slice::from_raw_parts(self.start, self.bytes) }
     }
 
-    /// The content, to be changed.
+    /// The bytes of the aligned memory, to be changed.
     pub fn bytes_mut(&mut self) -> &mut [u8] {
-        // SAFETY: as in `bytes`, and it is borrowed for as long.
+        // SAFETY: these bytes lie within the mapping and are initialized, and `&mut self` makes the
+        // borrow exclusive.
         unsafe { std::slice::from_raw_parts_mut(self.start, self.bytes) }
     }
 }
 
 impl Drop for AlignedMemory {
     fn drop(&mut self) {
-        // SAFETY: it was mapped with this length, and nothing borrows it any more.
+        // SAFETY: the memory was mapped with this length, and nothing borrows it any more.
         let _ = unsafe { munmap(self.mapping, self.mapped.get()) };
     }
 }

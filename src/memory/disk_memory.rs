@@ -24,12 +24,14 @@ const UNIT_BYTES: usize = ENTRY_ALIGN_BYTES;
 const ORDER_MAX: usize = 13;
 const BLOCK_UNITS_MAX: usize = 1 << ORDER_MAX;
 const BLOCK_BYTES_MAX: usize = UNIT_BYTES * BLOCK_UNITS_MAX;
-/// The order of a block that is one huge page, and how many of them a region has.
+/// The size of a huge page as an order of the buddy allocator: 4 KiB times two to this power.
+/// `PAGES` is the number of huge pages in one of the allocator's regions.
 const PAGE_ORDER: usize = (HUGE_PAGE_BYTES / UNIT_BYTES).ilog2() as usize;
 const PAGES: usize = BLOCK_BYTES_MAX / HUGE_PAGE_BYTES;
 /// After how many calls of [`release_idle_memory`] an unused page goes back to the system.
 const IDLE_LOOKS: u8 = 10;
-/// How many pages one call releases, at most. A shard waits for that.
+/// How many idle huge pages one call of `release_idle_memory` gives back to the system, at most.
+/// The shard does nothing else during that call.
 const RELEASED_PAGES_MAX: usize = 8;
 
 thread_local! {
@@ -42,7 +44,8 @@ struct Blocks {
     free: [BTreeSet<u32>; ORDER_MAX + 1],
     /// How many units belong to buffers.
     in_use: u32,
-    /// For each huge page, after how many more idle looks it is released. At 0 it takes no memory.
+    /// For each huge page, how many more calls of `release_idle_memory` must find it unused before
+    /// it goes back to the system. At 0 the page takes no memory.
     looks_left: [u8; PAGES],
 }
 
@@ -84,7 +87,8 @@ impl Blocks {
         }
     }
 
-    /// Notes that these units take memory.
+    /// Notes that `units` times 4 KiB, from the unit `at` on, are in use. Their huge pages then
+    /// begin a new wait before they may go back to the system.
     fn touch(&mut self, at: u32, units: u32) {
         let (first, last) = (at >> PAGE_ORDER, (at + units - 1) >> PAGE_ORDER);
         self.looks_left[first as usize..=last as usize].fill(IDLE_LOOKS);

@@ -55,7 +55,8 @@ impl AclMark {
     /// Sets or removes the mark soon. Only one shard may call this.
     pub fn keep(&mut self, wanted: bool) {
         if std::mem::replace(&mut self.last_wish, wanted) != wanted {
-            // Sending can't fail, since the thread runs as long as there is a sender.
+            // Sending can't fail, since the thread that writes `acls-on` runs as long as there is a
+            // sender.
             let _ = self.wishes.send(wanted);
         }
     }

@@ -220,7 +220,7 @@ fn json(event: &AuditEvent, node: NodeId) -> String {
     let mut text = String::new();
     for c in serde_json::to_string(&line).expect("texts and numbers are JSON").chars() {
         match c {
-            // JSON allows these characters, but they control terminals, end lines, or reverse the
+            // JSON allows some characters that control terminals, end lines, or reverse the
             // direction of text. So they are escaped.
             '\u{7f}'..='\u{9f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => {
                 text.push_str(&format!("\\u{:04x}", u32::from(c)));

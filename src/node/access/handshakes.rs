@@ -19,8 +19,8 @@ impl Handshakes {
         for _ in 0..shards {
             let steps: flume::Receiver<Runnable> = steps.clone();
             let work = move || {
-                // Clients that haven't logged in can keep this thread busy, and it may share its
-                // CPU with a shard.
+                // TLS handshakes get a low priority. Clients that haven't logged in can keep their
+                // threads busy, and those may share their CPUs with shards.
                 host::lower_thread_priority();
                 for step in steps {
                     step.run();

@@ -103,7 +103,8 @@ impl Keys {
                 asker.answer(LoginResult::Unavailable(why.into()));
             }
             Err(UnknownKey) => {
-                // Sending can't fail, since the thread runs as long as there is a sender.
+                // Sending can't fail, since the thread that reads the keys runs as long as there is
+                // a sender.
                 let _ = self.wishes.send(Some(Waiting { asker, token, now }));
             }
         }

@@ -38,8 +38,8 @@ impl Logins {
     pub fn start(keys: Option<Keys>) -> Result<Logins> {
         let (sender, checks) = flume::unbounded::<QueuedLogin>();
         let work = move || {
-            // Clients that haven't logged in can keep this thread busy, and it may share its CPU
-            // with a shard.
+            // Checks of logins get a low priority. Clients that haven't logged in can keep their
+            // thread busy, and it may share its CPU with a shard.
             host::lower_thread_priority();
             for QueuedLogin { asker, check } in checks {
                 match (*check, &keys) {
@@ -61,7 +61,8 @@ impl Logins {
     }
 
     pub fn check(&self, asker: Asker, check: Box<LoginCheck>) {
-        // Sending can't fail, since the thread runs as long as there is a sender.
+        // Sending can't fail, since the thread that checks logins runs as long as there is a
+        // sender.
         let _ = self.0.send(QueuedLogin { asker, check });
     }
 }

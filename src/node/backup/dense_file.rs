@@ -91,7 +91,8 @@ pub(crate) fn copy_file(
         directory.blocks.into_iter().partition(|(_, block)| block.is_scattered());
     let mut blocks = blocks.into_iter().peekable();
     let mut rotten = Vec::new();
-    // The window has the file's bytes from `window_at` on, until their blocks have been verified.
+    // `window` buffers the dense file's bytes from the byte `window_at` on, until the blocks of
+    // records in them have been verified.
     let mut window = Vec::new();
     let mut window_at = 0;
     for at in (0..blocks_end).step_by(PIECE_BYTES) {

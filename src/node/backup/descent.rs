@@ -55,7 +55,8 @@ impl Journals {
             if header.index.0.checked_sub(1) == Some(entry.index.0) {
                 return Ok(Some(header.previous_crc == entry.crc));
             }
-            // Another index directly behind `entry` proves a different history. At the start of the
+            // The backup's entry doesn't have the Raft index that follows that of `entry`. If it
+            // lies directly behind `entry`, that proves a different history. At the start of the
             // next segment it proves nothing, since the backup's journal may only begin there.
             return Ok((at == entry.end.0).then_some(false));
         }

@@ -30,8 +30,8 @@ pub(crate) fn check_first_start(dir: &DataDir, config: &Config, tls: &NodeTls) -
         return Ok(());
     }
     let node = config.node_id;
-    // A fresh copy knows no other nodes. If this directory does, a node was started on it before,
-    // and has passed this check then.
+    // A fresh backup knows no other nodes. If the data directory knows some, a node was started on
+    // it before, and has checked then that no other node in `--peers` runs.
     let is_new = dir.known_nodes().is_none_or(|known| known.iter().all(|other| other.node == node));
     for peer in config.peers.iter().filter(|peer| is_new && peer.node != node) {
         // Any answer means that the other node runs, even a refusal.

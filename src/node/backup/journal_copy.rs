@@ -151,9 +151,9 @@ impl JournalCopy {
         self.chain.unwrap_or_default().term
     }
 
-    /// Copies entries up to `until`, or all that are on the disk when this is called. Returns
-    /// whether it had to start again at the oldest segment, because the node had deleted the one
-    /// with the next entry. The caller must then copy the group's checkpoint again.
+    /// Copies entries up to the Raft index `until`, or all that are on the disk when this is
+    /// called. Returns whether it had to start again at the oldest segment, because the node had
+    /// deleted the one with the next entry. The caller must then copy the group's checkpoint again.
     ///
     /// # Errors
     /// If an entry is damaged or doesn't come, the node is faster than the copy, or the
@@ -162,13 +162,14 @@ impl JournalCopy {
         let mut has_begun_anew = false;
         let mut after_gap = false;
         let mut since = Instant::now();
-        // Without `until`, only the vote file tells damaged last entries from the journal's end: it
-        // says how far the journal was flushed.
+        // If the copy has no Raft index to end at, only the vote file tells damaged last entries
+        // from the journal's end: it says how far the journal was flushed.
         let vote = match until {
             Some(_) => VoteFile::default(),
             None => self.from.vote(self.group),
         };
-        // After a truncation, the flushed position may lie in entries that were removed.
+        // The vote file says how far the journal was flushed. If the journal was cut off since,
+        // that position may lie in entries that were removed, so it is ignored.
         let on_disk = vote.truncation.map_or(vote.flushed, |_| Position(0));
         while !self.has(until) {
             pace.check_time()?;
@@ -191,8 +192,9 @@ impl JournalCopy {
                 // If the entry before the oldest segment isn't known, the journal can't be empty.
                 // The scan is then repeated until it finds the first entry.
                 (Walked::End, None) if self.chain.is_some() && self.end >= on_disk => break,
-                // The entry that the last scan missed is there now, so it was being written, and
-                // isn't damaged. All entries that were on the disk at the start come before it.
+                // The entry that the last scan of the journal missed is there now, so it was being
+                // written, and isn't damaged. All entries that were on the disk at the start come
+                // before it.
                 (Walked::Gap(_), None) if after_gap && has_moved && self.end >= on_disk => {
                     break;
                 }

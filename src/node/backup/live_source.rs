@@ -16,8 +16,9 @@ use hutong_protocol::model::ids::{RaftGroupId, SegmentId};
 /// The size in bytes of one read from a node's file.
 pub const PIECE_BYTES: usize = FILE_PART_BYTES_MAX;
 
-/// By default, a backup may take so many times as long to catch up with the producers as its first
-/// pass took. That is enough if they write at up to three quarters of the backup's speed.
+/// By default, a backup may take this many times as long to catch up with the producers as it took
+/// to copy all files once. That is enough if they write at up to three quarters of the backup's
+/// speed.
 const CATCH_UP_FACTOR: u32 = 4;
 const CATCH_UP_MIN: Duration = Duration::from_secs(60);
 
@@ -26,8 +27,8 @@ const CATCH_UP_MIN: Duration = Duration::from_secs(60);
 pub struct Limits {
     /// How many bytes the backup may read in a second. `None` means no limit.
     pub per_second: Option<u64>,
-    /// How long the backup may take to catch up with the producers after its first pass. `None`
-    /// selects a default that depends on the duration of the first pass.
+    /// How long the backup may take to catch up with the producers after it has copied all files
+    /// once. `None` selects a default that depends on the duration of the first pass.
     pub catch_up: Option<Duration>,
 }
 
@@ -41,7 +42,8 @@ pub(crate) struct Frontier {
     pub is_done: Cell<bool>,
 }
 
-/// The time that a backup has for catching up with the producers, after its first pass.
+/// The time that a backup has for catching up with the producers, after it has copied all files
+/// once.
 #[derive(Clone, Copy)]
 struct CatchUp {
     since: Instant,
@@ -53,9 +55,10 @@ pub struct Pace<'a> {
     per_second: Option<u64>,
     began: Instant,
     read: u64,
-    /// Set once the backup's first pass is over.
+    /// The backup's time limit for catching up with the producers. It is set once all files have
+    /// been copied for the first time.
     catching_up: Option<CatchUp>,
-    /// Lets reads continue even after the time for catching up has run out.
+    /// Lets the backup read on even after its time for catching up with the producers has run out.
     pub may_finish: bool,
     progress: &'a mut dyn FnMut(u64),
 }
@@ -78,14 +81,16 @@ impl<'a> Pace<'a> {
         self.read
     }
 
-    /// Starts the time limit for catching up, after the first pass. Each further pass copies what
-    /// was written during the previous one, which never ends if the producers are faster.
+    /// Starts the backup's time limit for catching up with the producers, once all files are
+    /// copied. Each further copy takes what was written during the previous one, which never ends
+    /// if the producers are faster.
     pub fn begin_catching_up(&mut self, limit: Option<Duration>) {
         let limit = limit.unwrap_or((CATCH_UP_FACTOR * self.began.elapsed()).max(CATCH_UP_MIN));
         self.catching_up.get_or_insert(CatchUp { since: Instant::now(), limit });
     }
 
-    /// Lifts the time limit for catching up, until `begin_catching_up` is called again.
+    /// Lifts the backup's time limit for catching up with the producers, until `begin_catching_up`
+    /// is called again.
     pub fn stop_catching_up(&mut self) {
         self.catching_up = None;
     }
@@ -168,7 +173,8 @@ impl<'a, 'b> LiveSource<'a, 'b> {
     }
 }
 
-/// Reads whole blocks through the aligned memory `piece`. Bytes past the end of the file are zeros.
+/// Reads whole disk blocks of a file through the aligned buffer `piece`. Bytes past the end of the
+/// file are zeros.
 ///
 /// # Errors
 /// If the read fails, or the backup's time for catching up has run out.

@@ -73,8 +73,8 @@ use live_source::Pace;
 use source::Directory;
 use target::Target;
 
-/// How many passes copy the dense files that have appeared meanwhile, before the journals are
-/// copied.
+/// How many times a backup copies the dense files that have appeared meanwhile, before the journals
+/// are copied.
 const DENSE_ROUNDS_MAX: u32 = 4;
 
 /// The index and term of each Raft group's last committed entry, as its leader reports them. The
@@ -212,8 +212,8 @@ impl Backup {
             if bytes > 0 {
                 until = committed()?;
             }
-            // Another pass over the dense files only helps if each pass has less to copy than the
-            // last.
+            // Copying the newest dense files once more only helps if there is less to copy each
+            // time.
             if bytes < self.facts.segment_bytes || bytes >= before {
                 break;
             }
@@ -247,8 +247,9 @@ impl Backup {
         Ok(())
     }
 
-    /// Copies the newest entries of all journals in two quick passes. Returns where the first pass
-    /// has ended, since the copy only keeps the consumers' progress up to there.
+    /// Copies the newest entries of all journals twice in quick succession. Returns where each
+    /// journal ended the first time, since the backup only keeps the consumers' progress up to
+    /// there.
     fn cut(
         &self,
         copies: &mut Vec<GroupCopy>,
@@ -358,8 +359,9 @@ impl Backup {
             if !copy.journal.go_on(last, pace)? {
                 return self.check_term(&copy.journal, until);
             }
-            // The node has deleted segments during the copy. The entries with the log starts that
-            // allowed this must be copied too, so the cluster is asked for its newest entries.
+            // The node has deleted segments during the copy. The entries that moved the partitions'
+            // log start offsets past those segments must be copied too, so the cluster is asked for
+            // its newest entries.
             must_ask = true;
         }
     }

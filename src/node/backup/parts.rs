@@ -36,8 +36,8 @@ use hutong_protocol::model::position::Offset;
 /// How many times the upload of a part is tried. Each attempt uses a new object name.
 const ATTEMPTS: u32 = 3;
 
-/// Marks the `origin` of an uploaded dense file from which unneeded blocks were left out. The
-/// number of deleted blocks follows the mark.
+/// An uploaded dense file's `origin` is a text that identifies the node's file. This mark in it
+/// says that unneeded blocks were left out. The number of deleted blocks follows the mark.
 const WITHOUT: &str = " without ";
 
 /// Tells which blocks of its dense files a backup needs, according to its checkpoints. Blocks are
@@ -73,11 +73,13 @@ impl Needed {
 pub(super) struct Uploader<'a> {
     bucket: &'a Bucket,
     folder: String,
-    /// How many object names were used so far. The parts are numbered from 1 within `folder`.
+    /// How many object names the backup's upload has used so far. Its objects are numbered from 1
+    /// within `folder`.
     count: u32,
     part_bytes: usize,
     budget: Arc<DiskBudget>,
-    /// The parts that the bucket has, by their SHA-256 hashes.
+    /// The uploaded objects with pieces of backups' files that the bucket has, by their SHA-256
+    /// hashes.
     parts: BTreeMap<String, Part>,
     /// The dense files that the bucket has, by the identity of the node's file that was copied.
     dense: BTreeMap<String, StoredFile>,
@@ -153,7 +155,8 @@ impl<'a> Uploader<'a> {
             );
             read.with_context(unreadable)?;
             anyhow::ensure!(bytes.len() >= length, unreadable());
-            // Reporting progress, even of no bytes, makes the backup renew its pins.
+            // Reporting progress, even of no bytes, makes the backup ask the shards again to keep
+            // their files.
             pace.count(0);
             stored.parts.push(Part { at, ..self.part(bytes.into())? });
         }
@@ -224,7 +227,8 @@ impl<'a> Uploader<'a> {
                 rotten = copy_file(original, room, pace)?;
             }
             let stored = self.file(room.path(), &name, u64::MAX, pace)?;
-            // A copy with damaged blocks gets no origin, so the next backup reads the file again.
+            // A dense file that was uploaded with damaged blocks isn't marked as a copy of the
+            // node's file. So the next backup reads that file again.
             if rotten.is_empty() {
                 stored.origin = Some(if is_filtered { filtered_origin } else { origin });
             }

@@ -28,8 +28,8 @@ pub(crate) struct SegmentWriter {
     at: u64,
     /// Whether the last segment's file is a hard link into an earlier backup.
     is_shared: bool,
-    /// The open file and its buffer. They are released between passes, since a node may have many
-    /// groups, each with a writer.
+    /// The open file and its buffer. They are released while other journals are copied, since a
+    /// node may have many groups, each with a writer.
     open: Option<OpenSegment>,
 }
 

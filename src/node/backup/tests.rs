@@ -323,7 +323,7 @@ fn a_damaged_entry_is_told_of_and_not_taken_for_the_end() {
     let node = Running::with(20);
     let (_target, mut copy) = node.copy();
     copy.timeout = Duration::from_millis(1);
-    // The third entry of the second segment.
+    // Damages the third entry of the journal's second segment.
     let file = File::options().write(true).open(node.path("data", 1)).unwrap();
     file.write_all_at(&[1], 3 * 4096 + 20).unwrap();
     let why = copy.go_on(None, &mut Pace::new(None, &mut |_| ())).unwrap_err().to_string();

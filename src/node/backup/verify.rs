@@ -227,8 +227,8 @@ impl Stored {
                 Err(BadSegment { segment, why: format!("can't be used ({problem})") })
             }
             _ => {
-                // Zeros follow the last entry of a segment. If there are zeros here, the missing
-                // entry belongs to the next segment.
+                // Zeros follow the last entry of a segment. So if zeros follow the last intact
+                // entry, the missing entry belongs to the next segment.
                 let segment = end.0 / segment_bytes;
                 let mut block = [0; ENTRY_ALIGN_BYTES];
                 let read =

@@ -38,7 +38,7 @@ pub struct Claim {
     pub has_all_progress: bool,
 }
 
-/// A run of packs and indexes of one Raft group, as a claim lists it.
+/// A range of consecutively numbered packs and indexes of one Raft group, as a claim lists it.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(from = "SpanArray", into = "SpanArray")]
 struct GroupSpan {
@@ -46,7 +46,8 @@ struct GroupSpan {
     span: Span,
 }
 
-/// The JSON array in which a claim stores a span: group, owner, token, first and last number.
+/// The JSON array in which a claim stores a range of packs and indexes. It has the Raft group, the
+/// owner and the token from their names, and their first and last number.
 type SpanArray = (u32, u64, u64, u32, u32);
 
 impl From<SpanArray> for GroupSpan {

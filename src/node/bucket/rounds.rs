@@ -31,11 +31,12 @@ use hutong_protocol::model::release::FeatureLevel;
 /// How long another node may take to answer a backup's request. Its disk may be very busy.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The pause after a failed round doubles with each failure in a row, at most so many times.
+/// The pause after a failed backup or garbage collection doubles with each failure in a row, at
+/// most so many times.
 const DOUBLINGS_MAX: u32 = 12;
 
-/// So many quick failures in a row aren't logged, since Raft groups may still be electing their
-/// leaders after a start.
+/// This many quick failures in a row of the bucket's backups and garbage collection aren't logged,
+/// since Raft groups may still be electing their leaders after a start.
 const QUIET_FAILURES: u32 = 2;
 
 /// The folder in the data directory in which an automatic backup prepares its files for upload.
@@ -81,7 +82,8 @@ impl Rounds {
             match done {
                 Ok(()) => {
                     failures = 0;
-                    // The first round follows the proposal of an owner without a pause.
+                    // After the node has proposed the cluster's owner number, the first backup and
+                    // garbage collection follow without a pause.
                     pause_began = facts.owner.is_some().then_some(began);
                 }
                 Err(why) => {

@@ -44,7 +44,7 @@ struct FailedCheck {
     why: String,
 }
 
-/// Sleeps for at least one tick, until the first shard answers. Returns what that shard knows about
+/// Sleeps for `TICK` or longer, until the first shard answers. Returns what that shard knows about
 /// the cluster and its bucket.
 pub(super) fn next_facts(node: &NodeFacts) -> BucketFacts {
     loop {

@@ -57,7 +57,8 @@ pub(super) fn add(
     })
 }
 
-/// Refuses the settings that a new cluster would refuse.
+/// Checks the cluster settings with which a new cluster is to begin, and fails if the cluster would
+/// refuse any of them.
 pub(super) fn checked(settings: FirstSettings) -> Result<FirstSettings, ConfigError> {
     check(&settings).map(|()| settings).map_err(|why| ConfigError(format!("{why}.")))
 }

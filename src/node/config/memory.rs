@@ -128,8 +128,8 @@ impl Demand {
             of_shard += sizes.peer_unsent + sizes.settled_gather;
             of_group += sizes.peer_queue;
         }
-        // While one job copies records, two other jobs may each gather blocks in a quarter as much
-        // memory.
+        // While one job copies records from a journal into dense files, two other jobs may each
+        // gather blocks in a quarter as much memory.
         let mut jobs = JOB_BYTES + sizes.settle / 2 * 3 + shares.compaction;
         if self.has_bucket {
             // Tiered storage needs memory for the uploads under way, and also for the next pack,

@@ -255,8 +255,8 @@ impl Config {
     /// Checks that a cluster at this level can do what the options ask for.
     pub(crate) fn check_level(&self, level: FeatureLevel) -> Result<(), ConfigError> {
         match self.listeners.iter().find(|listener| listener.reach.has_one_port()) {
-            // Below this feature level, another node may tell clients the host with `{shard}` still
-            // in it.
+            // One port for all shards needs `FeatureLevel::ZONES`. At a lower level, another node
+            // may tell clients the advertised host with the placeholder `{shard}` still in it.
             Some(listener) if level < FeatureLevel::ZONES => Err(ConfigError(format!(
                 "one port for the listener {} needs cluster level {}, and the cluster is at level \
                  {level}: start without {{shard}}, and run 'hutong cluster upgrade' first.",

@@ -62,7 +62,7 @@ pub enum Certificate {
 }
 
 impl PageConfig {
-    /// Returns `None` if the web UI is turned off.
+    /// Validates the options of the web UI. Returns `None` if the web UI is turned off.
     pub(super) fn new(raw: &RawConfig) -> Result<Option<PageConfig>, ConfigError> {
         if raw.no_page == Some(true) {
             return Ok(None);

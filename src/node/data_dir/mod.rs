@@ -113,8 +113,8 @@ impl DataDir {
             }
             None if config.join => {
                 let (formation, nodes) = join(config)?;
-                // `nodes.json` is written first, because `join` isn't called again once
-                // `hutong.json` exists.
+                // A node that joins writes `nodes.json` before `hutong.json`. Once `hutong.json`
+                // exists, a start doesn't ask the cluster for its nodes again.
                 known_nodes::write(&path, &nodes)
                     .with_context(|| format!("can't write {shown}/nodes.json"))?;
                 make_facts(&path, config, Some(formation))?
@@ -319,7 +319,8 @@ fn check_file_system(path: &Path, empty: &File, is_ephemeral: bool) -> Result<()
 /// before the data is durable.
 fn unsynced(mut names: Vec<String>) -> Vec<String> {
     names.retain(|name| name == "vote" || segment_of_name(name, "segment-").is_some());
-    // The name `vote` sorts after the names of all segments.
+    // The name `vote` sorts after the names of all segments, so the end of the sorted list has the
+    // newest segments and the vote file.
     names.sort_unstable();
     names.split_off(names.len().saturating_sub(LAST_SEGMENTS + 1))
 }

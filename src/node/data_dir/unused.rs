@@ -103,7 +103,8 @@ pub(crate) fn must_join(path: &Path) -> bool {
 /// cluster, even if no other node answers.
 pub(crate) fn set_must_join(path: &Path, peers: &[Peer]) -> io::Result<()> {
     create_private_dir(path)?;
-    // A directory that has only lost its `hutong.json` must stay as it is.
+    // A data directory with folders of Raft groups isn't new, but has lost its `hutong.json`. It
+    // must stay as it is.
     if !group_folders(path).map_err(io::Error::other)?.is_empty() {
         return Ok(());
     }

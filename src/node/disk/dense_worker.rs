@@ -232,8 +232,8 @@ struct Lanes {
 
 impl Lanes {
     fn add(&mut self, queued: QueuedJob) {
-        // A brief job that keeps a segment goes to the lane of answers. In the lane of settling,
-        // its urgency would also hurry the long copies of other Raft groups.
+        // A brief job that keeps a segment as a dense file goes to `Lane::Answer`. In the lane that
+        // settles records, its urgency would also hurry the long copies of other Raft groups.
         let is_brief = matches!(&queued.job.task, Task::Keep(task) if task.is_brief());
         let lane = if is_brief { Lane::Answer } else { queued.job.lane() };
         self.queues[lane as usize].jobs.push_back(queued);

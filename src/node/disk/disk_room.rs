@@ -165,8 +165,8 @@ pub(crate) fn make_for_dense(
     Ok(leaves)
 }
 
-/// Whether a spare may become a segment. If settling has used up its reserve of disk space, the
-/// spare must stay to replace that reserve.
+/// Whether a *spare*, the file of a removed segment, may be reused as a new segment. If settling
+/// has used up its reserve of disk space, the spare must stay to replace that reserve.
 pub(crate) fn may_reuse(data_dir: &Path, segment_bytes: u64) -> bool {
     let room = Room::of(data_dir, &groups(data_dir), segment_bytes);
     room.free / 2 >= segment_bytes

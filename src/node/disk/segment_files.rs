@@ -150,10 +150,11 @@ impl FileHelper {
             | FileJob::CopyVote { .. }
             | FileJob::Mark { .. }
             | FileJob::MeasureDisk => &self.checkpoints,
-            // The segment's file exists already, and the shard doesn't remove it before the answer.
+            // More space for an existing segment can be allocated on a separate thread. The order
+            // of jobs doesn't matter, since the shard doesn't remove the file before the answer.
             FileJob::Grow { bytes, .. } if bytes.start > 0 => &self.parts,
-            // These jobs share one thread and so stay in order, since a Raft group may be deleted
-            // and made again.
+            // The jobs that make or remove segments and Raft groups share one thread and so stay in
+            // order, since a Raft group may be deleted and made again.
             FileJob::Create { .. }
             | FileJob::Grow { .. }
             | FileJob::Remove { .. }
@@ -492,7 +493,7 @@ mod tests {
         for n in 0..5 {
             remove(&dir, n);
         }
-        // The journal has 27 segments left, and keeps one spare for every eight.
+        // The journal has 27 segments left, and keeps one spare file for every eight.
         assert_eq!(spares(&group_dir(&dir, GROUP)).unwrap().len(), 3);
     }
 

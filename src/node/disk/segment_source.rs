@@ -89,7 +89,8 @@ impl DirSource {
             Some(direct) if whole_blocks && into.len() >= PIECE_BYTES => {
                 read_in_pieces(direct, at, into, &mut self.buffers)
             }
-            // The page cache reads in larger units, so a bad sector can fail its neighbours there.
+            // A failed read is repeated with O_DIRECT. The page cache reads in larger units, so in
+            // it a bad sector also fails the reads of its neighbours.
             Some(direct) if whole_blocks => read_all(&open.file, at, into)
                 .or_else(|_| read_in_pieces(direct, at, into, &mut self.buffers)),
             _ => read_all(&open.file, at, into),

@@ -94,7 +94,7 @@ pub(crate) fn take_spare(
             continue;
         }
         match fs::rename(&spare, half_made) {
-            // The spare was taken or deleted meanwhile, to make room for a dense file.
+            // The spare segment file was taken or deleted meanwhile, to make room for a dense file.
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             renamed => renamed?,
         }
@@ -140,8 +140,8 @@ pub fn remove_segment(
         return removed.and_then(|()| sync_dir(&dir));
     }
     if segment == SegmentId(0) && disk_room::allocated(&path).is_some() {
-        // A spare must have the space of a whole segment, and this first segment is only partly
-        // allocated.
+        // A journal's first segment that is only partly allocated is deleted. A file that is kept
+        // for reuse must have the space of a whole segment.
         return fs::remove_file(&path).and_then(|()| sync_dir(&dir));
     }
     // On a full disk there may be no room for another name.
@@ -158,7 +158,8 @@ pub fn remove_segment(
         else {
             break;
         };
-        // Delete the spare with the highest number, since it is the last that can be used again.
+        // Delete the spare segment file with the highest number, since it is the last that can be
+        // used again.
         let last = (0..names.len()).max_by_key(|at| segment_of_name(&names[*at], "spare-"));
         let name = names.swap_remove(last.expect("it has a spare"));
         remove_later(&group_dir(data_dir, *group).join(name))?;

@@ -82,7 +82,8 @@ impl Zeros {
         }
     }
 
-    /// Receives the shards' notices about filling segments, so that they don't pile up.
+    /// Receives the shards' notices that a journal will soon need its next segment, so that they
+    /// don't pile up.
     pub fn listen(&mut self) {
         self.filling.extend(self.heard.try_iter().map(|notice| (notice.group, notice.segment)));
     }

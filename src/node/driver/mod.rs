@@ -221,8 +221,9 @@ fn perform(io: &Rc<ShardIo>, now: Time, output: Output) {
             io.helper.send(FileJob::Create { group, segment, header }, io.mailbox());
         }
         Output::GrowSegment { group, segment, bytes, header } => {
-            // A segment that grows from byte 0 is a new file. Any other is being written to, and
-            // stays open.
+            // A segment that grows from byte 0 is a new file, so any older open file of that name
+            // is closed. A segment that grows from a later byte is being written to, and stays
+            // open.
             if bytes.start == 0 {
                 io.files.forget(FileKey::Segment(group, segment));
             }

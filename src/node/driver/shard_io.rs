@@ -215,7 +215,8 @@ impl ShardIo {
     }
 
     fn tick_once(&self) {
-        // Inputs that were added without waking the driver are handled at the latest by this tick.
+        // Inputs that were added without waking the driver wait at most until this wake-up, which
+        // comes ten times a second.
         self.inbox.wake_driver();
         let now = self.clock.time();
         if now < self.next_sweep.get() {

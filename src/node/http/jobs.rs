@@ -29,7 +29,7 @@ pub(crate) struct Jobs {
 }
 
 impl Jobs {
-    /// Begins without running jobs.
+    /// Makes the HTTP server's count of running jobs, with none so far.
     pub fn new() -> io::Result<Jobs> {
         let bell = || EventFd::from_flags(EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC);
         Ok(Jobs { running: [0; 2], ended: [Arc::new(bell()?), Arc::new(bell()?)] })

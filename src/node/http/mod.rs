@@ -104,8 +104,8 @@ fn serve<S: Site>(listener: &TcpListener, mut site: S, mut jobs: Jobs) {
         let tidy_at = site.tidy().then(|| Instant::now() + TIDY_PERIOD);
         let (accept, ready) = wait(listener, &jobs, &clients, tidy_at);
         jobs.collect();
-        // The known clients are served before new ones are accepted, since `ready` only covers the
-        // known ones.
+        // Connected HTTP clients are served before new ones are accepted, since `ready` only has
+        // the poll's results for the connected ones.
         for (client, ready) in clients.iter_mut().zip(ready) {
             if ready {
                 client.go_on(&mut site);

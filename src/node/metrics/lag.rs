@@ -75,7 +75,8 @@ pub(crate) struct LastSeen {
 }
 
 impl LastSeen {
-    /// Begins without a result. Other nodes will be asked through `dialer`.
+    /// Makes an empty cache of the consumer groups' lag. Other nodes will be asked through
+    /// `dialer`.
     pub fn new(dialer: Dialer) -> LastSeen {
         LastSeen { dialer, ..LastSeen::default() }
     }

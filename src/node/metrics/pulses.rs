@@ -18,8 +18,8 @@ use hutong_core::shard::peers::visit::Visit;
 use hutong_core::shard::report::pulse::Surroundings;
 use hutong_tls::dialer::Dialer;
 
-/// How long the collected numbers are reused, so that any number of browsers cost the shards no
-/// more than two do.
+/// How long the nodes' numbers for the web UI are reused, so that any number of browsers cost the
+/// shards no more than two do.
 const PERIOD: Duration = Duration::from_millis(500);
 /// How long a shard of this node or of another one may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(2);

@@ -40,8 +40,8 @@ pub fn dial(io: &Rc<ShardIo>, connection: ConnectionId, host: String, port: u16)
             Err(error) => {
                 let reason = format!("can't connect to port {port} of {host}: {error}");
                 if is_mistake(&error) {
-                    // The core only logs the first failure to connect, which often has another
-                    // cause. So this one is logged here.
+                    // The core only logs the first failure to connect to a node, which often has
+                    // another cause. So a disagreement about TLS is logged by the task that dials.
                     io.warnings.say(|| reason.clone());
                 }
                 io.inbox.push(Input::DialFailed { connection, reason });

@@ -53,8 +53,9 @@ impl Unauthenticated {
 
     /// Removes a connection that has finished its handshake and its login.
     pub fn admit(&mut self, address: IpAddr, id: ConnectionId, now: Time) {
-        // A client that logs in quickly among many silent connections is one of the newest, and is
-        // no sign of a burst.
+        // Logins only hold new connections back if they come from the older half of an address's
+        // many waiting connections. A client that logs in quickly among many silent connections is
+        // one of the newest, and doesn't count.
         if let Some(ids) = self.by_origin.get(&origin(address))
             && ids.len() >= UNAUTHENTICATED_MAX / 4
             && ids.range(..id).count() < ids.len() / 2

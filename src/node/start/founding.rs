@@ -62,8 +62,9 @@ pub(super) fn decide(
     let existing = find(&config, dialer, &mut keep_waiting)?;
     let may_found = existing.as_ref().is_none_or(|cluster| cluster.awaits(&config));
     if may_found && let Some(Existing { hello, .. }) = &existing {
-        // A late founder takes these settings from the cluster, since its own defaults depend on
-        // its CPUs and its release.
+        // A founding node that starts late takes the number of Raft groups, the segment size and
+        // the feature level from the running cluster. Its own defaults depend on its CPUs and its
+        // release.
         config.groups.get_or_insert(hello.groups);
         config.segment_bytes.get_or_insert(hello.segment_bytes);
         config.cluster_level.get_or_insert(hello.levels.formed.min(FeatureLevel::NEWEST));

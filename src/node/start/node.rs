@@ -205,7 +205,8 @@ fn fit_limits(asked: &Config, dir: &DataDir) -> Result<Config> {
         ByteSize(journals * segment),
         ByteSize(kept.saturating_add(RING_SEGMENTS * journals * segment))
     );
-    // For a node that joins, the cluster has decided the feature level, so it isn't checked here.
+    // The options are checked against the feature level, unless the node joins a cluster. That
+    // cluster has decided the level.
     if !config.join {
         config.check_level(dir.facts().level())?;
     }

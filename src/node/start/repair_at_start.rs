@@ -91,8 +91,8 @@ pub fn repair_at_start(
                     files.vote.resize(VOTE_FILE_BYTES, 0);
                     files.vote[at as usize..][..bytes.len()].copy_from_slice(bytes);
                 }
-                // Each write counts as a repair, since the other node may fail after it has sent
-                // the last entry that was needed.
+                // Each write of a fetched entry counts as a repair, since the node that sends the
+                // entries may fail after the last one that was needed.
                 outcome = AtStart::Repaired;
                 Ok(())
             };
@@ -107,7 +107,8 @@ pub fn repair_at_start(
                     files.wants_snapshot = true;
                     outcome = AtStart::Repaired;
                 }
-                // No node had the entry, or its repair didn't help. Wait before the next attempt.
+                // No other node had an intact copy of the damaged entry, or writing it didn't help.
+                // Wait before the next attempt.
                 Repaired::Entries(_) | Repaired::CutOff | Repaired::Nothing => {
                     give(config, tls, &others, &ids, &mut source);
                     if running.recv_timeout(PAUSE) == Err(RecvTimeoutError::Disconnected) {

@@ -33,8 +33,8 @@ pub(super) fn identity(config: &Config, layout: &Layout) -> Result<Identity> {
     let known = match layout.nodes.get_key_value(&id) {
         Some((_, node)) if node.directory == 0 || config.join => return Ok(Identity::Own),
         None if !layout.forgotten.contains(&id) => return Ok(Identity::Own),
-        // The node at this address comes first, since `--node-id` may by now belong to a
-        // replacement at another address.
+        // A node that has lost its disk first looks for itself in the layout by its address, and
+        // only then by its id. `--node-id` may by now belong to a replacement at another address.
         known => here.or(known),
     };
     let next =

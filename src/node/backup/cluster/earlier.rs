@@ -43,7 +43,8 @@ impl Earlier {
                 Err(error) if error.is::<Final>() => return Err(error),
                 Err(error) => {
                     shared.pass_over(&error);
-                    // The backup may be usable all the same, if only its file of checksums is lost.
+                    // An earlier backup that fails to open may still be usable, if only its file of
+                    // checksums is lost.
                     Stored::with(dir, Checksums::read(dir).ok().flatten()).ok()
                 }
             };

@@ -77,7 +77,8 @@ impl GroupCopy {
             }
             let old = path_of(dir, group, file);
             let new = path_of(target.path(), group, file);
-            // The file is copied on file systems that have no hard links.
+            // A file of the earlier backup is reused by a hard link, or copied if the file system
+            // has no hard links.
             let copied = |_| fs::copy(&old, &new).and_then(|_| fs::File::open(&new)?.sync_all());
             fs::hard_link(&old, &new).or_else(copied).map_err(|error| target.failed(&error))?;
         }

@@ -186,8 +186,9 @@ impl Backup<'_> {
         self.each(&leaders, |copy, led, _, pace| copy.follow(led, pace))?;
         self.pace.begin_catching_up(order.limits.catch_up);
         let settled = self.copies.values_mut().map(|copy| copy.dense.catch_up(&mut self.pace));
-        // Another pass over the journals delays the end of the backup. That only pays if there are
-        // new dense files, which shows that the nodes are trimming their journals.
+        // Copying the journals' newest entries once more delays the end of the backup. That only
+        // pays if there are new dense files, which shows that the nodes are trimming their
+        // journals.
         if settled.sum::<Result<u64>>()? > 0 {
             leaders = found.again()?.leaders(&groups)?;
         }
@@ -195,8 +196,8 @@ impl Backup<'_> {
         let cut = found.cut(&groups, order.appended)?;
         let made_at_ms = now_ms();
         ensure!(found.groups()? == all, "groups keep being added: try again later");
-        // The data that is left to copy no longer grows, so the default time limit is lifted. A
-        // limit from the operator still applies.
+        // The journals' ends are chosen, so the data that is left to copy no longer grows. The
+        // backup's default time limit is therefore lifted. A limit from the operator still applies.
         self.pace.may_finish = order.limits.catch_up.is_none();
         let ended = self.each(&cut.ends, |copy, cut, _, pace| copy.end(cut, pace));
         self.pace.may_finish = false;

@@ -122,7 +122,7 @@ pub(crate) fn make(
     };
     unfinished.claim.write(order.place, &unfinished.name)?;
     let made = unfinished.complete(last, progress);
-    // If this deletion fails, the claim expires later.
+    // If the claim of the unfinished backup can't be deleted now, it expires later by itself.
     let _ = order.place.delete(&unfinished.name.object());
     made
 }
@@ -131,7 +131,8 @@ pub(crate) fn make(
 struct Unfinished<'a> {
     order: &'a BucketOrder<'a>,
     name: ClaimName,
-    /// Holds the cluster's packs, and the files of the last backup.
+    /// The claim that keeps the cluster's packs and the last backup's files from being deleted
+    /// while the new backup is made.
     claim: Claim,
     /// Whether the backup goes to the bucket of the cluster's tiered storage. Any other bucket must
     /// get copies of the cluster's packs.
@@ -148,7 +149,8 @@ impl Unfinished<'_> {
         let order = self.order;
         let place = order.place;
         // If the last backup was deleted before the new claim was written, nothing protected its
-        // parts for a moment. The garbage collector may be deleting them, so they aren't reused.
+        // objects in the bucket for a moment. The garbage collector may be deleting them, so they
+        // aren't reused.
         let last = last.filter(|last| is_listed(place, &last.name).unwrap_or(false));
         let mut shared = SharedFiles::default();
         let intact = self.intact_objects(last.as_ref(), &mut shared)?;

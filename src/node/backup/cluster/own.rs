@@ -45,8 +45,9 @@ impl OwnShard {
                 DiskShare::new(&self.node.disk, DiskUser::Backups),
             );
         }
-        // The first message lets the shard act on the request, and the second fetches the answer. A
-        // shard only answers a question after it has handled the mail that came before it.
+        // A backup's request goes to the shard twice: the first message lets the shard act on it,
+        // and the second fetches the answer. A shard only answers a question after it has handled
+        // the messages that came before it.
         tell(&self.node.shards[self.shard], BucketEvent::Visit(visit.encode()));
         self.ask(|reply| Question::Backup(visit.clone(), reply))
     }

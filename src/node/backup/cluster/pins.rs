@@ -12,7 +12,8 @@ use super::shards::Shard;
 use hutong_core::shard::peers::visit::Visit;
 use hutong_protocol::limits::PIN_MS_MAX;
 
-/// The time after which a backup renews its pins.
+/// The time after which a backup renews its *pins*, the requests that keep shards from deleting
+/// their files.
 const RENEWAL_PAUSE: Duration = Duration::from_secs(10);
 
 /// The shards that keep their files for one backup. Dropping this value releases the files.
@@ -30,21 +31,23 @@ impl Pins {
         Pins { backup, shards: RefCell::default(), sent_at: Cell::new(Instant::now()) }
     }
 
-    /// Pins the files of these shards. The pins on any other shards are no longer renewed.
+    /// Tells these shards to keep their files for the backup. Such requests to any other shards are
+    /// no longer renewed.
     pub fn pin(&self, shards: Vec<Shard>) -> Result<()> {
         self.shards.replace(shards);
         self.send(PIN_MS_MAX)
     }
 
-    /// Renews the pins if that is due. A failure is ignored: if a shard then deletes a file that
-    /// the backup needs, copying or checking the backup fails.
+    /// Asks the shards again to keep their files, if that is due. A failure is ignored: if a shard
+    /// then deletes a file that the backup needs, copying or checking the backup fails.
     pub fn renew_if_due(&self) {
         if self.sent_at.get().elapsed() > RENEWAL_PAUSE {
             let _ = self.send(PIN_MS_MAX);
         }
     }
 
-    /// Lets the shards delete their files again. A pin that can't be removed expires by itself.
+    /// Lets the shards delete their files again. A shard that can't be told stops keeping them
+    /// after a while.
     pub fn release(&self) {
         let _ = self.send(0);
         self.shards.borrow_mut().clear();

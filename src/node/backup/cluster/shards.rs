@@ -188,8 +188,8 @@ impl OpenFile for FarFile {
         let (identity, read) = self.shard.read(self.group, self.file, at, into)?;
         let is_same = match self.file {
             GroupFile::Segment(_) => true,
-            // If the file was replaced, its blocks don't fit the list of blocks that was read
-            // first.
+            // A dense file must not be replaced while a backup reads it. The new file's blocks
+            // wouldn't fit the list of blocks that was read from the old one.
             GroupFile::Dense(_) => without_time(&identity) == without_time(&self.identity),
             GroupFile::Checkpoint => identity == self.identity,
         };
@@ -217,7 +217,7 @@ impl Survey {
         if answers.is_empty() { Err(problem) } else { Ok(Survey { answers }) }
     }
 
-    /// Makes a new survey of the shards that have answered this one.
+    /// Asks the shards that have answered this survey again for the state of their Raft groups.
     pub fn again(&self) -> Result<Survey> {
         Survey::of(self.shards().cloned().map(Ok))
     }

@@ -14,7 +14,7 @@ use hutong_core::packs::Name;
 use hutong_core::packs::claims::Objects;
 use hutong_protocol::model::ids::RaftGroupId;
 
-/// Each automatic backup verifies only a share of the objects that it reuses, and so many backups
+/// Each automatic backup verifies only a share of the objects that it reuses, and this many backups
 /// in a row cover them all. With the default interval, that takes a day.
 const ROUNDS: usize = 96;
 
@@ -25,8 +25,8 @@ pub(super) trait Shareable {
 
     fn pieces(&self) -> Vec<Self::Piece>;
 
-    /// Reads a piece of an earlier backup, and returns its damaged files. Fails if the bucket can't
-    /// be reached, or refuses the request.
+    /// Reads one Raft group's files or one object of an earlier backup, and returns the damaged
+    /// ones. Fails if the bucket can't be reached, or refuses the request.
     fn faults_of(&self, piece: &Self::Piece) -> Result<Faults>;
 
     /// Describes damaged files in sentences for the operator.

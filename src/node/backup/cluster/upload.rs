@@ -58,7 +58,8 @@ pub(super) fn upload_files(
         }
         earlier = Some(last.contents);
     }
-    // The pins and the uploaded parts outlast a failed attempt, so the next one has less to do.
+    // The shards keep their files for the backup (its *pins*) even after a failed attempt. The
+    // uploaded objects stay as well, so the next attempt has less to do.
     let pins = Pins::new(unfinished.random);
     let mut attempts = 1;
     loop {
@@ -106,7 +107,8 @@ fn attempt(
     uploader: &mut Uploader<'_>,
     progress: &mut dyn FnMut(u64),
 ) -> Result<(Claim, Contents)> {
-    // The pins are renewed for as long as the backup keeps reading.
+    // As long as the backup keeps reading, it renews its *pins*: the requests that keep the shards
+    // from deleting their files.
     let mut on_read = |bytes| {
         pins.renew_if_due();
         progress(bytes);
@@ -119,8 +121,8 @@ fn attempt(
     }
     let mut backup = Backup { target, earlier: None, copies: BTreeMap::new(), pace };
     backup.begin_uploads(&found, earlier, uploader)?;
-    // With the files pinned, producers can't outrun the backup. So there is no default time limit,
-    // and only a limit from the operator applies.
+    // The shards keep their files until the backup has read them, so producers can't outrun it. So
+    // there is no default time limit, and only a limit from the operator applies.
     if let Some(limit) = order.limits.catch_up {
         backup.pace.begin_catching_up(Some(limit));
     }
@@ -128,7 +130,8 @@ fn attempt(
         match backup.upload_pinned(&found.again()?, pins, uploader) {
             Ok(uploaded) => uploaded,
             Err(error) => {
-                // If the time limit has caused the failure, the operator must be told that instead.
+                // If the upload has failed because the backup's time limit ran out, the operator is
+                // told of the limit, and not of the error that followed from it.
                 backup.pace.check_time()?;
                 return Err(error);
             }
@@ -190,7 +193,9 @@ impl Backup<'_> {
             }
             self.copies.insert(group, GroupCopy::new(from, led, &self.target, None)?);
         }
-        // The backup only lists the files of the pinned moment. They reuse the parts uploaded here.
+        // Dense files that were uploaded ahead of time aren't listed in the backup. It lists the
+        // files that the shards have when it tells them to keep their files, and those reuse the
+        // uploaded objects.
         uploader.files.clear();
         Ok(())
     }

@@ -1,4 +1,5 @@
-//! Sizes the disk's window by the latency of journal writes.
+//! Sizes the disk's window by the latency of journal writes. The *window* is the number of bytes
+//! that all other work may have in flight on the disk.
 //!
 //! Burst credits end and volumes are resized, so a disk's limits are never known for long. The
 //! controller therefore works like congestion control by delay (Swift, Kumar et al., 2020):
@@ -18,47 +19,57 @@ use std::time::Duration;
 use super::share::PIECE_BYTES;
 use super::{DiskBudget, DiskUser, Limit, OPERATION_BYTES, Traffic, WINDOW_MAX};
 
-/// The target latency exceeds the baseline latency by this fraction of it, up to `SLACK_SECONDS`.
+/// Journal writes may take longer than on an otherwise idle disk by this fraction, up to
+/// `SLACK_SECONDS`, before other disk work is slowed.
 const TOLERANCE: f64 = 0.25;
-/// The target latency of journal writes always exceeds their baseline by this many seconds more.
+/// Journal writes may take this many seconds longer than on an otherwise idle disk, on top of a
+/// fraction of their latency, before other disk work is slowed.
 const SLACK_SECONDS: f64 = 0.001;
 /// A disk is saturated if it is always busy, and an operation takes at least this many seconds.
 const SATURATED_SECONDS: f64 = 0.01;
 /// The fraction of a configured disk limit that may be used.
 const MARGIN: f64 = 0.9;
 
-/// The window, in bytes, with which other work begins while journals are written.
+/// How many bytes other disk work may have in flight at first, while journals are written.
 const WINDOW_FIRST: f64 = PIECE_BYTES as f64;
-/// The smallest window, in bytes.
+/// The lowest limit on the bytes that disk work other than journal writes may have in flight.
 const WINDOW_MIN: f64 = WINDOW_FIRST / 8.0;
-/// The smallest window, in bytes, while no journal is written.
+/// The lowest limit on the bytes that other disk work may have in flight while no journal is
+/// written.
 const WINDOW_QUIET: f64 = (1 << 20) as f64;
-/// The window always lets other work transfer this many bytes a second, so that it doesn't starve.
+/// Disk work other than journal writes may always transfer this many bytes a second, so that it
+/// doesn't starve.
 const FLOOR_BYTES_PER_SECOND: f64 = (2 << 20) as f64;
-/// The window always lets other work transfer this fraction of the bytes that the journals write.
+/// Other disk work may always transfer this fraction of the bytes that the journals write.
 const FLOOR_PART: f64 = 1.0 / 8.0;
 /// Urgent jobs may always transfer this fraction of the bytes that the journals write.
 const URGENT_PART: f64 = 1.0 / 2.0;
-/// On a spinning disk, even a small read delays a write by milliseconds. So the window always
-/// allows this many bytes a second at the lowest latency that the disk has shown.
+/// On a spinning disk, even a small read delays a write by milliseconds. So other disk work may
+/// always transfer this many bytes a second at the lowest latency that the disk has shown.
 const SEEKING_BYTES_PER_SECOND: f64 = (16 << 20) as f64;
 
-/// The strongest backoff multiplies the window by this factor.
+/// When journal writes are far too slow, the limit on other work's bytes in flight is multiplied by
+/// this factor.
 const BACKOFF_STRONGEST: f64 = 0.25;
-/// The mildest backoff after slow journal writes multiplies the window by this factor.
+/// When journal writes are slightly too slow, the limit on other work's bytes in flight is
+/// multiplied by this factor.
 const BACKOFF_MILDEST: f64 = 0.7;
-/// The first backoff of a series multiplies a high baseline latency by this factor.
+/// When other disk work begins to be slowed, a high estimate of the journal's undisturbed write
+/// latency is multiplied by this factor.
 const BASELINE_DECAY: f64 = 0.9;
-/// With each sample, the window grows by this fraction times the samples since the last backoff.
+/// Each tenth of a second, the limit on other work's bytes in flight may grow by this fraction,
+/// times the tenths of a second since the limit was last lowered.
 const GROWTH: f64 = 0.01;
-/// The window's growth stops accelerating this many samples after a backoff.
+/// The limit on other work's bytes in flight grows ever faster after it was lowered, but only for
+/// this many tenths of a second.
 const SAMPLES_OF_GROWTH: u32 = 50;
-/// For this many samples after a backoff, waiting work shows that the disk is at its limit.
+/// For this many tenths of a second after other disk work was slowed, waiting work shows that the
+/// disk is at its limit.
 const SAMPLES_LIMITED: u32 = 20;
-/// The journals are quiet after this many samples without a write.
+/// The journals count as quiet after this many tenths of a second without a write.
 const SAMPLES_QUIET: u32 = 3;
 
-/// The disk traffic of one sample, as rates per second.
+/// The disk traffic in a tenth of a second, as rates per second.
 #[derive(Clone, Copy, Debug, Default)]
 struct Rates {
     bytes: f64,
@@ -91,25 +102,26 @@ struct Sample {
     journals: Rates,
     /// The traffic of all disk users except the journals.
     others: Rates,
-    /// Whether other work has wanted more than its share of the window.
+    /// Whether work other than journal writes has wanted more bytes in flight than it was allowed.
     was_short: bool,
     /// Whether `--disk-throughput` or `--disk-iops` is nearly used up.
     is_near_limit: bool,
     nearest_limit: Limit,
 }
 
-/// The controller of the disk's window. Only one thread of a node runs it.
+/// The controller of the disk's window: the bytes that work other than journal writes may have in
+/// flight. Only one thread of a node runs it.
 #[derive(Debug)]
 pub(crate) struct Control {
     budget: Arc<DiskBudget>,
-    /// The traffic of each disk user at the end of the previous sample.
+    /// The traffic of each disk user at the end of the previous tenth of a second.
     before: [Traffic; DiskUser::ALL.len()],
     window: f64,
     /// The seconds that a journal write takes with little or no other work on the disk.
     baseline: f64,
-    /// The lowest mean latency of journal writes in any sample, in seconds.
+    /// The lowest mean latency of journal writes in any tenth of a second, in seconds.
     min_latency: f64,
-    /// The mean latency of journal writes in the previous sample, in seconds.
+    /// The mean latency of journal writes in the previous tenth of a second, in seconds.
     previous_latency: f64,
     is_at_floor: bool,
     samples_since_backoff: u32,
@@ -119,7 +131,8 @@ pub(crate) struct Control {
 }
 
 impl Control {
-    /// Makes a controller that assumes quiet journals, and so begins with the largest window.
+    /// Makes a controller that assumes quiet journals, and so begins by allowing other disk work
+    /// the most bytes in flight.
     pub fn new(budget: Arc<DiskBudget>) -> Control {
         Control {
             budget,
@@ -135,8 +148,8 @@ impl Control {
         }
     }
 
-    /// Samples the disk's traffic since the previous call, and resizes the window. Calls should be
-    /// a tenth of a second apart.
+    /// Samples the disk's traffic since the previous call, and adjusts how many bytes work other
+    /// than journal writes may have in flight. Calls should be a tenth of a second apart.
     pub fn sample(&mut self, elapsed: Duration) {
         let sample = self.take_sample(elapsed);
         self.samples_since_backoff = SAMPLES_OF_GROWTH.min(self.samples_since_backoff + 1);
@@ -168,8 +181,8 @@ impl Control {
         Sample { journals, others, was_short, is_near_limit, nearest_limit }
     }
 
-    /// While no journal is written, the window keeps the disk busy. It still keeps the disk's queue
-    /// short, so that the next journal write doesn't wait long.
+    /// While no journal is written, allows other work enough bytes in flight to keep the disk busy.
+    /// The disk's queue still stays short, so that the next journal write doesn't wait long.
     fn resize_while_quiet(&mut self, others: Rates) {
         let is_queue_long = others.latency() > 2.0 * SATURATED_SECONDS;
         let factor = if is_queue_long { BACKOFF_MILDEST } else { 1.0 / BACKOFF_MILDEST };
@@ -177,12 +190,13 @@ impl Control {
         self.is_at_floor = false;
     }
 
-    /// Shrinks the window if journal writes miss their target latency, and otherwise lets it grow.
+    /// Lowers the limit on other work's bytes in flight if journal writes miss their target
+    /// latency, and otherwise lets it grow.
     fn resize_by_latency(&mut self, sample: &Sample) {
         let mean = sample.journals.latency();
         self.min_latency = self.min_latency.min(mean);
-        // A queue at the disk slows several samples in a row, but a wait for a CPU mostly slows
-        // only one. So the lower of two samples is used.
+        // A queue at the disk slows journal writes in several measurements in a row, but a wait for
+        // a CPU mostly in only one. So the lower of the last two latencies is used.
         let latency = mean.min(self.previous_latency).max(mean / 4.0);
         self.previous_latency = mean;
 
@@ -199,10 +213,12 @@ impl Control {
         } else if sample.was_short {
             self.window *= 1.0 + GROWTH * f64::from(self.samples_since_backoff);
         } else {
-            // A window that no work fills is untested, so it drifts back to its first size.
+            // A limit on bytes in flight that no work reaches is untested, so it drifts back to its
+            // first value.
             self.window += (WINDOW_FIRST - self.window) / 8.0;
         }
-        // The window's floor grows with the latency. A single stall of the disk must not raise it.
+        // The bytes in flight that other work is always allowed grow with the latency of journal
+        // writes. That latency is capped, so that a single stall of the disk doesn't raise them.
         self.apply_floor(sample.journals, latency.min(target));
     }
 
@@ -211,15 +227,15 @@ impl Control {
         let is_first_of_series = self.samples_since_backoff > 1;
         self.samples_since_backoff = 0;
         if is_first_of_series && self.baseline > 2.0 * SLACK_SECONDS {
-            // Other work may hide that journal writes have become faster, so the baseline is
-            // lowered. If that is wrong, the window reaches its floor, where the baseline is
-            // measured again.
+            // Other work may hide that the disk has become faster, so the estimate of the journal's
+            // undisturbed latency (`baseline`) is lowered. If that is wrong, other work is slowed
+            // to its minimum, and the latency is then measured again.
             self.baseline *= BASELINE_DECAY;
         }
     }
 
-    /// Keeps the window large enough that other work doesn't starve. Also sets the least share of
-    /// urgent jobs.
+    /// Allows work other than journal writes enough bytes in flight that it doesn't starve. Also
+    /// sets how many of them urgent jobs always get.
     fn apply_floor(&mut self, journals: Rates, latency: f64) {
         let load = journals.bytes.max(journals.operations * OPERATION_BYTES as f64);
         let least = WINDOW_MIN.max(SEEKING_BYTES_PER_SECOND * self.min_latency);
@@ -230,7 +246,8 @@ impl Control {
         self.budget.urgent_window.store(urgent as usize, Relaxed);
     }
 
-    /// Adds a sample's time to `hutong_disk_limited_seconds_total`, if the disk was at a limit.
+    /// Adds the time since the previous measurement to `hutong_disk_limited_seconds_total`, if the
+    /// disk was at a limit.
     fn count_limited_time(&mut self, sample: &Sample, elapsed: Duration) {
         let is_held_up = sample.was_short && self.samples_since_backoff < SAMPLES_LIMITED;
         let is_saturated = sample.journals.is_saturated() || sample.others.is_saturated();

@@ -29,12 +29,13 @@ pub use share::DiskShare;
 
 use crate::config::DiskLimits;
 
-/// A read or a write takes at least this many bytes of the window. At this size, a plain cloud
+/// A read or a write counts as at least this many bytes in flight. At this size, a plain cloud
 /// volume with 125 MB and 3,000 operations a second reaches both of its limits.
 const OPERATION_BYTES: usize = 40 << 10;
 /// A cloud volume counts a read or a write of more bytes than this as several operations.
 const OPERATION_BYTES_MAX: usize = 256 << 10;
-/// The largest window, in bytes. No disk gets faster with more bytes in flight.
+/// The most bytes that work other than journal writes may ever have in flight. No disk gets faster
+/// with more.
 const WINDOW_MAX: usize = 32 << 20;
 
 /// The two limits of a cloud volume: bytes a second, and operations a second.
@@ -44,15 +45,17 @@ enum Limit {
     Operations,
 }
 
-/// The traffic counters of a node's disk, and the window for work other than journal writes.
+/// The traffic counters of a node's disk, and the limit on the bytes that work other than journal
+/// writes may have in flight.
 #[derive(Debug, Default)]
 pub struct DiskBudget {
     limits: DiskLimits,
     accounts: [Account; DiskUser::ALL.len()],
     window: AtomicUsize,
-    /// The bytes that urgent jobs may have in flight, however small the window is.
+    /// The bytes that urgent jobs may have in flight, however much other disk work is slowed.
     urgent_window: AtomicUsize,
-    /// Whether any work has wanted more than its share since the window was last resized.
+    /// Whether any disk work has wanted more bytes in flight than it was allowed, since that limit
+    /// was last adjusted.
     was_short: AtomicBool,
     /// How many microseconds the disk has spent at each [`Limit`].
     limited_micros: [AtomicU64; 2],
@@ -82,7 +85,8 @@ pub struct Traffic {
 }
 
 impl DiskBudget {
-    /// Makes the budget of a disk without traffic so far. It begins with the largest window.
+    /// Makes the budget of a disk without traffic so far. It begins by allowing the most bytes in
+    /// flight.
     pub fn new(limits: DiskLimits) -> Arc<DiskBudget> {
         Arc::new(DiskBudget { limits, window: WINDOW_MAX.into(), ..DiskBudget::default() })
     }

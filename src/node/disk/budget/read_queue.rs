@@ -1,4 +1,5 @@
-//! Holds a shard's reads back until they fit into the disk's window. The oldest read goes first.
+//! Holds a shard's reads back until they fit into the disk's *window*, the bytes that work other
+//! than journal writes may have in flight. The oldest read goes first.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -26,7 +27,8 @@ pub(crate) struct ReadQueue {
 #[derive(Default)]
 struct State {
     share: Option<DiskShare>,
-    /// The bytes of the window that reads hold: those under way, and those whose rest isn't over.
+    /// The bytes that count as in flight: those of reads under way, and of finished reads whose
+    /// pause afterwards isn't over.
     in_flight: usize,
     waiting: BTreeMap<u64, Waker>,
     reads: u64,
@@ -47,7 +49,7 @@ impl ReadQueue {
     }
 
     /// Reads `bytes` bytes, or fewer at the end of the file. The future must not be dropped before
-    /// it is done, or its part of the window is never released.
+    /// it is done, or its bytes count as in flight for ever.
     pub async fn read(
         self: &Rc<Self>,
         file: &Rc<DirectFile>,
@@ -73,7 +75,8 @@ impl ReadQueue {
         }
     }
 
-    /// Waits until a read with `left` bytes to go may do its next piece. Returns that piece's size.
+    /// Waits until the disk's budget lets a read with `left` bytes to go continue. Returns how many
+    /// bytes it may read next.
     async fn admit(&self, number: u64, left: usize) -> usize {
         poll_fn(|context| {
             let state = &mut *self.state.borrow_mut();
@@ -92,8 +95,8 @@ impl ReadQueue {
         .await
     }
 
-    /// Counts a piece that was read, and releases its part of the window after the rest that is
-    /// due. The reader gets the bytes at once.
+    /// Counts `piece` bytes that were read. The reader gets them at once, but they count as in
+    /// flight until the pause that the disk's budget demands is over.
     fn pay(self: &Rc<Self>, piece: usize, began: Instant) {
         let rest =
             self.state.borrow_mut().share.as_mut().map(|share| share.pay(piece, began.elapsed()));

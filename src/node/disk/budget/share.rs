@@ -1,4 +1,5 @@
-//! Divides the disk's window among the threads that read and write.
+//! Divides the disk's window among the threads that read and write. The *window* is the number of
+//! bytes that work other than journal writes may have in flight.
 //!
 //! The disk's users that have work divide the window by weight, and the threads of one user get
 //! equal shares. A thread does its I/O in pieces that fit its share. If the share is smaller than
@@ -22,7 +23,8 @@ pub(super) const REST_MAX: Duration = Duration::from_millis(100);
 /// weight 1.
 const AWAITED: usize = 4;
 
-/// A user's weight when the disk's window is divided. `None` for users that are never held back.
+/// The weight of one kind of disk work when the allowed bytes in flight are divided. `None` for
+/// work that is never held back.
 fn weight(user: DiskUser) -> Option<usize> {
     match user {
         DiskUser::Journals | DiskUser::Repairs => None,
@@ -33,12 +35,13 @@ fn weight(user: DiskUser) -> Option<usize> {
     }
 }
 
-/// How much of the window a read or a write of this size takes.
+/// How many bytes in flight a read or a write of this size counts as.
 pub(super) fn cost(bytes: usize) -> usize {
     bytes.max(OPERATION_BYTES)
 }
 
-/// One thread's share of the disk's window. The other threads get less until it is dropped.
+/// One thread's share of the bytes that may be in flight on the disk. The other threads get less
+/// until it is dropped.
 #[derive(Debug)]
 pub struct DiskShare {
     budget: Arc<DiskBudget>,
@@ -48,7 +51,7 @@ pub struct DiskShare {
 }
 
 impl DiskShare {
-    /// Takes a share of the disk's window for work that begins now.
+    /// Takes a share of the bytes that may be in flight on the disk, for work that begins now.
     pub fn new(budget: &Arc<DiskBudget>, user: DiskUser) -> DiskShare {
         budget.accounts[user as usize].shares.fetch_add(1, Relaxed);
         DiskShare { budget: budget.clone(), user, took: Duration::MAX }
@@ -60,8 +63,8 @@ impl DiskShare {
         let threads = |user: DiskUser| self.budget.accounts[user as usize].shares.load(Relaxed);
         let busy = DiskUser::ALL.iter().filter(|(user, _)| threads(*user) > 0);
         let all_weights: usize = busy.filter_map(|(user, _)| weight(*user)).sum();
-        // The divisor has a minimum, so that background work doesn't take the whole window in each
-        // pause between a consumer's fetches.
+        // The sum of the weights of all disk work has a minimum. Otherwise background work would
+        // take all allowed bytes in flight in each pause between a consumer's fetches.
         let mut share = self.budget.window.load(Relaxed) * own_weight / all_weights.max(AWAITED);
         if self.user == DiskUser::Urgent {
             share = share.max(self.budget.urgent_window.load(Relaxed));
@@ -69,7 +72,8 @@ impl DiskShare {
         (share / threads(self.user)).max(1)
     }
 
-    /// Whether this many bytes may be in flight. If not, the window is asked to grow.
+    /// Whether this thread may have this many bytes in flight on the disk. If not, the disk's
+    /// controller is asked to allow more.
     pub(crate) fn allows(&self, bytes: usize) -> bool {
         let fits = bytes <= self.bytes();
         if !fits {
@@ -98,7 +102,8 @@ impl DiskShare {
     pub(crate) fn pay(&mut self, bytes: usize, took: Duration) -> Duration {
         self.count(bytes);
         self.budget.note_done(self.user, took);
-        // A single slow read or write has mostly waited for a CPU, so the faster of two is used.
+        // A single slow read or write has mostly waited for a CPU, so the pause is computed from
+        // the faster of the last two.
         let took = took.min(std::mem::replace(&mut self.took, took));
         let share = self.bytes();
         took.mul_f64(cost(bytes).saturating_sub(share) as f64 / share as f64).min(REST_MAX)

@@ -21,7 +21,8 @@ use super::{DiskBudget, DiskUser, Traffic};
 
 /// How long journal writes are measured before the speed of background work is adjusted.
 const PERIOD: Duration = Duration::from_millis(100);
-/// Background work pauses for one period out of this many, to measure the baseline latency.
+/// Background work pauses for one period of measurement out of this many. That shows the latency of
+/// journal writes without it.
 const PERIODS_PER_PROBE: u32 = 8;
 /// When no journal was written for this long, background work runs at full speed.
 const QUIET_AFTER: Duration = Duration::from_millis(250);
@@ -71,7 +72,8 @@ impl SpareTime {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Allowance {
     speed: u32,
-    /// How long the current probe still lasts, during which background work must pause.
+    /// How long background work must still pause, so that journal writes can be measured without
+    /// it.
     pause: Duration,
 }
 
@@ -82,9 +84,10 @@ struct SpeedControl {
     baseline: Option<f64>,
     /// When the current period of measurement began.
     began: Instant,
-    /// The journals' traffic when the current period began.
+    /// The journals' traffic when the current period of measuring their latency began.
     before: Traffic,
-    /// The number of the current period since the last probe. The probe itself has the number 0.
+    /// How many periods of measurement have begun since background work last paused for one. It is
+    /// 0 during that pause.
     period: u32,
     /// The bytes that the journals had written at the previous check.
     last_bytes: u64,
@@ -114,8 +117,8 @@ impl SpeedControl {
         if elapsed >= PERIOD {
             self.period = match elapsed < PERIODS_PER_PROBE * PERIOD {
                 true => self.end_period(elapsed, traffic),
-                // No background work has run for a while, so the baseline may be stale. Probe
-                // first.
+                // No background work has run for a while, so the known latency of journal writes
+                // without it may be stale. The work first pauses for a new measurement.
                 false => 0,
             };
             self.began = now;
@@ -128,8 +131,8 @@ impl SpeedControl {
         Some(Allowance { speed: self.speed, pause })
     }
 
-    /// Updates the baseline latency after a probe, and the speed after any other period. Returns
-    /// the number of the next period.
+    /// Ends a period of measuring journal writes. If background work has paused in it, updates
+    /// their undisturbed latency, and otherwise the work's speed. Returns the next period's number.
     fn end_period(&mut self, elapsed: Duration, traffic: Traffic) -> u32 {
         let writes = traffic.done - self.before.done;
         let micros = (traffic.micros - self.before.micros) as f64;
@@ -204,8 +207,8 @@ impl Pace {
         }
     }
 
-    /// Sleeps after a read or a write: first for `rest`, which the disk's window demands, and then
-    /// for as long as the speed of background work demands.
+    /// Sleeps after a read or a write: first for `rest`, which keeps the thread to its share of the
+    /// disk, and then for as long as the speed of background work demands.
     pub(crate) fn after_piece(&mut self, rest: Duration) {
         if !rest.is_zero() && !self.is_awaited.load(Ordering::Relaxed) {
             let began = Instant::now();
@@ -216,8 +219,8 @@ impl Pace {
         self.give_way();
     }
 
-    /// Rests for `owed`, unless earlier sleeps were that much too long. `sleep` returns how long it
-    /// has really taken.
+    /// Pauses background work for the time `owed`, unless earlier sleeps were that much too long.
+    /// `sleep` returns how long it has really taken.
     fn rest(&mut self, owed: Duration, sleep: impl FnOnce(Duration) -> Duration) {
         if self.overslept >= owed {
             self.overslept -= owed;
@@ -242,7 +245,7 @@ mod tests {
     use super::*;
 
     /// The lowest and the highest speed in the last 40 of 80 periods. `micros` gives the latency of
-    /// a journal write at a speed of background work, or with `None` during a probe.
+    /// a journal write at a speed of background work, or with `None` while that work pauses.
     fn speeds(micros: impl Fn(Option<u32>) -> u64) -> (u32, u32) {
         let (mut now, mut traffic) = (Instant::now(), Traffic { bytes: 1, ..Traffic::default() });
         let (mut control, mut speeds) = (SpeedControl::new(now), Vec::new());

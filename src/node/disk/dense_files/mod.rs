@@ -36,8 +36,8 @@ use write_behind::{BEHIND_BYTES, WriteBehind};
 const READ_TIMES: usize = 4;
 /// A disk frees the blocks of a removed file about this many times as fast as it writes.
 const FREE_TIMES: usize = 8;
-/// Each step of a job first frees this many pieces of removed files. That is more space than the
-/// step fills.
+/// Each step of a job on dense files first frees a bounded part of a removed file, this many times.
+/// That frees more space than the step fills.
 const FREED_PIECES: usize = 4;
 /// Removed files are freed at once, unless the disk has room for this many segments on top of
 /// `--journal-bytes`.
@@ -51,8 +51,8 @@ pub struct DenseFiles {
     begun: FxHashMap<(RaftGroupId, DenseId), Begun>,
     /// Direct reads and writes need aligned memory.
     piece: AlignedMemory,
-    /// The current step's share of the disk's budget. Between steps, a placeholder from a private
-    /// budget stands here.
+    /// The share of the disk's budget that the job's current step has. Between steps, the field
+    /// holds a placeholder that takes nothing from the real budget.
     share: DiskShare,
     /// The pace of the current step, if it is background work that must yield to journal writes.
     pace: Option<Pace>,
@@ -248,7 +248,8 @@ impl DenseFiles {
         let segment = open_direct(path, false, 0)?;
         let length = self.ring.segment_bytes;
         let found = segment.metadata()?;
-        // After a crash the segment may be another dense file already, whose end must not change.
+        // After a crash, a segment that is to be kept as a dense file may be one already. The list
+        // of blocks at its end must then not be overwritten.
         if found.len() != length || found.nlink() != 1 {
             return Err(io::Error::other("it was kept before, or has a second name"));
         }

@@ -394,8 +394,9 @@ impl Connection {
             })
             .await?;
             if self.handed_at.get().is_none() {
-                // The last turn has queued this response. Had an earlier turn queued it, the writer
-                // would have run before.
+                // The response counts as handed to its connection at the end of the shard's last
+                // turn. Had an earlier turn queued it, the task that writes to the socket would
+                // have run before.
                 self.handed_at.set(Some(io.turn_end()));
             }
             let sent = poll_fn(|context| self.poll_write(context, io)).await?;
