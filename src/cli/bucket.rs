@@ -25,7 +25,8 @@ use hutong_protocol::model::text::printable;
 /// How many topics the message about a refused adoption names at most.
 const TOPICS_NAMED_MAX: usize = 5;
 
-// The options that say how a bucket is reached. As a doc comment, this would show in `--help`.
+// The options that say how a bucket is reached. This is no doc comment, because clap would show it
+// in `--help`.
 #[derive(Debug, Args)]
 pub(super) struct StoreArgs {
     /// The server of the bucket [default: that of its cloud]
@@ -362,8 +363,9 @@ fn check_copy(bucket: &Bucket, args: &AdoptArgs) -> anyhow::Result<()> {
 
 fn adopt(bucket: &Bucket, args: &AdoptArgs) -> anyhow::Result<()> {
     let AdoptArgs { gone, by, .. } = *args;
-    // An owner adopts itself to begin using a new bucket, or to resume deleting after a copy of its
-    // cluster has used the same owner.
+    // The adopted owner may be the running cluster's own. A cluster adopts its own owner to begin
+    // using a new bucket, or to resume deleting after a copy of the cluster has used the same
+    // owner.
     if gone == by {
         check_copy(bucket, args)?;
     } else {

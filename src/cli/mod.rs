@@ -169,8 +169,8 @@ pub fn main() -> ExitCode {
     let code = match run(cli.command) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            // A closed standard output, as after `| head`, needs no message, and `FoundBad` was
-            // already reported.
+            // Two errors get no message: a closed standard output, as after `| head`, and
+            // `FoundBad`, whose findings the command has already printed.
             let told = error.is::<StdoutClosed>() || error.is::<FoundBad>();
             if !told {
                 complain(&format!("{error:#}"));

@@ -22,7 +22,8 @@ impl FromStr for Moment {
         }
         let digits = text.strip_prefix('@').unwrap_or(text);
         if let Some(count) = number(digits) {
-            // Digits that spell a date are ambiguous even after an `@`, because `--before` needs
+            // Digits that spell a date may also be a count since 1970, so they are refused without
+            // a unit. A leading `@` doesn't settle that, because `hutong topic trim --before` needs
             // the `@` for any time in digits.
             if let Some(date) = as_date(digits) {
                 let unit = if looks_like_seconds(count) { "s" } else { "ms" };
@@ -66,7 +67,8 @@ fn with_unit(text: &str) -> Option<i64> {
 fn as_date(digits: &str) -> Option<String> {
     let (century, time) = match (digits.get(..2)?, digits.len()) {
         ("20", 8 | 10 | 12 | 14 | 17) => ("", digits.len() - 8),
-        // The year may have two digits. Seconds since 1970 don't begin with 21 or more before 2036.
+        // Digits that begin with 21 or more may be a date with a two-digit year. They can't be
+        // today's seconds since 1970, which don't begin that way before 2036.
         (year, 10 | 12) if year > "20" => ("20", digits.len() - 6),
         _ => return None,
     };

@@ -59,8 +59,8 @@ struct Explanation<'a> {
 pub fn run(cluster: &mut Cluster, args: &ExplainArgs) -> Result<()> {
     let resources = args.resources.all();
     let acls = acls_on(cluster, &resources)?;
-    // Reading the settings needs another right than reading ACLs does. Without that right, they are
-    // treated as unknown.
+    // A login that may read ACLs may lack the right to read the cluster's access settings, such as
+    // its super users. The settings are then treated as unknown.
     let settings = AccessSettings::read(cluster).unwrap_or_default();
     let principal = &args.principal;
     let host = &args.from.map_or(String::new(), |address| address.to_string());

@@ -63,7 +63,7 @@ pub fn read(
 }
 
 /// Prints a line such as `2 ACLs added`, where `happened` is the verb, and a table of the ACLs. It
-/// prints nothing if there are none.
+/// prints nothing if the list of ACLs is empty.
 pub fn report<'a>(acls: impl IntoIterator<Item = &'a Acl>, happened: &str) -> Result<()> {
     let acls: Vec<&Acl> = acls.into_iter().collect();
     match acls.len() {

@@ -100,7 +100,8 @@ fn remove(cluster: &mut Cluster, acls: &[&Acl]) -> Result<()> {
     })
 }
 
-/// Removes exactly these ACLs, even while ACLs are off. Returns the outcome for each.
+/// Removes exactly the given ACLs, even while the cluster doesn't enforce ACLs. Returns the outcome
+/// for each ACL.
 pub fn remove_acls(cluster: &mut Cluster, acls: &[&Acl]) -> Result<Vec<Result<()>>> {
     let request = DeleteAclsRequest::default()
         .with_unknown_tagged_field(EVEN_IF_OFF_TAG, Default::default())

@@ -56,8 +56,9 @@ impl Resources {
 
 /// Reads a principal. Without a type such as `User:` or `Group:`, it is a user's name.
 pub fn principal(text: &str) -> Result<String, &'static str> {
-    // A user's name from an OAuth token may have colons too, as in `system:serviceaccount:shop`. So
-    // only a capitalized word before a colon is a type.
+    // A principal may begin with a type, as in `User:alice`. But a user's name from an OAuth token
+    // may have colons too, as in `system:serviceaccount:shop`. So only a capitalized word before a
+    // colon is taken as a type.
     let is_type =
         |word: &str| word.starts_with(char::is_uppercase) && word.chars().all(char::is_alphabetic);
     let name = bare(text);

@@ -109,7 +109,8 @@ pub fn run(args: &ApplyArgs) -> Result<()> {
         }
         made += step.titles.len();
         for title in &step.titles {
-            // A closed standard output, as after `| head`, must not leave the changes half made.
+            // An error in printing is ignored: a closed standard output, as after `| head`, must
+            // not stop `apply` with its changes half made.
             let _ = print(&format!("{}\n", printable(title)));
         }
     }

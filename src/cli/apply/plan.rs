@@ -152,7 +152,8 @@ impl<'a> Plan<'a> {
             !controls_access(key) && !is_unchanged
         });
         if self.purpose == Purpose::ReadBack {
-            // A cluster may accept a setting that has no effect without storing it.
+            // A cluster may accept a setting that has no effect, and not store it. Such a setting
+            // of the file therefore doesn't count as a change that is still missing.
             let is_unstored =
                 |key: &&String| changed.0.contains_key(*key) && !old.0.contains_key(*key);
             let unstored = named.0.keys().filter(is_unstored);
@@ -228,7 +229,8 @@ impl<'a> Plan<'a> {
         old: &Topic,
         new: &Topic,
     ) -> Result<()> {
-        // A topic gets more replicas by itself when the cluster grows.
+        // A topic may have a higher replication factor than the file says, since it gets more
+        // replicas by itself when the cluster grows.
         if let (Some(has), Some(wanted)) = (old.replication_factor, new.replication_factor) {
             let is_as_created = has == wanted
                 || current::replicas_for(cluster, name, wanted) == Some(has.get().into());
@@ -264,7 +266,8 @@ impl<'a> Plan<'a> {
             return Ok(());
         }
         ensure!(!self.file.topics.is_empty(), "the file has no topic, so all would be deleted");
-        // Topics whose names begin with `_`, such as `_schemas`, belong to brokers and tools.
+        // `apply` never deletes topics whose names begin with `_`, such as `_schemas`: they belong
+        // to brokers and tools.
         let is_unwanted =
             |name: &str| !self.file.topics.contains_key(name) && !name.starts_with('_');
         for name in current::topics(cluster, is_unwanted)?.into_keys() {
@@ -333,7 +336,8 @@ impl<'a> Plan<'a> {
         if self.file.quotas.is_empty() && !self.deletes(Kind::Quotas) {
             return Ok(());
         }
-        // The file's quotas are taken out of `old`, so only those that the file lacks remain.
+        // Each quota that the file names is removed from this copy of the cluster's quotas, so only
+        // those that the file lacks remain.
         let mut old = access::quotas(cluster)?;
         let mut changes = Vec::new();
         for quota in &self.file.quotas {
@@ -375,6 +379,7 @@ pub(super) fn is_same(left: &str, right: &str) -> bool {
         _ => item.to_lowercase().parse::<bool>().map_or(item.to_owned(), |flag| flag.to_string()),
     };
     let items = |text: &str| BTreeSet::from_iter(text.split(',').map(str::trim).map(plain));
-    // A value with `=` is a filter or a certificate's name, and must match exactly.
+    // A setting's value that contains `=` is a filter or a certificate's name. It must match
+    // exactly, and isn't compared as a list.
     if left.contains('=') { left == right } else { items(left) == items(right) }
 }

@@ -36,7 +36,8 @@ impl<'a> Plan<'a> {
         let file = self.file;
         let is_true_before =
             |name: &str| old.0.get(name).is_some_and(|value| is_same(value, "true"));
-        // A value in the file that is no boolean is taken as a change, which the cluster refuses.
+        // If the file gives a boolean setting a value that is no boolean, that is planned as a
+        // change, so that the cluster refuses it.
         let is_true_after = |name: &str| {
             let was = is_true_before(name);
             let changes =
@@ -67,7 +68,8 @@ impl<'a> Plan<'a> {
             Change::DeleteUser(name) => Some(name) == own.as_ref(),
             _ => false,
         };
-        // The sort is stable, so it only moves that one deletion to the end.
+        // The sort is stable, so it only moves the deletion of the user who runs the command to the
+        // end.
         changes.sort_by_key(deletes_own_user);
         let count = before.acls.union(&after.acls).count();
         for change in changes {

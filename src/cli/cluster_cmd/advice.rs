@@ -21,8 +21,8 @@ use hutong_protocol::model::text::printable;
 /// The status warns above this number of brokers. librdkafka takes a thread and two file
 /// descriptors for each broker, so about 500 brokers use up the usual limit of 1,024 open files.
 const BROKERS_MANY: usize = 400;
-/// Raft group 0 has a replica on every node. Up to this many nodes, that is no more than the other
-/// groups have.
+/// The usual number of replicas of a Raft group. Group 0 has a replica on every node, so it has
+/// more than that in a larger cluster.
 const REPLICAS_USUAL: usize = 3;
 
 /// How a topic is spread over Raft groups.

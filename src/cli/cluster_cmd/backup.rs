@@ -214,8 +214,9 @@ pub fn run_restore(args: &RestoreArgs) -> anyhow::Result<()> {
     let lack = missing
         .first()
         .map(|first| format!("the bucket lacks {}, first {first}", plural(missing.len(), "pack")));
-    // With `--if-new`, the command fails before it writes anything. Otherwise a script that repeats
-    // the command would find a data directory, and never learn of the missing packs.
+    // With `--if-new`, a restore whose bucket lacks packs fails before it writes anything.
+    // Otherwise a script that repeats the command would find a data directory, and never learn of
+    // the missing packs.
     let needs_all_packs = args.if_new && !args.without_missing_packs;
     if needs_all_packs && let Some(lack) = &lack {
         anyhow::bail!(

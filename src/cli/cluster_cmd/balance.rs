@@ -51,7 +51,8 @@ impl Cluster<'_> {
     fn begin_balance(&self, dry_run: bool) -> anyhow::Result<Option<Plan>> {
         let found = self.query_state()?;
         let up = found.nodes.iter().filter(|node| node.problem.is_none());
-        // The controller is asked if it is up, since any other node may have an outdated layout.
+        // The controller, which is the leader of Raft group 0, is asked for the layout if it is up.
+        // Any other node may have an outdated layout.
         let controller = found.leaders().find(|(group, _)| *group == 0).map(|(_, led)| led.node);
         let asked = up
             .filter(|node| node.state != NodeState::Leaving)

@@ -26,11 +26,13 @@ use hutong_protocol::model::units::seconds;
 
 /// The pause between two checks of the progress, and before a change is repeated.
 pub(super) const PAUSE: Duration = Duration::from_millis(500);
-/// How often a change is repeated if another change comes between, or an election is under way.
+/// How often a request to change the cluster's layout is repeated at most, if another change comes
+/// between or an election is under way.
 const REPEATS_MAX: usize = 10;
-/// The refusals after which a change of the cluster's layout is tried again. They mean that the
-/// change had no effect, and may pass: nodes change the layout themselves when they first meet, and
-/// a node can't tell an election from a lost majority before the election is over.
+/// The texts of the temporary refusals after which a change of the cluster's layout is tried again.
+/// Each means that the change had no effect. They occur in a healthy cluster: nodes change the
+/// layout themselves when they first meet, and a node can't tell an election from a lost majority
+/// before the election is over.
 pub(super) const PASSING: &[&str] = &[OVERTAKEN, NO_MAJORITY, SHARDS_UNKNOWN];
 
 /// How long to wait for the effects of a change.
@@ -167,8 +169,8 @@ impl Cluster<'_> {
             let mut own = replicas.filter(|replica| replica.node == node.0 as i32).peekable();
             let has_all =
                 own.peek().is_some() && own.all(|replica| replica.votes) && found.has_share(node);
-            // The leaders of the new node's groups make it a voter at slightly different times, so
-            // two checks in a row must find it with all its votes.
+            // The Raft groups of a new node make it a voter at slightly different times. So the
+            // node only counts as added when two checks in a row find it a voter in all of them.
             good_checks = if has_all { good_checks + 1 } else { 0 };
             good_checks == 2
         })?;
@@ -218,8 +220,9 @@ impl Cluster<'_> {
         let Some(mut client) = client.ok().filter(|client| client.hello().node == node) else {
             return Ok(());
         };
-        // This login may be unable to connect to the nodes' listener. So the address is also
-        // accepted if the cluster's layout already has it.
+        // This login may be unable to connect to the listener that nodes use among themselves. So
+        // the address given for the added node is also accepted if the cluster's layout already has
+        // it.
         let placed = client.layout()?.and_then(|mut layout| layout.nodes.remove(&node)?.address);
         if placed == Some((named.host.clone(), named.port)) {
             return Ok(());
@@ -329,7 +332,7 @@ impl Cluster<'_> {
             .map_err(|error| self.login.explain(at, error))
     }
 
-    /// Asks a node to change the cluster's layout, and tries again after a refusal that may pass.
+    /// Asks a node to change the cluster's layout, and tries again after a temporary refusal.
     fn change(&self, change: Change) -> anyhow::Result<()> {
         let question = Visit::Change(change);
         repeated(PAUSE, PASSING, || self.ask(&question))
@@ -423,8 +426,9 @@ mod tests {
         (outcome.map_err(|error| error.to_string()), asked)
     }
 
-    /// A refusal has no code, only a text. Released commands search for these words, and released
-    /// nodes send them, so the words must not change.
+    /// When a node refuses to change the layout, it sends only a text, and no error code. Released
+    /// commands search that text for certain words to decide on a retry, and released nodes send
+    /// them, so the words must not change.
     #[test]
     fn the_words_that_decide_a_retry_stay_as_they_were_released() {
         assert_eq!(BEING_REMOVED, "is being removed already");

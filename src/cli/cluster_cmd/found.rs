@@ -289,8 +289,9 @@ impl Found {
         for (group, led) in self.leaders() {
             for replica in &led.replicas {
                 match led.lag(replica) {
-                    // A silent replica is never reported as caught up, because operators stop the
-                    // next node as soon as no replica lags.
+                    // A replica that its leader hasn't heard from lately is never reported as
+                    // caught up. In a rolling restart, operators stop the next node as soon as no
+                    // replica lags.
                     Some(0) => unknown += usize::from(!replica.heard),
                     Some(lag) => known.push(LaggingReplica { lag, node: replica.node, group }),
                     None => unknown += 1,

@@ -41,8 +41,8 @@ impl Cluster<'_> {
             return match self.query_state() {
                 Ok(found) if found.layout.is_some() => layout_within(found, peers).map(drop),
                 Err(error) if is_refusal(&error) => Err(error),
-                // A cluster that doesn't answer is no reason to fail the check: the deployment that
-                // is being checked may be the one that repairs the cluster.
+                // `hutong cluster grow --check` only warns if the cluster doesn't answer: the
+                // deployment that is being checked may be the one that repairs the cluster.
                 found => {
                     let why = found.map_or_else(|error| format!("{error:#}"), |_| NO_LAYOUT.into());
                     complain(&format!("nothing was checked: {why}"));
@@ -65,8 +65,8 @@ impl Cluster<'_> {
                 self.add(&AddArgs { node, wait: args.wait })?;
             }
         }
-        // The wait covers all nodes, since an earlier run may have added a node that has never
-        // started.
+        // The command waits until all nodes have their Raft groups, and not only those that it has
+        // just added. An earlier run may have added a node that has never started.
         self.wait(&args.wait, "all nodes have their groups", |found| {
             let mut replicas = found.leaders().flat_map(|(_, led)| &led.replicas);
             let runs = |id: NodeId| {
@@ -82,8 +82,8 @@ impl Cluster<'_> {
 
 const NO_LAYOUT: &str = "no node tells this user the cluster's layout";
 
-/// Whether a node of the layout is this peer. Nodes are compared by address, or by id if the layout
-/// has no address, as for a node that has always been alone.
+/// Whether a node of the layout is the one that `peer` names. Nodes are compared by address, or by
+/// id if the layout has no address, as for a node that has always been alone.
 fn is_at(id: NodeId, address: Option<&(String, u16)>, peer: &Peer) -> bool {
     address.map_or(id == peer.node, |(host, port)| *host == peer.host && *port == peer.port)
 }

@@ -179,8 +179,9 @@ struct Search {
 }
 
 impl Search {
-    /// Asks shard 0 of each node first, and then the leaders that these shards name. The search
-    /// ends when each group's leader has answered, or after the last round.
+    /// Finds the leaders of all Raft groups. It asks shard 0 of each node first, and then the
+    /// leaders that these shards name. The search ends when each group's leader has answered, or
+    /// after a fixed number of attempts.
     fn run(&mut self, nodes: &BTreeMap<i32, Node>) -> anyhow::Result<()> {
         for round in 0..ROUNDS {
             if round > 0 {
@@ -278,8 +279,8 @@ impl Search {
         told.collect()
     }
 
-    /// Stores an answer about a group, unless a better one is known. A later epoch is better, and
-    /// within an epoch the leader's own answer is.
+    /// Stores a broker's answer about a Raft group, unless a better one is known. An answer with a
+    /// later leader epoch is better, and within an epoch the leader's own answer is.
     fn learn(&mut self, told: PartitionData) {
         let rank = |group: &PartitionData| (group.leader_epoch, group.error_code == 0);
         let known = self.known.get(&told.partition_index);

@@ -40,8 +40,9 @@ impl Cluster<'_> {
         if found.level.is_none()
             && let Some(node) = found.nodes.iter().find(|node| node.problem.is_none())
         {
-            // Connecting to the node brings out its reason for refusing this client, which helps
-            // more than the message that the level is unknown.
+            // A node that refuses this client doesn't report the feature level. Connecting to it
+            // again yields its reason as the error, which helps more than a message that the level
+            // is unknown.
             self.open(&node.address)?;
         }
         let level = found.level.context("no node tells the cluster's level")?;
@@ -54,8 +55,9 @@ impl Cluster<'_> {
         // unknown outcome can be repeated.
         let mut passing = vec![OVERTAKEN];
         let answering = found.nodes.iter().filter(|node| node.problem.is_none()).count();
-        // An election is only waited for if a majority of the nodes answers. Fewer nodes elect no
-        // leader, and each check may wait for the timeouts of the missing nodes.
+        // The upgrade only waits for group 0 to elect a leader if a majority of the nodes answers.
+        // Fewer nodes elect no leader, and each check may wait for the timeouts of the missing
+        // nodes.
         if 2 * answering > found.nodes.len() {
             passing.extend([NO_LEADER, "has no controller"]);
         }
@@ -92,7 +94,8 @@ impl Cluster<'_> {
             found.leaders().find(|(group, _)| *group == CATALOG_GROUP).context(NO_LEADER)?;
         let node = found.nodes.iter().find(|node| node.id == leader.node);
         let node = node.context("nobody knows where the leader of group 0 is")?;
-        // A leader that runs an earlier release wouldn't understand the request.
+        // A leader of group 0 that runs an earlier release wouldn't understand the request to raise
+        // the feature level, so it isn't asked.
         if node.program.as_ref().is_some_and(|program| program.level < to) {
             let why = found.next_level().unwrap_or_default();
             bail!("the cluster stays at level {level}: {why}");

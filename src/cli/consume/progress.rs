@@ -96,8 +96,8 @@ impl Progress {
         offsets
     }
 
-    /// Prints what was fetched from the topic with this id, unless the partition was released or
-    /// has moved on meanwhile.
+    /// Prints the records fetched from one partition. Nothing is printed if the consumer has
+    /// meanwhile given the partition up, or if the partition's offset or topic id has changed.
     pub fn print(&self, fetched: &Fetched, topic_id: Option<TopicId>) -> Result<()> {
         let mut printer = self.printer.lock().unwrap_or_else(PoisonError::into_inner);
         let must_stop =
@@ -140,8 +140,8 @@ impl Progress {
         Ok(())
     }
 
-    /// Moves a partition's offset from `written` to `next`. Returns false if another thread has
-    /// moved or released the partition meanwhile.
+    /// Moves the offset up to which a partition is printed from `written` to `next`. Returns false
+    /// if another thread has meanwhile changed that offset, or given the partition up.
     fn advance(
         &self,
         partition: &Key,

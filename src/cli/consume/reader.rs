@@ -137,8 +137,8 @@ impl Reader {
         }
         if !refused.is_empty() {
             self.tell(Event::OutOfRange(refused.iter().map(|fetched| fetched.key()).collect()));
-            // The reader pauses while the main thread moves the offsets into the partitions'
-            // ranges.
+            // After a fetch at an offset that is out of range, the reader thread pauses while the
+            // main thread corrects the offset.
             std::thread::sleep(FETCH_WAIT);
         }
         Ok(())

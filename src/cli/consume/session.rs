@@ -28,11 +28,13 @@ struct Session<'a> {
     cluster: Cluster,
     retry_timeout: RetryTimeout,
     topics: Topics<'a>,
-    /// The offsets of `--from` and of `--until` when the command began. Partitions that were
-    /// created later have no entry, since all their records come after both positions.
+    /// The offsets that `--from` and `--until` stood for in each partition when the command began.
+    /// Partitions that were created later have no entry, since all their records came after that
+    /// moment.
     starts: Offsets,
     stops: Offsets,
-    /// The topics that were deleted and created again, and that the consumer hasn't restarted yet.
+    /// The topics that were deleted and created again, and that the consumer hasn't yet begun to
+    /// read anew.
     replaced: Vec<TopicName>,
     member: Option<Member<'a>>,
     progress: Arc<Progress>,
@@ -84,8 +86,8 @@ impl Session<'_> {
         all.filter(|(_, number)| named.is_empty() || named.contains(number)).collect()
     }
 
-    /// The offsets of a position in these partitions. The partitions of a topic must be adjacent in
-    /// the list.
+    /// The offset that a value of `--from` or `--until` stands for in each of the partitions. The
+    /// partitions of a topic must be adjacent in the list.
     fn find(
         &mut self,
         position: Position,
@@ -109,8 +111,8 @@ impl Session<'_> {
 
     fn find_range(&mut self) -> Result<()> {
         let (partitions, committed_only) = (self.chosen(), !self.args.uncommitted);
-        // Only a start that is counted from the end respects open transactions. An explicit offset
-        // or time may lie after the start of an open transaction.
+        // Only a `--from` that counts back from a partition's end takes the first open transaction
+        // as that end. An explicit offset or time may lie after the start of an open transaction.
         let from_end = matches!(self.args.from, Position::BeforeEnd(_));
         self.starts = self.find(self.args.from, &partitions, committed_only && from_end)?;
         if let Some(stop) = self.args.stop() {

@@ -60,8 +60,8 @@ where
     let path = scratch.path();
     let (tell, told) = sync_channel(1);
     start_executor("doctor", cpu, move || async move {
-        // Sending fails if the measurement took so long that the command has stopped waiting for
-        // it.
+        // Sending the result to the main thread fails if the disk measurement took so long that the
+        // command has stopped waiting for it.
         let _ = tell.send(measure(path).await);
     })?;
     match told.recv_timeout(time_max) {
@@ -99,8 +99,8 @@ fn to_checks(runs: &Runs) -> Vec<Check> {
 /// The two limits of a cloud volume: its bytes per second, measured with large reads, and its
 /// operations per second, measured with small writes.
 fn limits(runs: &Runs) -> Check {
-    // The runs that give the limits follow others that reach the same limits, so a cloud volume has
-    // no burst credit left for them.
+    // Both limits are taken from late measurements. The earlier ones have put the same load on the
+    // disk, and so have used up a cloud volume's burst credit.
     let operations = runs.dsync.last().map_or(0.0, Run::per_second) as u64;
     let bytes = (runs.reads.per_second() * runs.reads.plan.block_bytes as f64) as u64;
     let value = format!("{}/s, {} operations/s", human_bytes(bytes), human_count(operations));

@@ -39,13 +39,13 @@ const FILLING: u8 = 0x5a;
 
 /// The results of all disk measurements of `hutong doctor`.
 pub struct Runs {
-    /// The runs of 4 KiB O_DSYNC writes, one for each number of writes in flight.
+    /// The measurements of 4 KiB O_DSYNC writes, one for each number of writes in flight.
     pub dsync: Vec<Run>,
-    /// The run of 4 KiB writes that are each followed by an fdatasync.
+    /// The measurement of 4 KiB writes that are each followed by an fdatasync.
     pub fdatasync: Run,
-    /// The run of 64 KiB O_DSYNC writes.
+    /// The measurement of 64 KiB O_DSYNC writes.
     pub large: Run,
-    /// The run of sequential 128 KiB reads.
+    /// The measurement of sequential 128 KiB reads.
     pub reads: Run,
 }
 

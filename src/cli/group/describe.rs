@@ -57,7 +57,8 @@ pub struct Told {
     ends: Offsets,
     /// The first offset of the oldest open transaction, in the partitions that have one.
     held_at: BTreeMap<(TopicName, i32), i64>,
-    /// The transactional ids of the open transactions in `held_at`, as far as they are known.
+    /// For each partition in which an open transaction holds the group back, the transactional id,
+    /// as far as it is known.
     holders: BTreeMap<(TopicName, i32), String>,
     /// The state of each partition's queue, for a share group. Such a group has no committed
     /// offsets, ends or open transactions.
@@ -133,8 +134,8 @@ impl Row<'_> {
 
 fn rows(told: &Told) -> Vec<Row<'_>> {
     let owners = told.group.owners();
-    // The keys are taken from `told` and not from `owners`, since the rows borrow their topic
-    // names.
+    // The partitions are taken from the group's description, `told`, and not from the local map
+    // `owners`, since the returned rows borrow their topic names.
     let known: BTreeSet<_> = told.committed.keys().chain(told.ends.keys()).collect();
     let is_read =
         |key: &&(TopicName, i32)| told.committed.contains_key(*key) || owners.contains_key(*key);

@@ -26,10 +26,10 @@ const HEADINGS: [&str; 4] = ["group", "topic", "partition", "offset"];
 /// How many other groups an error names if the requested group isn't in the file.
 const OTHERS_NAMED_MAX: usize = 8;
 
-/// A partition, and the offset that the file sets for it.
+/// A partition, and the offset that a CSV file of a group's offsets sets for it.
 pub type Line = ((TopicName, i32), i64);
 
-/// A line of the file that is skipped, because it is for another group.
+/// A line in a CSV file of offsets that is skipped, because it is for another consumer group.
 struct SkippedLine {
     number: usize,
     group: String,

@@ -157,8 +157,9 @@ impl Resender<'_> {
             };
             let end = wanted.end.min(ends.latest);
             self.next = wanted.start.max(ends.earliest);
-            // The progress is stored once before anything is sent. A user who lacks the right to
-            // store it would otherwise send the same dead letters in each run.
+            // The command stores its progress through the dead letter topic once before it sends
+            // anything. A user who lacks the right to store it would otherwise send the same dead
+            // letters in each run.
             if self.next < end {
                 self.remember(&bookmark, &key)?;
             }
@@ -345,8 +346,9 @@ impl Resender<'_> {
         Ok(match timestamp.saturating_sub(origin.died) {
             _ if queue.is_none() => true,
             ..=0 => false,
-            // The record is slightly newer than its dead letter. If the partition also has records
-            // from before the letter, the producer's clock was merely ahead.
+            // The record at the failed job's offset is slightly newer than the job's dead letter.
+            // If the partition also has records from before the dead letter, the topic wasn't
+            // created again: the producer's clock was merely ahead.
             1..=CLOCK_SKEW_MS => {
                 find(Position::Time(origin.died + 1))? == find(Position::BEGINNING)?
             }

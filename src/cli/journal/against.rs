@@ -63,7 +63,8 @@ pub struct Against<'a> {
     group: RaftGroupId,
     /// All entries of the local journal before this position are known to be committed.
     committed: Position,
-    /// The place in the other node's journal to ask for next. `None` before the first request.
+    /// Where the next request goes on reading the journal of the node that `--against` names.
+    /// `None` before the first request.
     place: Option<JournalPlace>,
     theirs: VecDeque<EntrySum>,
     /// Where the other node's journal began at its last answer.
@@ -72,7 +73,8 @@ pub struct Against<'a> {
     at_end: bool,
     /// Whether the other node's next entry is damaged.
     damaged_there: bool,
-    /// The result of comparing the entries so far.
+    /// The result so far of comparing a local journal's entries with those of the node that
+    /// `--against` names.
     pub compared: Compared,
     /// Whether the result is certain, so that more entries would change nothing.
     pub is_done: bool,
@@ -102,8 +104,8 @@ enum Agreement {
         here: EntrySum,
         there: EntrySum,
     },
-    /// The local entries were never committed, and the other node has different ones in their
-    /// place.
+    /// The local entries were never committed, and the node that `--against` names has different
+    /// ones in their place.
     Replaced {
         here: EntrySum,
         there: EntrySum,
@@ -206,7 +208,7 @@ impl Compared {
         self.agreement != Agreement::NotKept
     }
 
-    /// The result of the comparison as a line of text.
+    /// The result of comparing two nodes' copies of a journal, as a line of text.
     pub fn to_text(&self) -> String {
         let Compared { against, entries, equal_to, .. } = self;
         let same = match self.from {
@@ -236,7 +238,7 @@ impl Compared {
         format!("  against {against}: {told}\n")
     }
 
-    /// The result of the comparison as JSON.
+    /// The result of comparing two nodes' copies of a journal, as JSON.
     pub fn to_json(&self) -> Value {
         let (verdict, differs_at) = match &self.agreement {
             Agreement::Equal => ("equal", None),

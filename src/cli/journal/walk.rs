@@ -93,8 +93,9 @@ pub fn walk(
     })
     .map_err(|error| BadPlace::of_recovery(group, &error))?;
     match begun_at {
-        // Without the beginning of the checksum chain, recovery accepts the first valid entry that
-        // it finds. If that isn't the segment's first entry, the entries before it are damaged.
+        // Each entry names the checksum of the entry before it. If that checksum is unknown for the
+        // oldest segment, recovery accepts the first valid entry that it finds. If that isn't the
+        // segment's first entry, the entries before it are damaged.
         Some(position) if position != from => {
             let what = format!("damaged entry: the first whole one lies at position {position}");
             Err(BadPlace::at(group, first, from, &what))

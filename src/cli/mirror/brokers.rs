@@ -81,7 +81,8 @@ fn difference(source: &[Described], here: &Described) -> Option<String> {
             was_set: is_set(setting),
         })
     });
-    // A value that somebody has set wins over the defaults of the other names.
+    // Kafka accepts some broker settings under several names. A value that an operator has set
+    // under one name wins over the defaults of the other names.
     let SourceValue { name: spelled, written, factor, was_set } =
         known.min_by_key(|value| !value.was_set)?;
     // Each negative number means that there is no limit.

@@ -42,10 +42,11 @@ pub struct Question<'a> {
     pub scope: &'a Scope,
     /// Whether the topic with this name is compared.
     pub has: &'a dyn Fn(&str) -> bool,
-    /// Whether the operator has named the topics. If not, a missing copy is only a difference if
-    /// the options of one of the mirrors include its topic.
+    /// Whether the operator has named the topics to compare. If not, a source topic that the target
+    /// lacks is only a difference if some mirror's options include that topic.
     pub has_names: bool,
-    /// Whether a copy may lack records that the source has lost.
+    /// Whether the comparison accepts that a topic's copy lacks records which the source cluster
+    /// has lost.
     pub skips_lost: bool,
 }
 
@@ -137,8 +138,9 @@ impl Comparison {
                 }
             }
         }
-        // Settings that differ are only reported. If they were copied here, the source's retention
-        // could undo a longer one that the operator has set at the target.
+        // Topic settings that differ between the clusters are only reported. If this command copied
+        // them, the source's retention could undo a longer one that the operator has set at the
+        // target.
         let copies =
             Vec::from_iter(self.topics.iter().filter(|topic| topic.state == State::Mirrored));
         for (name, text) in differing(pair, &copies)? {

@@ -94,7 +94,8 @@ impl MirrorArgs {
                        that has bootstrap.servers";
         let servers = servers.ok_or_else(|| UsageError(unnamed.into()))?;
         let connected = Cluster::connect_as(&servers, self.connect.timeout(), &login);
-        // A listener that expects a login only refuses the first request, so one is sent at once.
+        // Connecting succeeds even if the source expects a login that wasn't given: the source only
+        // refuses the first request. So a request is sent at once.
         let asked = connected.and_then(|mut cluster| cluster.metadata(Some(&[])).map(|_| cluster));
         asked.map_err(|error| match error.downcast_ref() {
             Some(refusal @ ClientError::Refused { .. }) => {

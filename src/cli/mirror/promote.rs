@@ -129,8 +129,9 @@ pub fn run(pair: &mut Pair, args: &PromoteArgs) -> Result<()> {
 /// still those of the previous attempt, which `ends` remembers.
 fn finish(pair: &mut Pair, args: &PromoteArgs, ends: &mut AllEnds) -> Result<Comparison> {
     let (scope, has_names) = (&args.scope, !args.all || args.scope.choice.has_names());
-    // The running mirror may have `--skip-lost`, so lost records aren't an error here. Without that
-    // option its copy stays behind, which also holds up the promotion.
+    // The running mirror may have `--skip-lost`, so records that the source has lost are no error
+    // in this comparison. A mirror without that option stops copying such a partition, which also
+    // holds up the promotion.
     let asked = Question { scope, has: &|name| args.has(name), has_names, skips_lost: true };
     let mut found = Comparison::of(pair, &asked)?;
     let copies = args.copies(&mut pair.target, &found.topics)?;
@@ -169,8 +170,9 @@ pub fn force(mut target: Cluster, source: Result<Cluster>, args: &PromoteArgs) -
             let own = BTreeSet::from_iter(own.map(|topic| topic.name.to_string()));
             copies.retain(|topic| !args.all || own.is_empty() || own.contains(&name(topic)));
             let parts = mirrored(&topics);
-            // The difference of the end offsets only equals the loss if the source hasn't lost
-            // records itself, so each partition is audited.
+            // A forced promotion loses the records between the end offsets of target and source.
+            // That only holds if the source hasn't lost records itself, so each partition's copy is
+            // checked against the source.
             let known = parts.iter().zip(audit(&mut pair, &parts, true));
             lost.extend(
                 known.filter_map(|(part, finding)| {
@@ -209,7 +211,8 @@ fn open(target: &mut Cluster, names: &[String], args: &PromoteArgs) -> Result<()
         });
         promoted.with_context(|| format!("can't promote topic {name}: run the command again"))?;
     }
-    // Metadata changes reach each broker in order, so it is enough to ask about the last topic.
+    // Metadata changes reach each broker in order. So a broker that knows of the last topic's
+    // promotion knows of all, and only that topic is asked about.
     let request = metadata_request(Some(&names[names.len().saturating_sub(1)..]), false);
     args.wait.until(|| {
         for leader in by_leader(&target.metadata(None)?.topics).into_keys() {

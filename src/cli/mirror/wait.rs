@@ -54,8 +54,9 @@ impl WaitArgs {
 /// Audits these partitions, and returns their start and end offsets. Fails if a copy isn't known to
 /// be a prefix of its source.
 pub fn audited_ends(pair: &mut Pair, parts: &[&Part]) -> Result<Vec<Ends>> {
-    // The running mirror may have `--skip-lost`, so lost records aren't an error here. Without that
-    // option its copy stays behind, which the caller notices.
+    // The running mirror may have `--skip-lost`, so records that the source has lost are no error
+    // in this check. A mirror without that option stops copying such a partition, which the caller
+    // sees from the end offsets.
     let each = parts.iter().zip(audit(pair, parts, true)).map(|(part, finding)| match finding {
         Ok(verified) => Ok(verified.ends),
         Err(Obstacle::Waits(why)) => bail!("{part}: {why}"),

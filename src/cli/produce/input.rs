@@ -22,7 +22,8 @@ pub type Entry = hutong_client::produce::Entry<Origin>;
 pub struct Origin {
     /// An index into the command's files.
     file: usize,
-    /// The number of the record's line or piece, counted from 1 in each file.
+    /// The number of the line, JSON object or delimited part of the input that the record comes
+    /// from, counted from 1 in each file.
     pub line: u64,
 }
 
@@ -94,8 +95,8 @@ fn goes_on_as_json(first: &[u8], second: &[u8]) -> bool {
         && is_open(&[first, b"\n", second].concat()).err() != Some(false)
 }
 
-/// Shows how much of the input files is read. The sending lags behind that by at most the size of
-/// the queue.
+/// Shows how much of the input files is read. The records that are sent lag behind that by at most
+/// the bytes that `hutong produce` reads ahead.
 struct Meter {
     /// The total size of the input in bytes. `None` if an input is a pipe or a terminal.
     all: Option<u64>,

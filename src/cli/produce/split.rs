@@ -14,11 +14,11 @@ const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 /// Where the input of `hutong produce` is cut into pieces, each of which becomes a record.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Cut<'a> {
-    /// A piece ends at the end of a line, which is LF or CR LF.
+    /// Each record ends at the end of a line, which is LF or CR LF.
     Lines,
-    /// Each JSON object is a piece. The objects may stand in arrays.
+    /// Each JSON object of the input is a record. The objects may stand in arrays.
     Objects,
-    /// A piece ends at this delimiter.
+    /// Each record ends at this delimiter.
     At(&'a [u8]),
     /// The whole stream is one piece, even if it is empty.
     Nowhere,
@@ -39,8 +39,8 @@ pub struct Pieces<'a> {
 }
 
 impl<'a> Pieces<'a> {
-    /// Prepares to cut an input into pieces. A piece of more than `bytes_max` bytes will be an
-    /// error.
+    /// Prepares to cut an input into the parts that become records. A part of more than `bytes_max`
+    /// bytes will be an error.
     pub fn new(
         input: Box<dyn Read + 'a>,
         cut: Cut<'a>,
@@ -60,7 +60,7 @@ impl<'a> Pieces<'a> {
         })
     }
 
-    /// The next piece of the input, without its delimiter.
+    /// The next part of the input that becomes a record, without its delimiter.
     pub fn take(&mut self) -> Result<Option<Vec<u8>>> {
         if self.has_ended {
             return Ok(None);

@@ -8,8 +8,8 @@ const DECODED_BYTES: usize = 16 << 10;
 
 /// Decodes a stream that begins with a byte-order mark of UTF-16. Any other stays as it is.
 pub fn decoded_if_marked<'a>(mut input: Box<dyn Read + 'a>) -> io::Result<Box<dyn Read + 'a>> {
-    // A typed line may have only one byte, so a second byte is only waited for if the first may
-    // begin a byte-order mark.
+    // UTF-16 input is recognized by its byte-order mark of two bytes. A typed line may have only
+    // one byte, so a second byte is only waited for if the first may begin such a mark.
     let mut front = Vec::new();
     input.by_ref().take(1).read_to_end(&mut front)?;
     match front[..] {

@@ -91,8 +91,8 @@ fn plan_and_trim(cluster: &mut Cluster, args: &TrimArgs) -> Result<Trim> {
     let chosen = Vec::from_iter(chosen);
     let old = Position::BEGINNING.find(cluster, name, &chosen, false)?;
     let new = args.before.find(cluster, name, &chosen, false)?;
-    // An offset beyond a partition's end is refused. A time in seconds that lacks its `@` would
-    // otherwise delete all records.
+    // An offset beyond a partition's end is refused. Otherwise, a time in seconds that was typed
+    // without its leading `@` would be taken as a huge offset, and delete all records.
     if let Position::Offset(wanted) = args.before
         && let Some((partition, end)) = new.iter().find(|(_, end)| **end < wanted)
     {

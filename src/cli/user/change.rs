@@ -163,8 +163,8 @@ pub fn delete(cluster: &mut Cluster, args: &DeleteArgs) -> Result<()> {
         return print(&format!("there is no user {name}\n"));
     };
     if !args.force {
-        // Reading the settings needs another right than changing users does. Without that right,
-        // the check is skipped.
+        // A login that may change users may lack the right to read the list of super users. The
+        // check that this user isn't the last super user is then skipped.
         check_not_last(&AccessSettings::read(cluster).unwrap_or_default(), name)?;
     }
     let note = match count_of(cluster, &principal_of(name)) {

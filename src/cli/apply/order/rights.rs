@@ -20,7 +20,7 @@ pub struct Rights {
     pub users: BTreeSet<String>,
 }
 
-/// A change of users or ACLs that the cluster makes at once.
+/// One change of users or ACLs in a run of `hutong apply`.
 #[derive(Debug)]
 pub enum Change {
     DeleteUser(String),

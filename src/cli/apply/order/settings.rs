@@ -36,7 +36,8 @@ pub fn between(before: &AllSettings, after: &AllSettings) -> Vec<Alteration> {
     let with_new_policy = mixed(&keeping_more, new, |key| key == DEFAULT_POLICY);
     let policy = new.0.get(DEFAULT_POLICY).map_or("delete", String::as_str);
     let policy_stays = keeping_more == with_new_policy;
-    // The changes of topics that come before the new default policy, and those that come after it.
+    // The changes of topics' settings to make before the cluster's default cleanup policy changes,
+    // and those to make afterwards.
     let mut early = Vec::new();
     let mut late = Vec::new();
     for (name, old) in &before.topics {

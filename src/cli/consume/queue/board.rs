@@ -38,9 +38,9 @@ pub struct Job {
 }
 
 impl Job {
-    /// Whether the job's lock must be renewed now. The first renewal on a connection is due at
-    /// once: it takes over the locks of a lost connection, and tells the broker to keep the locks
-    /// if the new connection is lost too.
+    /// Whether the lock on the job's record must be renewed now. The first renewal on a new
+    /// connection is due at once. It takes over the record locks that the worker held over a lost
+    /// connection, and tells the broker to keep them if the new connection is lost too.
     pub fn needs_renewal(&self, is_first: bool) -> bool {
         let interval = RENEWAL_INTERVAL.min(self.lease.length / 3);
         let is_due = is_first || self.renewed.elapsed() >= interval;
@@ -56,15 +56,16 @@ pub struct Broker {
     /// How many records the fetch in progress at this broker may return.
     pub reserved: u64,
     pub last_fetch: Option<Instant>,
-    /// How many fetches from this broker were empty since it last sent a record or stored a
-    /// verdict.
+    /// How many fetches from this broker were empty since it last sent a record, or answered the
+    /// acknowledgement of a finished job.
     pub empty_fetches: u64,
-    /// Whether the thread for this broker waits for its turn to fetch.
+    /// Whether the worker's thread for this broker waits until it may fetch. The threads of all
+    /// brokers take turns at fetching jobs.
     pub is_waiting: bool,
     pub is_failing: bool,
 }
 
-/// A fetched job that no runner thread has taken yet.
+/// A fetched job that none of the threads which run jobs has taken yet.
 struct PendingJob {
     id: u64,
     records: Acquired,
@@ -79,7 +80,7 @@ pub struct State {
     pub from_start: bool,
     pub brokers: BTreeMap<i32, Broker>,
     pub jobs: BTreeMap<u64, Job>,
-    /// The jobs that wait for a runner thread, oldest first.
+    /// The fetched jobs that wait for a thread to run them, oldest first.
     pending: VecDeque<PendingJob>,
     idle_runners: usize,
     last_job: u64,
@@ -91,7 +92,8 @@ pub struct State {
     outage_timeout: Option<Duration>,
     /// The last retriable error. The main thread takes and handles it.
     pub retriable_error: Option<Error>,
-    /// The broker's reason for the last verdict that it refused. The main thread prints it.
+    /// The broker's reason for its last refusal to accept or reject a record as the worker asked.
+    /// The main thread prints it.
     pub refusal: Option<String>,
     /// The error that ends the worker.
     pub failure: Option<Error>,
@@ -124,8 +126,8 @@ impl State {
         let is_anew = self.topic.replace(id).is_some_and(|old| old != id);
         if is_anew {
             self.end_jobs();
-            // All records of the new topic are younger than the worker, so it reads them whatever
-            // `--from` says.
+            // The topic was created again while the worker ran. So the worker reads it from its
+            // first record, whatever `--from` says.
             self.from_start = true;
         }
         is_anew
@@ -182,7 +184,8 @@ pub struct Work {
     pub id: u64,
     pub records: Acquired,
     pub lease: Lease,
-    /// Whether this job takes the last idle runner thread, so that the next job needs a new thread.
+    /// Whether this job takes the last idle one of the threads that run jobs, so that the next job
+    /// needs a new thread.
     pub takes_last_runner: bool,
 }
 
@@ -237,7 +240,8 @@ impl Board {
     pub fn add(&self, state: &mut State, records: Acquired, lock: Duration, sent: Instant) {
         let partition = records.partition;
         let to_send = records.all(Verdict::Renew);
-        // A new leader may deliver a record again whose job still runs in this worker.
+        // A partition's new leader may deliver a record again whose job still runs in this worker.
+        // That job then goes on under the new lock, and no second one is started.
         if let Some(job) = state.running().find(|job| job.to_send == to_send) {
             return job.lease.extend(sent);
         }
@@ -262,8 +266,8 @@ impl Board {
         Some(Work { id, records, lease, takes_last_runner: state.idle_runners == 0 })
     }
 
-    /// Marks a job as done, with the verdicts to send to the broker. `records` is how many records
-    /// it has used up of `--count`.
+    /// Marks a job as done, with the acknowledgements (accept, release or reject) to send to the
+    /// broker. `records` is how many records the job has used up of `--count`.
     pub fn finish(&self, id: u64, verdicts: Vec<Acknowledgement>, records: u64) {
         self.change(|state| {
             state.records_left -= records;

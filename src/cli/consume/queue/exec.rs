@@ -55,11 +55,12 @@ impl Exec<'_> {
                 // The command gets a session of its own. With only a process group, a command that
                 // reads the terminal would be stopped for ever.
                 let session = setsid()?;
-                // The child registers itself with the guard process, since the worker may be
-                // suspended before it could do that.
+                // The forked child itself registers with the guard, the process that kills the
+                // commands of a dead or suspended worker. The worker may be suspended before it
+                // could register the child.
                 guard.send(session, mark, Some(left))?;
-                // The kernel kills the shell when the worker dies, in case the guard process is
-                // killed too.
+                // The kernel kills the command's shell when the worker dies. The guard process
+                // normally does that, but it may be killed together with the worker.
                 set_pdeathsig(Signal::SIGKILL)?;
                 // The worker's threads block Ctrl-C, and the command must not inherit that signal
                 // mask.
@@ -79,7 +80,8 @@ impl Exec<'_> {
             // No process of a failed try may still run when the record is tried again.
             family.kill();
         }
-        // An error means that the guard process is gone, which the main thread detects itself.
+        // An error in cancelling the command's time limit is ignored. It means that the guard
+        // process, which enforces the limit, is gone, and the main thread detects that itself.
         let _ = limit(None);
         outcome
     }

@@ -70,12 +70,14 @@ impl Process {
 pub struct Family {
     session: Pid,
     mark: u64,
-    /// The command's processes at the last search. A process stays known when its parent ends.
+    /// The processes that the last search of `/proc` has found for the command. They still count as
+    /// the command's when their parents end.
     known: BTreeSet<ProcessIdentity>,
 }
 
 impl Family {
-    /// The processes of the command whose shell leads `session`, and whose environment has `mark`.
+    /// The processes of one `--exec` command. Its shell leads the Unix session `session`, and
+    /// `mark` is the unique number in its environment.
     pub fn new(session: Pid, mark: u64) -> Family {
         Family { session, mark, known: BTreeSet::new() }
     }

@@ -20,9 +20,10 @@ use super::family::Family;
 /// The `hutong` program runs as the guard process if its first argument, `argv[0]`, is this name.
 pub const NAME: &str = "hutong-guard";
 
-/// The worker's end of the pipe to its guard process. Each message has three numbers: a command's
-/// session id, its mark, and the milliseconds for which it may still run. Zero milliseconds tell
-/// the guard to forget the command.
+/// The worker's end of the pipe to its guard, the process that kills the `--exec` commands of a
+/// dead or suspended worker. Each message has three numbers: a command's Unix session id, the
+/// unique number in its environment, and the milliseconds for which it may still run. Zero
+/// milliseconds tell the guard to forget the command.
 #[derive(Clone)]
 pub struct Guard(Arc<PipeWriter>);
 

@@ -9,7 +9,8 @@ pub const LOST: &str = "it was ended, because its lock couldn't be renewed";
 /// The log's words for a job that the worker has ended because it ran too long.
 pub const TIMED_OUT: &str = "it took longer than --job-timeout";
 
-/// A lease is shared by the thread that renews a lock and the thread that runs the job.
+/// The time until which a job may run, because its record is locked. The thread that renews the
+/// lock and the thread that runs the job share this value.
 #[derive(Clone)]
 pub struct Lease {
     until: Arc<Mutex<Instant>>,
@@ -32,8 +33,9 @@ impl Lease {
         self.left().is_zero()
     }
 
-    /// Extends the lease after the broker has confirmed a renewal that was sent at `sent`. An
-    /// expired lease stays expired.
+    /// Extends the time for which a job may run, after the broker has confirmed a renewal of its
+    /// record's lock. The renewal was sent at `sent`. A time that has already run out isn't
+    /// extended.
     pub fn extend(&self, sent: Instant) {
         let mut until = self.until.lock().expect("nothing panics");
         if *until > Instant::now() {

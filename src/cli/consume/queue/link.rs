@@ -18,7 +18,8 @@ use hutong_client::records::retry::{TICK, is_final};
 use hutong_protocol::kafka::share::Verdict;
 use hutong_protocol::model::ids::TopicId;
 
-/// How long an idle worker waits for records in one round of fetches. The brokers share this time.
+/// How long an idle worker waits for records when it fetches once from each broker. The time is
+/// divided among the brokers.
 const ROUND_WAIT: Duration = Duration::from_millis(300);
 /// The shortest time that an idle worker's fetch waits at one broker, however many brokers there
 /// are.
@@ -50,7 +51,8 @@ impl LedPartitions {
     }
 }
 
-/// The acknowledgements to send for one job: either lock renewals, or its final verdicts.
+/// The acknowledgements to send for one job: either renewals of its records' locks, or the final
+/// accept, release or reject.
 struct Report {
     job: u64,
     acknowledgements: Vec<Acknowledgement>,
@@ -83,7 +85,8 @@ pub struct Link<'a> {
 }
 
 impl Link<'_> {
-    /// Renews locks, sends verdicts and fetches at this broker, until the worker ends.
+    /// Renews record locks, acknowledges finished jobs and fetches new ones at one broker, until
+    /// the worker ends.
     pub fn run(self) {
         let mut session = None;
         while let Some((dialer, partitions)) = self.wait_for_work(session.as_ref()) {
@@ -155,8 +158,8 @@ impl Link<'_> {
         outcome
     }
 
-    /// The verdicts of all finished jobs, or the renewals of all running jobs if any renewal is
-    /// due.
+    /// The final acknowledgements of all finished jobs, or the lock renewals of all running jobs if
+    /// any renewal is due.
     fn reports(&self, session: &Session, led: &LedPartitions, kind: ReportKind) -> Vec<Report> {
         let state = self.board.lock();
         let renews = jobs_in(&state, led).any(|(_, job)| job.needs_renewal(!session.has_renewed));
@@ -177,8 +180,9 @@ impl Link<'_> {
         for report in reports {
             match report.partition().and_then(|partition| errors.get(&partition)) {
                 Some(error) if !is_final(error) => {}
-                // One lost lock makes the broker refuse all records of its partition, so each job's
-                // report is sent again alone.
+                // If one record's lock is lost, the broker refuses all acknowledgements for its
+                // partition in that request. So those of each job are sent again in a request of
+                // their own.
                 Some(error) if reports.len() > 1 && !forbids_renewals(error) => {
                     if session.is_open() {
                         outcome = outcome.and(self.report(session, std::slice::from_ref(report)));
@@ -190,8 +194,8 @@ impl Link<'_> {
         errors.into_values().find(|error| !is_final(error)).map_or(outcome, Err)
     }
 
-    /// Applies the broker's final answer to a job's renewals or verdicts. `refusal` is `None` if
-    /// the broker has accepted them.
+    /// Applies the broker's final answer to a job's acknowledgements, which renew its locks or
+    /// finish it. `refusal` is `None` if the broker has accepted them.
     fn settle(&self, report: &Report, sent: Instant, refusal: Option<&Error>) {
         let mut state = self.board.lock();
         let Some(job) = state.jobs.get_mut(&report.job) else { return };
@@ -204,8 +208,8 @@ impl Link<'_> {
             };
         }
         state.jobs.remove(&report.job);
-        // A verdict can make a record available: the released record itself, or the next record
-        // with the same key.
+        // The broker may have records again after a job is acknowledged: the released record
+        // itself, or the next record with the same key.
         self.own(&mut state).empty_fetches = 0;
         if let Some(error) = refusal
             && report.verdicts().any(|verdict| verdict != Verdict::Release)
@@ -216,7 +220,7 @@ impl Link<'_> {
 
     /// How many records this broker may be asked for now. The worker never locks a record that it
     /// can't start at once, since another worker could process it meanwhile. So the brokers take
-    /// turns at filling the free slots.
+    /// turns at supplying the jobs that `--jobs` still allows.
     fn room(&self, state: &State) -> u64 {
         let own = &state.brokers[&self.broker];
         let is_idle = is_idle(state);
@@ -231,8 +235,8 @@ impl Link<'_> {
         if state.is_stopping
             || !is_due(own)
             || state.leaders().any(is_before)
-            // The record of a job with an expired lock could be fetched again while that job still
-            // runs.
+            // Nothing is fetched while a job runs whose record lock has expired, since the fetch
+            // could return the same record again.
             || state.running().any(|job| job.lease.is_lost())
         {
             return 0;
@@ -246,8 +250,9 @@ impl Link<'_> {
         capacity.saturating_sub(taken).min(slots.div_ceil(sharers as u64))
     }
 
-    /// Reserves free slots for a fetch. Returns how many records the fetch may ask for, and how
-    /// long it may wait for them.
+    /// Reserves for one fetch some of the jobs that the worker may still start, so that no fetch at
+    /// another broker takes them. Returns how many records the fetch may ask for, and how long it
+    /// may wait for them.
     fn reserve(&self, led: &LedPartitions) -> Option<(u64, Duration)> {
         self.board.change(|state| {
             let records = self.room(state);
@@ -256,8 +261,8 @@ impl Link<'_> {
             }
             let wait = match jobs_in(state, led).map(|(_, job)| job.fetched.elapsed()).min() {
                 _ if !is_idle(state) => Duration::ZERO,
-                // A waiting fetch then delays a job's verdict by at most a quarter of the time that
-                // the job has run.
+                // A fetch that waits for records delays the acknowledgements of running jobs. So it
+                // waits for about a quarter of the time that the youngest job has run.
                 Some(age) => (age / 4).clamp(BUSY_WAIT_MIN, BUSY_WAIT_MAX),
                 None => (ROUND_WAIT / state.leaders().count().max(1) as u32).max(BROKER_WAIT_MIN),
             };
@@ -314,8 +319,8 @@ fn jobs_in<'s>(state: &'s State, led: &LedPartitions) -> impl Iterator<Item = (&
     state.jobs.iter().filter(move |(_, job)| is_own(job))
 }
 
-/// Whether no broker has records to deliver. A fetch may then keep its slots reserved while it
-/// waits.
+/// Whether no broker has records to deliver. Only then may a fetch wait for records, since the jobs
+/// that it has reserved can't be fetched from another broker meanwhile.
 fn is_idle(state: &State) -> bool {
     state.leaders().all(|broker| broker.empty_fetches > 0 || broker.is_failing)
 }

@@ -64,8 +64,8 @@ struct Worker<'a> {
     cluster: Cluster,
     retry_timeout: RetryTimeout,
     member: Member<'a>,
-    /// How many rounds of fetches had been empty when the worker last checked whether it is
-    /// finished.
+    /// How many times in a row all brokers had answered a fetch without records, when the worker
+    /// last checked whether it is finished.
     empty_rounds: u64,
     /// How many checks of the queue have found records that wait for their dead letters.
     dying_rounds: u32,

@@ -19,9 +19,9 @@ use hutong_protocol::model::ids::TopicId;
 
 /// How often the worker asks for the partitions' leaders while a leader fails or doesn't answer.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(200);
-/// While the worker has jobs, it waits at most this long for a silent broker. A new leader holds
-/// the records of running jobs back for only some seconds, so the worker must find that leader
-/// quickly.
+/// While the worker has jobs, it waits at most this long for a broker to say who leads the
+/// partitions. A new leader waits only some seconds before it gives the records of running jobs to
+/// other workers, so the worker must find that leader quickly.
 const SILENCE: Duration = Duration::from_millis(1500);
 
 /// Keeps the worker's list of brokers and their partitions up to date until the worker ends. Calls

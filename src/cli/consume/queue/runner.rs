@@ -73,8 +73,9 @@ impl<'a> Runner<'a> {
                 }
                 if let Err(error) = self.run_job(&work) {
                     self.board.lock().fail(error);
-                    // The records are released explicitly. Every broker delays their next delivery
-                    // after a release, but not every broker does after the end of a session.
+                    // When an error ends the worker during a job, the job's records are released
+                    // explicitly. Every broker delays their next delivery after a release, but not
+                    // every broker does after the end of a share session.
                     self.board.finish(work.id, work.records.all(Verdict::Release), 0);
                 }
             }
@@ -186,7 +187,8 @@ impl<'a> Runner<'a> {
             state.check_outage(&outcome.why);
             state.breaker.is_open()
         });
-        // While the endpoint's port is down, the test of the port already logs that jobs wait.
+        // While the endpoint's port is down, the thread that watches the port already logs that
+        // jobs wait, so no second line is logged.
         if outcome.ending.is_refusal() && !self.board.lock().breaker.is_port_down() {
             self.tell_of_waiting(&outcome.why);
         }

@@ -14,8 +14,9 @@ use hutong_client::records::retry::RetryTimeout;
 use hutong_protocol::kafka::admin_fields::UP_TO_DATE_TAG;
 use hutong_protocol::kafka::error_code::ErrorCode;
 
-/// Lets a group that is new to the topic begin at `--from`, unless its settings say where. Returns
-/// false if the group's members prevent that.
+/// Makes a share group that has never read the topic begin at `--from`, unless the group's settings
+/// say where to begin. Returns false if the start offsets can't be set because the group has
+/// members.
 pub fn begin(
     args: &ConsumeArgs,
     group: &str,
@@ -47,13 +48,15 @@ pub fn begin(
     if code_of(&error) != Some(ErrorCode::NON_EMPTY_GROUP) {
         return Err(error);
     }
-    // The group has members. Either another consumer of this topic has just set the start, or the
-    // members read other topics, or they have read a deleted one.
+    // A share group's start offsets can't be set while it has members. Either another worker of
+    // this topic has just set them, or the members read other topics, or they have read a deleted
+    // one.
     Ok(queues(cluster, group)?.keys().any(|(name, _)| name.as_str() == args.topics[0]))
 }
 
-/// Whether the group has a start offset in none of the topic's partitions. That happens when a
-/// topic is created again while members subscribe to it, since they keep its start from being set.
+/// Whether the share group has a start offset in none of the topic's partitions. That happens when
+/// a topic is created again while workers subscribe to it, since start offsets can't be set while
+/// the group has members.
 pub fn is_unread(cluster: &mut Cluster, group: &str, topic: &str) -> Result<bool> {
     let all = queues(cluster, group)?;
     Ok(all.iter().all(|((name, _), queue)| name.as_str() != topic || queue.start.is_none()))
@@ -66,8 +69,9 @@ pub fn would_skip(args: &ConsumeArgs, cluster: &mut Cluster, leaders: &Leaders) 
     Ok(args.from != Position::END && find(args.from)? != find(Position::END)?)
 }
 
-/// Fails unless the first fetch will begin at `--from`, in a group that has no other topic. The
-/// group's members are then left over from a topic that is deleted.
+/// Checks a share group whose start offsets couldn't be set because it has members. Fails unless
+/// the first fetch can still begin at `--from`. That is so if the group has no other topic,
+/// `--from` is the beginning, and all brokers let a fetch ask for the first record.
 pub fn check(
     args: &ConsumeArgs,
     group: &str,

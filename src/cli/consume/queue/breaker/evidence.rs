@@ -13,13 +13,14 @@ use super::FAILED_JOBS_MAX;
 
 /// The circuit breaker remembers the failures of at most this many records.
 const HISTORIES_MAX: usize = 10_000;
-/// When this many other jobs have succeeded while one job keeps failing, that job's failures no
-/// longer count against the endpoint.
+/// When this many other jobs have succeeded while one job keeps failing, the circuit breaker stops
+/// taking that job's failures as a sign of a broken endpoint.
 const WITNESSES: usize = 3;
-/// Jobs that begin within this time of each other are taken to find the endpoint in the same state.
+/// The circuit breaker assumes that jobs which begin within this time of each other find the
+/// endpoint in the same state, working or broken.
 const SAME_MOMENT: Duration = Duration::from_millis(100);
-/// An endpoint is regarded as unsteady for this long after it has accepted a job that it had
-/// refused before.
+/// After an endpoint has accepted a job that it had refused before, the circuit breaker assumes for
+/// this long that the endpoint refuses good jobs too.
 const UNSTEADY_TIME: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,8 +29,8 @@ pub struct RecordId {
     pub offset: i64,
 }
 
-/// The most severe way in which a record has failed at the same time as another record. A crash is
-/// a failure that one job may have caused for the other.
+/// Whether a record's job has failed at the same time as another record's job, and if so, whether
+/// the endpoint may have crashed then. One job can cause such a crash for all others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Company {
     None,
@@ -37,10 +38,12 @@ pub enum Company {
     Crash,
 }
 
-/// The evidence on whether a job that has just failed is at fault, or the endpoint.
+/// The facts from which the circuit breaker decides whether a job that has just failed is at fault,
+/// or the endpoint.
 #[derive(Debug)]
 pub struct Blame {
-    /// The other record that has failed last, if it failed while this job's try ran.
+    /// The record of the last other job that has failed, if that job failed while this job's
+    /// attempt was running.
     pub companion: Option<RecordId>,
     /// Whether the endpoint has worked for another job since this job first failed.
     pub is_own: bool,
@@ -71,11 +74,12 @@ struct History {
 #[derive(Debug, Default)]
 pub struct Evidence {
     histories: BTreeMap<RecordId, History>,
-    /// The different records that have failed since the last success.
+    /// The different records whose jobs have failed since any job last succeeded.
     failed: BTreeSet<RecordId>,
-    /// The last record since the last success whose try has failed or may have crashed the server.
+    /// The record whose job has last failed or may have crashed the endpoint. `None` if a job has
+    /// succeeded since.
     last_failed: Option<RecordId>,
-    /// The latest successful tries, at most [`WITNESSES`].
+    /// The latest attempts in which a job has succeeded, at most [`WITNESSES`].
     successes: VecDeque<Try>,
     /// The latest time at which a successful try began.
     worked_at: Option<Instant>,
@@ -149,9 +153,9 @@ impl Evidence {
         blame
     }
 
-    /// Finds the record that has failed during this record's try, and notes the joint failure in
-    /// that other record's history. Returns the other record, and the kind of joint failure for
-    /// this one.
+    /// Looks for another record whose job failed while this record's job was running and failing,
+    /// and notes in that record's history that both failed together. Returns the other record, and
+    /// whether this record's failure may have been a crash of the endpoint.
     fn find_companion(
         &mut self,
         record: RecordId,

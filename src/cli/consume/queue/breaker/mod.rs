@@ -23,7 +23,8 @@ use evidence::{Blame, Company, Evidence};
 
 /// The circuit breaker opens when this many different jobs have failed since the last success.
 pub const FAILED_JOBS_MAX: usize = 5;
-/// The longest pause between two probes of a broken endpoint, and between two tries of one job.
+/// The longest pause between two attempts of one job, and between two jobs that test whether a
+/// broken endpoint works again.
 const PAUSE_MAX: Duration = Duration::from_secs(4);
 const PROBE_PAUSE_MIN: Duration = Duration::from_millis(250);
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(50);
@@ -32,12 +33,14 @@ const FETCH_TIME: Duration = Duration::from_millis(500);
 /// How long a job that has failed in its last delivery waits for the results of other running jobs,
 /// before its record is given up.
 const DOUBT_MAX: Duration = Duration::from_secs(30);
-/// A job that the endpoint refuses keeps its slot for this many tries. After that it lets other
-/// jobs run, whose results show whether the job or the endpoint is at fault.
+/// A job that the endpoint refuses counts against the limit of `--jobs` for this many attempts.
+/// After that, other jobs may run during its pauses. Their results show whether the job or the
+/// endpoint is at fault.
 const TRIES_IN_SLOT: u32 = 4;
 /// A job that the endpoint refuses while it accepts other jobs is released after this many tries.
 const TRIES_PER_DELIVERY: u32 = 5;
-/// How long the concurrency stays lowered after the endpoint has reported an overload.
+/// How long the worker keeps running fewer jobs at a time after the endpoint has reported an
+/// overload.
 const CALM_TIME: Duration = Duration::from_secs(1);
 
 /// One delivery of a record.
@@ -55,8 +58,9 @@ impl Delivery {
         self.number >= self.limit
     }
 
-    /// Whether this delivery may be used up during an outage. That holds for the first half of a
-    /// record's deliveries, so that other workers get a chance to process the record.
+    /// Whether the worker may release the record, and so use up this delivery, while the endpoint
+    /// is down. That holds for the first half of the deliveries that the group allows, so that
+    /// other workers get a chance to process the record.
     fn is_spare(self) -> bool {
         self.number <= self.limit / 2
     }
@@ -72,7 +76,7 @@ pub enum Turn {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// The job may run from this time on, when the breaker gives it a turn.
+    /// The job may run from this time on, as soon as the circuit breaker allows it.
     Due(Instant),
     /// The job's current try began at this time.
     Running(Instant),
@@ -88,9 +92,10 @@ struct Job {
     delivery: Delivery,
     stage: Stage,
     tries: u32,
-    /// How many of the job's tries got no answer while no other job failed.
+    /// How many attempts of the job got no answer from the endpoint while no other job failed.
     unanswered: u32,
-    /// Whether the job leaves its slot to another job until its next try is due.
+    /// Whether another job may run in this job's place, within the limit of `--jobs`, until this
+    /// job's next attempt is due.
     steps_aside: bool,
     /// Whether the job must run alone, to show whether it causes the failures of other jobs.
     is_alone: bool,
@@ -114,16 +119,19 @@ impl Job {
     }
 }
 
-/// The state of an open circuit breaker, which lets only single jobs probe the endpoint.
+/// The state of an open circuit breaker. The endpoint is taken as broken, and only one job at a
+/// time runs, to test whether it works again.
 #[derive(Debug)]
 struct Open {
     since: Instant,
     next_probe: Instant,
-    /// Whether the next probe should use a newly fetched job, since all waiting jobs may be bad.
+    /// Whether a newly fetched job should be the next to test the broken endpoint, since all
+    /// waiting jobs may be bad.
     wants_new: bool,
 }
 
-/// A job's rank as the next probe. The lowest is chosen, and the fields compare in their order.
+/// A job's rank in the choice of the job that tests a broken endpoint next. The lowest is chosen,
+/// and the fields compare in their order.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct ProbeRank {
     was_tried: bool,
@@ -135,7 +143,7 @@ struct ProbeRank {
 pub struct Breaker {
     /// The most jobs that may run at a time, from `--jobs`.
     slots: u64,
-    /// How many jobs may run at a time now. It falls below `slots` while the endpoint is
+    /// How many jobs may run at a time now. It falls below `--jobs` while the endpoint is
     /// overloaded.
     concurrency: u64,
     lowered_at: Option<Instant>,
@@ -245,17 +253,17 @@ impl Breaker {
         self.jobs.values().filter(|job| job.is_running()).count() as u64
     }
 
-    /// Whether the endpoint is reserved for a job that must run alone, because that job runs or is
-    /// due. While the breaker is open, a job that is only due reserves nothing: the order of the
-    /// probes decides.
+    /// Whether a job that must run without other jobs keeps them from starting, because it runs or
+    /// is due. While the circuit breaker is open, a job that is only due holds up no other: it
+    /// competes with them to test the endpoint next.
     fn is_reserved(&self, now: Instant) -> bool {
         let reserves = |job: &Job| job.is_running() || (job.is_due(now) && !self.is_open());
         self.jobs.values().any(|job| job.is_alone && reserves(job))
     }
 
-    /// Whether a delivery must run without other jobs. After a possible crash of the endpoint, each
-    /// job that was involved runs alone. Other joint failures are too common for that, so after
-    /// them only a record's last delivery runs alone.
+    /// Whether a record's job must run without other jobs, to show whether it causes their
+    /// failures. That holds for each job that was involved in a possible crash of the endpoint.
+    /// Jobs often fail together in other ways, and then only a record's last delivery runs alone.
     fn needs_to_be_alone(&self, delivery: Delivery) -> bool {
         match self.evidence.company(delivery.record) {
             Company::None => false,
@@ -307,8 +315,8 @@ impl Breaker {
         if !job.is_alone {
             return !self.is_reserved(now);
         }
-        // A job that must run alone need not wait for a job that was already running at its failure
-        // and still runs: that job had no part in the failure.
+        // A job that has failed and must now run alone need not wait for a job that has been
+        // running since before that failure: the running job was not affected by it.
         let failed_at = self.evidence.failed_at(job.delivery.record);
         self.jobs.values().all(|other| match other.stage {
             Stage::Running(began) => !other.is_alone && failed_at.is_some_and(|at| began < at),
@@ -316,8 +324,8 @@ impl Breaker {
         })
     }
 
-    /// The job that may probe the endpoint now: one that was never tried, or else the one that has
-    /// been due for longest.
+    /// The job that may run now to test whether the broken endpoint works again: one that was never
+    /// tried, or else the one that has been due for longest.
     fn probe(&self, open: &Open, now: Instant) -> Option<u64> {
         if now < open.next_probe {
             return None;
@@ -360,8 +368,8 @@ impl Breaker {
         let record = self.jobs[&id].delivery.record;
         let others = self.running();
         let is_shed = matches!(ending, Ending::Unavailable | Ending::Throttled);
-        // The concurrency only falls when different records get 429 or 503. One job that is always
-        // refused says nothing about the endpoint's load.
+        // The worker only lowers the number of jobs at a time when different records get HTTP
+        // status 429 or 503. One job that is always refused says nothing about the endpoint's load.
         if is_shed && self.last_shed.replace(record).is_some_and(|last| last != record) {
             self.concurrency = others.clamp(1, self.concurrency);
             self.lowered_at = Some(now);
@@ -372,7 +380,8 @@ impl Breaker {
         if is_full {
             self.waiting_since = None;
         }
-        // If a request can't even be sent, probing with other jobs wouldn't help.
+        // A request that couldn't even be sent doesn't count towards opening the circuit breaker,
+        // since testing the endpoint with other jobs wouldn't help.
         let speaks_against_endpoint = !is_full && ending != Ending::Unreached && !blame.is_outdone;
         if speaks_against_endpoint && self.evidence.count(record) >= FAILED_JOBS_MAX {
             self.trip(now);
@@ -409,15 +418,15 @@ impl Breaker {
         let is_spent = !is_open && !blame.is_unsteady && job.tries >= TRIES_PER_DELIVERY;
         let has_failed = match outcome.ending {
             Ending::Failed => true,
-            // One missing answer isn't the job's fault: the server may have stopped, or closed an
-            // idle connection.
+            // The first request of a job that gets no answer isn't taken as the job's fault: the
+            // server may have stopped, or closed an idle connection.
             Ending::Unanswered if blame.companion.is_none() => {
                 job.unanswered += 1;
                 job.unanswered >= 2
             }
             Ending::BadGateway => is_spent && blame.is_own && blame.companion.is_none(),
-            // Other workers may overload the endpoint. So a 503 is only the job's fault if another
-            // job has succeeded between each two of its tries.
+            // Other workers may overload the endpoint. So HTTP status 503 is only taken as a job's
+            // own fault if some other job has succeeded in every pause between this job's attempts.
             Ending::Unavailable => is_spent && blame.overtaken + 1 >= TRIES_PER_DELIVERY,
             _ => false,
         };

@@ -72,8 +72,9 @@ impl<'a> Post<'a> {
         let server = &self.url.server;
         let agent = self.pool().begin(lease, || socket::agent(&self.config, server));
         let answer = request::send(&agent, self.url, &self.content_type, task);
-        // A response without a length seems complete when the worker itself closes the connection.
-        // So the pool is asked whether it has done that.
+        // An HTTP response without a length seems complete when the worker itself closes the
+        // connection to abort the request. So the connection pool is asked whether it has aborted
+        // it.
         let was_cut_off = !self.pool().end(answer.is_ok());
         let outcome = match answer {
             _ if was_cut_off && lease.is_lost() => return Outcome::new(Ending::Abandoned, LOST),

@@ -26,8 +26,8 @@ const KEEPALIVE_INTERVAL: u32 = 5;
 const KEEPALIVE_PROBES: u32 = 4;
 /// A connection is dead when the other host has acknowledged nothing for this many milliseconds.
 const DEAD_MS: u32 = 1000 * (KEEPALIVE_IDLE + KEEPALIVE_PROBES * KEEPALIVE_INTERVAL);
-/// The other host's kernel acknowledges this many bytes even while a busy server doesn't read them.
-/// For a larger request, the TCP user timeout is turned off, and only the system's limit on
+/// The size of a request that the endpoint's kernel acknowledges even while a busy server doesn't
+/// read it. For a larger request, `TCP_USER_TIMEOUT` is turned off, and only the system's limit on
 /// retransmissions applies.
 const WINDOW_BYTES: usize = 32 << 10;
 
