@@ -148,7 +148,8 @@ pub struct Client {
     pub azure: Option<AzureAccess>,
 }
 
-/// The means to send a single DELETE request to Azure, for which the library only sends batches.
+/// The account and credentials with which Hutong sends a single DELETE request to Azure itself. The
+/// library `object_store` only sends Azure batches of deletes.
 pub struct AzureAccess {
     pub account: String,
     pub credentials: AzureCredentialProvider,
@@ -258,8 +259,8 @@ impl Setup {
             .with_base_url(&server)
             .with_retry(retries())
             .with_http_connector(transport);
-        // The library would prefer gcloud's login file to the instance's account, and can't be told
-        // to ignore the file.
+        // `object_store` would prefer gcloud's login file to the service account of the cloud
+        // instance, and can't be told to ignore the file.
         let login = Path::new(self.env.get("HOME").unwrap_or_default())
             .join(".config/gcloud/application_default_credentials.json");
         if self.remote.source != Source::Instance {

@@ -146,7 +146,8 @@ fn folders_of(root: &Path, name: &str) -> impl DoubleEndedIterator<Item = PathBu
 
 fn write(root: &Path, partial: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     let mut file = File::options().write(true).create_new(true).mode(0o600).open(partial)?;
-    // The new file's date gives the file server's time, which may differ from this machine's.
+    // The modification time of the file just created gives the file server's current time, which
+    // may differ from this machine's.
     remove_abandoned(root, file.metadata()?.mtime());
     // The nodes must be able to read the objects that a command under sudo writes. So root gives
     // its files to the user who owns the bucket. Other users can't change a file's owner.
@@ -164,7 +165,8 @@ fn write(root: &Path, partial: &Path, name: &str, bytes: &[u8]) -> io::Result<()
         }
         fs::rename(partial, root.join(name))
     };
-    // A concurrent delete removes empty folders, even one that was just made, so this is retried.
+    // A concurrent delete removes empty folders, even one that was just made for this object. So
+    // making the folders and renaming the file into them is retried.
     let mut placed = place();
     for _ in 0..RENAME_RETRIES {
         placed = placed.or_else(|_| place());

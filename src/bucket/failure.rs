@@ -66,7 +66,8 @@ pub async fn within<T>(
     })
 }
 
-/// How many bytes a read of an object of this size must return.
+/// How many bytes a read of `range`, or of the whole object, must return if the object has `size`
+/// bytes.
 pub fn length_to_read(range: Option<Range<u64>>, size: u64) -> Result<usize, Failure> {
     let range = range.unwrap_or(0..size);
     match range.end - range.start {

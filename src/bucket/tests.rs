@@ -176,7 +176,8 @@ fn foreign_keys_are_left_out_of_a_listing() {
     assert_eq!(Vec::from_iter(listed.iter().map(|object| &object.name)), ["b'", "f"]);
 }
 
-/// Google's S3 API refuses or ignores conditions, a signed encoding and deletes in bulk.
+/// Requests must do without conditional headers, a signed `Accept-Encoding` and bulk deletes, since
+/// Google's S3 API refuses or ignores them.
 #[test]
 fn requests_are_plain_and_a_range_that_is_ignored_is_a_failure() {
     let (url, heads) = mock(|_| (200, "ton".into()));
@@ -186,7 +187,7 @@ fn requests_are_plain_and_a_range_that_is_ignored_is_a_failure() {
         let is_plain = !head.contains("accept-encoding") && !head.contains("\nif-");
         assert!(head.starts_with(line) && is_plain, "{head}");
     }
-    // Without Content-Range, these could be any bytes of the object.
+    // The mock's response has no Content-Range header, so its body could be any part of the object.
     fails(bucket.get("x", Some(2..5)), "Away", "unusable");
 }
 

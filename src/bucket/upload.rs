@@ -18,7 +18,8 @@ use super::failure::{Failure, within};
 pub const UNSEEN_BYTES: usize = 2 << 20;
 const PIECE_BYTES: usize = 256 << 10;
 
-/// A request's body that hands out its bytes in pieces, and notifies `has_moved` of each piece.
+/// The body of an HTTP request that hands out its bytes in chunks, and notifies `has_moved` of each
+/// chunk.
 pub struct Upload {
     body: HttpRequestBody,
     rest: Bytes,

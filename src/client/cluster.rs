@@ -159,7 +159,8 @@ impl Cluster {
             if matches!(first, Ok(true)) {
                 return Ok(());
             }
-            // Each broker that is asked names the others, and its controller.
+            // The other brokers are asked in turn. Each response updates the list of brokers to
+            // try, and says which is the controller.
             let mut asked = vec![self.seed.at.clone()];
             while began.elapsed() < 2 * self.timeout
                 && let Some(at) = self.next_to_ask(&asked)

@@ -18,7 +18,7 @@ pub fn on_topics(
     names: &[String],
     operation: Operation,
 ) -> Result<Vec<(String, Result<()>)>> {
-    // The controller is the first to know of a new topic.
+    // The request goes to the controller, because other brokers may not know a new topic yet.
     let broker = cluster.controller()?;
     let mut request = metadata_request(Some(names), false);
     request.include_topic_authorized_operations =

@@ -197,8 +197,9 @@ pub fn without_effect<'a>(
     if names.peek().is_none() {
         return Ok(Vec::new());
     }
-    // The controller is the first to know of a change. For the cluster as a whole it only lists the
-    // settings that are set, so its own broker settings are read instead.
+    // The controller is asked, because it is the first to know of a change. A description of the
+    // whole cluster only lists settings that are set, so the controller's own broker settings are
+    // read in its place.
     let id = cluster.controller_id()?.to_string();
     let (kind, name) = if of == Of::Cluster { Of::Broker(&id) } else { of }.resource();
     let resource = DescribeConfigsResource::default().with_configuration_keys(None);

@@ -72,8 +72,8 @@ pub const PAGE_PATTERN_BYTES_MAX: usize = 1024;
 pub const PAGE_REGISTRY_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long the web UI waits before it asks the registry again for a schema that it didn't get.
 pub const PAGE_REGISTRY_BACKOFF: Duration = Duration::from_secs(10);
-/// After this many unknown schema ids in keys or values of one size, a step of a search stops
-/// asking the registry about fields of that size.
+/// After this many unknown schema ids in keys or values of the same length, a search request stops
+/// asking the schema registry about that length. Such fields are probably binary numbers.
 pub const PAGE_REGISTRY_MISSES_MAX: usize = 3;
 /// The most schemas that are remembered.
 pub const PAGE_SCHEMAS_MAX: usize = 1000;

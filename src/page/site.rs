@@ -124,8 +124,8 @@ impl Site for Page {
     fn tidy(&mut self) -> bool {
         let has_sessions = lock(&self.shared.sessions).tidy(Instant::now());
         let has_refusals = lock(&self.shared.audit).tidy();
-        // The server's thread must not block on this lock, whose holder may be waiting for other
-        // nodes.
+        // The HTTP server's thread must not block on the lock of the nodes' cached metrics, whose
+        // holder may be waiting for other nodes.
         let Ok(mut pulses) = self.shared.pulses.try_lock() else { return true };
         if pulses.at.is_some_and(|at| at.elapsed() >= PAGE_CONNECTION_IDLE) {
             *pulses = Pulses::default();

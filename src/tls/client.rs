@@ -107,7 +107,7 @@ impl ClientTls {
         ClientTls::of(config, self.servers.clone())
     }
 
-    /// The settings, for a library that makes its connections itself.
+    /// The rustls configuration, for a library that makes its TLS connections itself.
     pub fn config(&self) -> Arc<ClientConfig> {
         self.config.clone()
     }

@@ -43,8 +43,8 @@ impl Negotiation {
 
     /// The session. Bytes behind the handshake are kept for its first read.
     pub fn finish(self) -> Session {
-        // The remaining bytes are copied, so that an idle connection doesn't keep the handshake's
-        // large buffer.
+        // The bytes received after the TLS handshake are copied, so that an idle connection doesn't
+        // keep the handshake's large buffer.
         Session::new(self.tls, self.wire.as_slice().into())
     }
 

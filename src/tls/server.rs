@@ -83,7 +83,8 @@ impl ShardTls {
 #[derive(Default)]
 pub struct NameReader {
     acceptor: Acceptor,
-    /// All bytes that the reader has received. The handshake must read them again.
+    /// All bytes received from the client while looking for the host name (SNI) in its first
+    /// message. The TLS handshake must read them again.
     pub bytes: Vec<u8>,
 }
 

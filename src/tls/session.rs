@@ -170,7 +170,8 @@ impl Session {
                 return Err(Error::InappropriateMessage { expect_types: Vec::new(), got_type });
             }
             self.has_ended = hand_over(&mut self.tls, &wire[used..used + bytes])?.peer_has_closed();
-            // The only possible error of this read means that there is no plain text.
+            // Reading from rustls only fails if it has no plain text, so an error counts as 0
+            // bytes.
             let plain = self.tls.reader().read(&mut into[*filled..]).unwrap_or(0);
             used += bytes;
             *filled += plain;

@@ -131,7 +131,8 @@ impl Clients {
         Ok(Clients { chains, listed: trusted.listed, demand: None })
     }
 
-    /// Adds a further condition that a client's certificate must meet.
+    /// Returns this verifier with `demand` as an extra condition that a client's certificate must
+    /// meet.
     pub(crate) fn demanding(self, demand: Option<Demand>) -> Clients {
         Clients { demand, ..self }
     }

@@ -22,11 +22,12 @@ struct Counted {
     lowers_i32: bool,
     /// How many bytes of a varint were read.
     varint_bytes: u8,
-    /// By how much the last number was lowered to `COUNT_MAX`. If it turns out to be the length of
-    /// a string or of bytes, the excess is added back.
+    /// By how much the last number read from the response was lowered, to cap it at `COUNT_MAX`. If
+    /// it turns out to be the length of a string or of bytes, the excess is added back.
     excess: usize,
-    /// How many more reads are allowed after an `i32` was lowered. If that number was the count of
-    /// an array, its elements need more reads, so decoding fails.
+    /// How many more reads of the response are allowed after an `i32` in it was capped at
+    /// `COUNT_MAX`. If that number was an array's count, its elements need more reads, so decoding
+    /// fails.
     reads_left: Option<usize>,
 }
 
@@ -42,8 +43,8 @@ pub(super) fn decode<M: Decodable>(body: Bytes, version: i16, is_flexible: bool)
     };
     match read(!is_flexible)? {
         (message, false) => Ok(message),
-        // Decoding has succeeded, so none of the lowered numbers was an array's count. The response
-        // is decoded again with their real values.
+        // The response was decoded with some large numbers capped. That has succeeded, so none of
+        // them was an array's count, and it is safe to decode again with their real values.
         _ => Ok(read(false)?.0),
     }
 }

@@ -264,8 +264,8 @@ impl Connection {
         if !self.versions.iter().any(|api| api.api_key == R::KEY && api.max_version > known) {
             return Err(ClientError::Unsupported { at: self.at.clone(), what: name::<R>() });
         }
-        // Only share sessions send such requests. A new connection would release their locked
-        // records, so the login is renewed on the same one.
+        // Only share sessions send a request in a version that `kafka-protocol` doesn't know. A new
+        // connection would release their locked records, so the SASL login is renewed on this one.
         self.renew_in_place()?;
         let answer = self.exchange_body::<R>(known + 1, |frame| {
             let mut body = Vec::new();

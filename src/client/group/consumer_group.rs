@@ -77,7 +77,8 @@ pub fn group(cluster: &mut Cluster, id: &str) -> anyhow::Result<ConsumerGroup> {
         let group = answer.groups.into_iter().next().context("the answer names no group")?;
         match ErrorCode(group.error_code) {
             ErrorCode::NONE => return Ok(of_modern(group)),
-            // The group may be a classic one. A group with an empty id has no members, but may have
+            // After these errors the classic DescribeGroups request is tried, since the group may
+            // use the classic protocol. An empty group id is invalid for members, but may have
             // offsets.
             ErrorCode::GROUP_ID_NOT_FOUND | ErrorCode::INVALID_GROUP_ID => {}
             ErrorCode(code) => check(code, None)?,

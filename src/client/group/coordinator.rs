@@ -165,7 +165,7 @@ pub struct Commit {
     /// The text that the consumer has committed with the offset. Kafka Streams keeps its stream
     /// time here.
     pub metadata: StrBytes,
-    /// The offset that a mirror has last copied here from its source cluster, if any.
+    /// The group's offset that a mirror has last copied into this cluster from its source, if any.
     pub copied: Option<i64>,
 }
 

@@ -49,7 +49,7 @@ pub type Offsets = BTreeMap<Key, i64>;
 /// The partition counts from which a group's leader has computed the assignment.
 struct SharedOut {
     counts: Counts,
-    /// When the counts were last compared with the cluster's metadata.
+    /// When the topics' partition counts were last compared with the cluster's metadata.
     checked_at: Instant,
 }
 
@@ -132,8 +132,8 @@ impl<'a> Member<'a> {
             }
             self.joined = None;
         }
-        // An error that asks the member to join again is stripped of its code, so that the join is
-        // retried.
+        // An error with a Kafka code may end the retries. So an error that only asks the consumer
+        // to join its group again is stripped of its code.
         let passing = |error| if asks_to_join(&error) { anyhow!("{error:#}") } else { error };
         self.retry(|member| member.join(cluster).map_err(passing))
             .with_context(|| format!("can't join group {group}"))

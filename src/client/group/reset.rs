@@ -81,7 +81,8 @@ impl<'a> Reset<'a> {
         chosen.iter().map(|key| Ok((key.clone(), within(key, wanted(key)?, &ends)?))).collect()
     }
 
-    /// Sets these offsets, or none if the user may not read one of their topics.
+    /// Sets the group's offsets to `new`. If the user may not read one of their topics, none is
+    /// set.
     pub fn execute(&self, cluster: &mut Cluster, new: &Committed) -> anyhow::Result<()> {
         let set = if self.is_share { alter_starts } else { commit };
         check_rights(cluster, new)

@@ -87,9 +87,9 @@ impl Standing {
     }
 }
 
-/// Requests the offsets of these groups from their coordinators. Before each request, `goes_on`
-/// gets the number of partitions so far, and can refuse it. Returns all groups sorted by id; one
-/// that wasn't asked about or answered for has no partitions.
+/// Requests the offsets of the `listed` groups from their coordinators. Before each request,
+/// `goes_on` gets the number of partitions received so far, and returns whether to send it. Returns
+/// all groups sorted by id. A group whose offsets weren't received has no partitions.
 pub fn standings(
     cluster: &mut Cluster,
     listed: Vec<(i32, ListedGroup)>,

@@ -54,12 +54,13 @@ impl Login {
         Login { tls: Some(tls), ..self }
     }
 
-    /// Lets connections to a broker go to this address. Their TLS handshakes still have its name.
+    /// Makes connections to `broker` go to the IP `address`, without DNS. Their TLS handshakes
+    /// still use the broker's host name.
     pub fn resolve(&mut self, broker: Endpoint, address: IpAddr) {
         self.resolved.push((broker, address));
     }
 
-    /// Where connections to a broker go.
+    /// The endpoint to connect to for a broker: the IP address given to `resolve`, or else its own.
     pub(crate) fn address_of(&self, broker: &Endpoint) -> Endpoint {
         let found = self.resolved.iter().find(|(named, _)| named == broker);
         let host = found.map_or_else(|| broker.host.clone(), |(_, ip)| ip.to_string());

@@ -37,8 +37,8 @@ pub struct Acls {
     /// The ACLs that were copied, and were then removed at the source only.
     pub revoked: Vec<Acl>,
     receipts: Receipts,
-    /// The hashes of the ACLs that the target should remember as copied, not counting the missing
-    /// ones.
+    /// The hashes of the ACLs that the target cluster should remember as copied by a mirror. ACLs
+    /// that have yet to be copied aren't among them.
     due: BTreeSet<u64>,
 }
 

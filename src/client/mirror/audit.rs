@@ -220,9 +220,9 @@ fn read_until(
 
 /// The state of the backward search for the last record of a partition at the target.
 struct Search {
-    /// The offsets that are being searched.
+    /// The offsets of the target's partition that are being searched for its last record.
     range: Range<i64>,
-    /// The offset within `range` that is fetched next.
+    /// The offset within `range` that the search for the partition's last record fetches next.
     next: i64,
 }
 
@@ -291,7 +291,8 @@ fn compare(verified: &mut Verified, fetched: &Fetched) -> Result<(), Obstacle> {
     let mut last = None;
     let end = if is_compacted { offset + 1 } else { verified.ends.end };
     read_until(fetched, end, |record| last = Some(record))?;
-    // No compaction turns a committed record into a marker or an aborted one.
+    // If the source has a marker or an aborted batch at the offset of the target's last record, the
+    // logs differ. Compaction can remove a committed record, but never replaces it.
     let is_replaced = fetched.batches().any(|FetchedBatch { header, is_visible, .. }| {
         !is_visible
             && header.record_count > 0

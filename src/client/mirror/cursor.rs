@@ -32,8 +32,8 @@ pub(super) const TRIM: &str = "give up this and all earlier records of the parti
 /// How far the copy of a partition has come.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Cursor {
-    /// The partition's end offset at the target, once all batches that were taken so far are
-    /// written.
+    /// The partition's end offset at the target, once all batches that the mirror has converted so
+    /// far are written there.
     pub end: i64,
     /// The offset to fetch next from the source. It is greater than `end` if the source has deleted
     /// the records in between.
@@ -87,8 +87,8 @@ impl Cursor {
             }
             self.safe_since_ms = self.safe_since_ms.max(timestamp.min(now_ms));
         }
-        // If the last offsets hold no committed record, a marker takes the last one, so that the
-        // partition has the same end offset in both clusters.
+        // If the last offsets fetched from the source hold no committed record, a marker is written
+        // at the last of them. So the partition has the same end offset in both clusters.
         if self.next > self.end && (self.next > first || self.next == fetched.high_watermark) {
             excerpt.add_marker(self.next - 1, timestamp);
             self.end = self.next;

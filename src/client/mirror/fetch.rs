@@ -16,7 +16,7 @@ use crate::cluster::{Cluster, Key};
 use crate::connection::{ClientError, Connection, check, explained};
 use crate::records::{FETCH_BY_NAME, Fetched, undelayed};
 
-/// The size of the requests in one pass of [`peek`].
+/// How many partitions, and bytes of each, a Fetch request asks for in one attempt of [`peek`].
 struct PeekSize {
     partitions: usize,
     bytes_per_partition: i32,

@@ -57,7 +57,8 @@ pub type Bounds = BTreeMap<Key, Range<i64>>;
 /// The position that a group should get in one partition of the target.
 struct PositionToCopy {
     position: Image,
-    /// How many records that the group has finished at the source may be delivered again.
+    /// How many records that a share group has finished at the source cluster may be delivered
+    /// again at the target.
     repeats: i64,
 }
 
@@ -89,9 +90,9 @@ impl Group {
         self.topics.iter().any(|topic| bounds.range(of_topic(topic)).next().is_some())
     }
 
-    /// Returns the position that the target should get for this group of the source in a partition.
-    /// A target that `remembers` (feature level 4) takes the whole state of a queue, and an older
-    /// one only its start offset.
+    /// Returns the committed offset or the queue that the target should get for this group of the
+    /// source in a partition. A target that `remembers` what was copied (feature level 4) takes the
+    /// whole state of a queue, and an older one only its start offset.
     fn to_copy(&self, key: &Key, offsets: &Range<i64>, remembers: bool) -> Option<PositionToCopy> {
         let Some(position) = self.places.get(key) else {
             // A share group reads a partition that was added to its topic from the start.
@@ -165,7 +166,8 @@ pub struct Sides {
     /// The target's groups. They are read before the source's, so no other mirror can have copied a
     /// position that is newer than those in `source`.
     pub target: Groups,
-    /// Whether the target remembers what was copied.
+    /// Whether the target cluster stores which group offsets a mirror has copied last, as it does
+    /// from feature level 4 on.
     pub remembers: bool,
 }
 
@@ -176,9 +178,10 @@ pub struct Compared {
     pub relation: Relation,
     /// The group's position at the source, in the form in which the target can take it.
     pub source: Option<Image>,
-    /// Where the group starts at the target.
+    /// The offset at which the group would start to read the partition at the target cluster.
     pub target: Option<i64>,
-    /// How many finished records of a share group may be delivered again if `source` is copied.
+    /// How many records that a share group has finished may be delivered again, if its queue is
+    /// copied from the source cluster to the target.
     pub repeats: i64,
 }
 

@@ -45,8 +45,9 @@ enum State {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum LastAudit {
     Unknown,
-    /// The audit has passed. The stream may have failed since, for example because a second mirror
-    /// has written the same records first.
+    /// The last check has found the target's copy to be a prefix of the source's partition. Copying
+    /// may have failed since, for example because a second mirror has written the same records
+    /// first.
     Passed,
     /// The audit has found a permanent obstacle. The partition only stops if a second audit agrees,
     /// since a deposed leader may have misled the first.
@@ -62,8 +63,8 @@ pub(super) struct Slot {
     /// An end offset of the source that the copy hasn't reached yet, with the time at which it was
     /// read.
     goal: Option<DatedEnd>,
-    /// The latest end offset of the source that the copy has reached. Its time is 0 until there is
-    /// one.
+    /// The latest end offset of the source's partition that the copy has reached, with the time at
+    /// which that offset was read. The time is 0 until the copy has reached one.
     pub reached: DatedEnd,
     /// How many offsets were left to copy when the end offsets were last read.
     pub lag: i64,
@@ -242,9 +243,10 @@ impl Slot {
         stream.written.load(Ordering::Relaxed)
     }
 
-    /// Updates the partition's lag from its start and end offsets in both clusters. They must have
-    /// been requested after the time `asked_ms`, and after `written` was read. Returns them if the
-    /// partition's last audit has passed.
+    /// Updates a mirrored partition's lag from `ends`, its start and end offsets in both clusters.
+    /// `ends` must have been requested after the time `asked_ms`, and after reading `written`, the
+    /// offset up to which the mirror has written. Returns `ends` if the last comparison of the copy
+    /// with its source has passed.
     pub(super) fn measure(&mut self, ends: Ends, written: i64, asked_ms: i64) -> Option<Ends> {
         self.lag = ends.lag();
         self.reached = self.reached.within(ends);
@@ -257,8 +259,8 @@ impl Slot {
         self.goal.get_or_insert(newest);
         if let State::Flows { stream, .. } = &self.state {
             stream.complete_at_ms.store(self.reached.at_ms, Ordering::Relaxed);
-            // A target that was restored from a backup may have lost records. A stream without new
-            // records would never notice that.
+            // A target that was restored from a backup may have lost records that the mirror wrote.
+            // While there is nothing new to write, only its end offset shows that.
             if ends.end < written {
                 stream.end("the copy has gone back");
             }

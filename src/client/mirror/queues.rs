@@ -49,7 +49,7 @@ pub(super) fn read(cluster: &mut Cluster, id: &str, group: &mut Group) -> Result
             let request = DescribeShareGroupOffsetsRequest::default();
             let request = request.with_unknown_tagged_field(MIRROR_TAG, field.into());
             let answer = cluster.broker(leader)?.send(&request)?;
-            // The leader's node may not be upgraded yet.
+            // A response without the queues' state may come from a node that isn't upgraded yet.
             let Some(field) = answer.unknown_tagged_fields.get(&MIRROR_TAG) else { return Ok(()) };
             let Images(images) = Images::decode(field)?;
             let told = left.split_off(..images.len()).filter(|told| !told.is_empty());
@@ -92,7 +92,8 @@ fn read_starts(cluster: &mut Cluster, id: &str, group: &mut Group) -> Result<()>
             if partition.error_code != 0 {
                 group.unsettled.insert(key);
             } else if partition.start_offset >= 0 {
-                // Hutong's lag may be too high, which would hide finished records.
+                // A lag that Hutong reports isn't used, since it may be too high. The mirror would
+                // then take records that the share group has finished for unfinished ones.
                 let is_exact = !partition.unknown_tagged_fields.contains_key(&QUEUE_STATE_TAG);
                 known.extend(lag.filter(|lag| is_exact && *lag >= 0).map(|lag| (key.clone(), lag)));
                 let place =
@@ -122,8 +123,8 @@ fn leaders(cluster: &mut Cluster, names: &[String]) -> Result<Option<BTreeMap<Ke
     Ok(memory.map(|_| all.collect()))
 }
 
-/// Writes the state of these queues to the target. The target refuses a queue that has changed
-/// since the group was read as `here`.
+/// Writes the state of a share group's queues to the target cluster. `here` is the group as it was
+/// read at the target, which refuses a queue that has changed since then.
 pub(super) fn write(
     target: &mut Cluster,
     id: &str,

@@ -44,7 +44,8 @@ pub(super) fn judge(source: &Image, target: Option<&Image>, log_start: i64) -> R
         Some(copied) if copied == source.print => Relation::Same,
         _ if target.print == source.print => Relation::Same,
         Some(_) if !has_changed => Relation::Outdated,
-        // A group that was set back in both clusters goes on at the source.
+        // The group was reset at the target, and at the source it isn't before the offset that was
+        // copied last. So copying would undo the reset.
         Some(copied) if target.is_reset && source.start >= copied as i64 => Relation::Disputed,
         None if covers(source, target) && covers(target, source) => Relation::Same,
         _ if covers(source, target) => Relation::Outdated,

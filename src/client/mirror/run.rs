@@ -41,7 +41,8 @@ pub struct Options {
     pub has_group: Box<dyn Fn(&str) -> bool>,
     pub acls: bool,
     pub quotas: bool,
-    /// The options in the encoded form that is stored in each topic that the mirror creates.
+    /// The options of `hutong mirror run`, encoded as they are stored in each topic that the mirror
+    /// creates.
     pub noted: String,
 }
 
@@ -69,8 +70,9 @@ struct Pending {
 }
 
 impl Pending {
-    /// Returns the range in which group offsets may be committed, for each partition that is still
-    /// being copied. Returns `None` until all those partitions are copied up to their `ends`.
+    /// Returns the range of offsets that consumer groups may get at the target, for each partition
+    /// that is still being mirrored. Returns `None` until all those partitions are copied up to
+    /// `ends`, the source's end offsets from just after the groups were read.
     fn reached(&self, known: &BTreeMap<&Key, Ends>) -> Option<Bounds> {
         let going = self.ends.iter().filter_map(|(key, goal)| Some((key, *goal, known.get(key)?)));
         let each = going.map(|(key, goal, ends)| {

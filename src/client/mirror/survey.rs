@@ -68,7 +68,8 @@ pub struct Topic {
     pub state: State,
     /// The source's cluster id and topic id.
     pub origin: String,
-    /// The options of the mirror that has created its copy, unless they were the defaults.
+    /// The options of the mirror that has created the topic at the target, unless they were the
+    /// defaults.
     pub options: String,
     /// How many partitions the topic has at the source, or at the target if the mirroring has
     /// stopped.
@@ -112,8 +113,8 @@ pub struct DatedEnd {
 }
 
 impl DatedEnd {
-    /// Keeps this end offset only if the target's partition still reaches it. A restore of the
-    /// target may have cut the partition shorter.
+    /// Returns this end offset of the source if the target's partition still reaches it, and the
+    /// default otherwise. A restore of the target from a backup may have shortened the partition.
     pub(super) fn within(self, ends: Ends) -> DatedEnd {
         if self.end <= ends.end { self } else { DatedEnd::default() }
     }
@@ -171,7 +172,8 @@ pub(super) fn with_memory(
     Ok((told, memory.transpose()?))
 }
 
-/// Whether a target remembers what was copied and promoted.
+/// Whether a target cluster stores what mirrors have copied and which topics were promoted, as it
+/// does from feature level 4 on.
 pub fn remembers(target: &mut Cluster) -> Result<bool> {
     let (_, memory) = with_memory(target, Some(&[]))?;
     Ok(memory.is_some_and(|memory| memory.level >= FeatureLevel::MOVES))
@@ -226,8 +228,9 @@ impl Pair {
     /// the reason why they aren't known.
     pub fn ends(&mut self, parts: &[&Part]) -> Vec<Result<Ends, String>> {
         let mut found = vec![Ok([0; 4]); parts.len()];
-        // A mirror may be writing meanwhile. With the requests in this order, the target's end
-        // offset only appears outside of the source's offsets if it really was outside.
+        // A mirror may be writing meanwhile. The target's offsets are requested after the source's
+        // start offset and before its end offset. So the target's end never wrongly seems to lie
+        // outside the source's log.
         let questions = [(true, EARLIEST), (false, EARLIEST), (false, LATEST), (true, LATEST)];
         for (nth, (is_source, time)) in questions.into_iter().enumerate() {
             let (cluster, side) = match is_source {

@@ -60,8 +60,9 @@ pub struct Sender<'a, R: Receipts> {
     leaders: Leaders,
     producer: Producer,
     backlogs: BTreeMap<i32, Backlog<R::Origin>>,
-    /// Records without keys fill one batch after the other, so a short input keeps its order.
-    /// The two fields have the partition at which such records began, and their bytes so far.
+    /// Records without keys fill a batch of one partition before they move to the next, so a short
+    /// input keeps its order. `keyless_start`, modulo the partition count, is the first partition
+    /// that they go to. `keyless_bytes` is their total size so far.
     keyless_start: usize,
     keyless_bytes: usize,
     acknowledged: usize,

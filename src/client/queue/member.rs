@@ -55,7 +55,8 @@ impl<'a> Member<'a> {
         self.next_beat = Instant::now() + RETRY_PAUSE;
         let answer = self.beat(cluster, self.epoch)?;
         match ErrorCode(answer.error_code) {
-            // The member's records stay locked, so it can read on while it joins again.
+            // The share group no longer knows this consumer, which joins again. Its records stay
+            // locked, so it can read on meanwhile.
             ErrorCode::UNKNOWN_MEMBER_ID
             | ErrorCode::FENCED_MEMBER_EPOCH
             | ErrorCode::GROUP_ID_NOT_FOUND

@@ -76,7 +76,8 @@ impl Session {
         }
     }
 
-    /// Whether the broker has taken the last request. If not, the next fetch opens the session.
+    /// Whether the share session is open, which it is if the broker has accepted its last request.
+    /// If not, the next fetch opens it.
     pub fn is_open(&self) -> bool {
         self.epoch != OPENING_EPOCH
     }

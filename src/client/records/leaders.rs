@@ -15,7 +15,7 @@ use hutong_protocol::model::ids::TopicId;
 /// How long it may take until new partitions are noticed.
 pub const REFRESH: Duration = Duration::from_secs(5);
 
-/// The ids of the topics that have one.
+/// Topic ids by topic name. A topic for which the broker reports no id is left out.
 pub type TopicIds = BTreeMap<TopicName, TopicId>;
 
 /// The leaders of a topic's partitions, as the metadata has named them. The topic has at least one

@@ -63,7 +63,8 @@ pub fn alter(
     partitions: Option<i32>,
 ) -> Result<()> {
     let mut failure = format!("can't change the settings of topic {name}");
-    // Settings can delete records, so they are checked first and changed last.
+    // A new setting, such as a shorter retention, can delete records. So the settings are validated
+    // before partitions are added, and only changed after that has succeeded.
     if let Some(count) = partitions {
         if !changes.is_empty() {
             settings::validate(cluster, Of::Topic(name), changes.to_vec()).context(failure)?;

@@ -15,7 +15,7 @@ const NEWEST: usize = 4;
 #[derive(Clone, Debug)]
 pub struct CachedEntry {
     pub position: Position,
-    /// The first position after the entry.
+    /// The journal position right after the entry's last byte.
     pub end: Position,
     pub index: LogIndex,
     pub page: Page,

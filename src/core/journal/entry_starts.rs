@@ -17,7 +17,8 @@ const CHUNK_BYTES_MAX: u64 = READ_CHUNK_BYTES as u64 / 4 * 5;
 /// begin and end.
 #[derive(Debug, Default)]
 pub(crate) struct EntryStarts {
-    /// The known beginnings of entries in ascending order, at least a chunk apart.
+    /// Journal positions at which entries are known to begin, in ascending order and about a MiB or
+    /// more apart.
     starts: VecDeque<Position>,
 }
 

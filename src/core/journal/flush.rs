@@ -83,7 +83,8 @@ impl Flush {
         self.writes.len()
     }
 
-    /// How many entries are in the writes that the flush position hasn't passed yet.
+    /// How many entries are in journal writes that have begun, and don't count as flushed to disk
+    /// yet.
     pub(crate) fn entries_in_flight(&self) -> usize {
         self.entries
     }

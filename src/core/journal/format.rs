@@ -54,7 +54,7 @@ impl SegmentHeader {
         block.into()
     }
 
-    /// Reads the header in `block`.
+    /// Decodes a segment's header from `block`, the first bytes of its file.
     ///
     /// # Errors
     /// The defect of the header, as the end of a sentence.
@@ -90,8 +90,8 @@ pub struct EntryHeader {
     pub leader: NodeId,
     /// The checksum of the entry before this one.
     pub previous_crc: u32,
-    /// How much of its journal the entry's leader had on disk when it made the entry. If that is
-    /// this node, everything before that position was on this disk. See `recovery`.
+    /// The position up to which the leader had its journal on disk when it made the entry. If this
+    /// node was that leader, `recovery` knows that everything before the position was on this disk.
     pub flushed: Position,
     pub appended_at: Wallclock,
     pub run_count: u32,
@@ -116,7 +116,7 @@ pub enum RunKind {
     Transactions,
     /// Records about queues.
     Queues,
-    /// Zeros, so that the next run begins with a disk block.
+    /// Zeros that fill up an entry, so that its next run begins at the boundary of a disk block.
     Padding,
     /// Records about the packs in a bucket.
     Packs,

@@ -142,7 +142,7 @@ pub struct EntryStamp {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
     pub position: Position,
-    /// The first position after the entry.
+    /// The journal position right after the entry's last byte.
     pub end: Position,
     pub crc: u32,
 }
@@ -192,8 +192,8 @@ impl Journal {
         self.due(bytes).map(|_| ()).ok_or(Blocked::NoSegment)
     }
 
-    /// Whether an entry of `bytes` bytes can be appended now, for an entry that waits if it can't.
-    /// A journal whose first segment isn't whole yet then grows for it.
+    /// Checks whether an entry of `bytes` bytes can be appended now. If it can't because the
+    /// journal's first segment has only a part of its disk space, more space is requested.
     ///
     /// # Errors
     /// The reason why the entry has to wait.
@@ -205,8 +205,8 @@ impl Journal {
         room
     }
 
-    /// Lets a journal whose first segment isn't whole yet grow until it has room for this many more
-    /// bytes.
+    /// Requests room for this many more bytes of entries, if the journal's first segment has only a
+    /// part of its disk space so far.
     pub(crate) fn grow_for(&mut self, bytes: u64) {
         if self.segments.want_space(self.free_from(), bytes) {
             self.prepare_segments();
@@ -566,7 +566,7 @@ impl Journal {
         self.segment_end(position).min(self.flush.flushed())
     }
 
-    /// The end of the segment with this position.
+    /// The journal position at which the segment that contains `position` ends.
     pub(crate) fn segment_end(&self, position: Position) -> Position {
         Position(self.segments.next_segment_start(position).0 - format::SEGMENT_HEADER_BYTES)
     }

@@ -61,7 +61,7 @@ pub(crate) struct Unreadable {
 pub(crate) struct Window {
     group: RaftGroupId,
     segment_bytes: u64,
-    /// The position from which on nothing is read.
+    /// The journal position at which the reader stops.
     pub end: Position,
     from: u64,
     bytes: Vec<u8>,
@@ -73,7 +73,8 @@ impl Window {
         Window { group, segment_bytes, end, from: 0, bytes: Vec::new() }
     }
 
-    /// The intact entry that follows one which ends at `end`, and that `accepts` takes.
+    /// Finds the intact entry that follows the one which ends at position `end`, in the same
+    /// segment or the next. `accepts` must return true for its header.
     ///
     /// # Errors
     /// If the disk fails.

@@ -83,7 +83,7 @@ pub struct Cut {
     pub position: Position,
     /// How many entries in the torn tail have a readable header.
     pub entries: u64,
-    /// The size in bytes from the cut to the end of the tail's last entry.
+    /// The size in bytes of the unfinished entries that recovery cuts off the journal's end.
     pub bytes: u64,
     /// The first intact entry in the torn tail.
     pub first_intact: Option<Later>,

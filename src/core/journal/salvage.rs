@@ -7,14 +7,16 @@ use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 use hutong_protocol::model::ids::{RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Position;
 
-/// With more unreadable blocks than this in one journal, the disk has failed as a whole.
+/// With more unreadable disk blocks than this in one journal, the disk has failed as a whole.
 const UNREADABLE_BLOCKS_MAX: usize = 1024;
 
-/// A source for one journal, in which unreadable blocks have zeros. Reads must be whole blocks.
+/// Reads the segments of one journal, and returns zeros for disk blocks that can't be read. Each
+/// read must cover whole disk blocks.
 pub struct Salvage<'a> {
     source: &'a mut dyn SegmentSource,
     segment_bytes: u64,
-    /// The blocks that couldn't be read. None is tried again, since a disk may take seconds for it.
+    /// The journal positions of the disk blocks that couldn't be read. None is tried again, since a
+    /// disk may take seconds for each attempt.
     pub unreadable: BTreeSet<Position>,
 }
 
@@ -49,8 +51,9 @@ impl SegmentSource for Salvage<'_> {
             let position = Position(base + at);
             if !self.unreadable.contains(&position) {
                 if at == 0 || self.unreadable.len() == UNREADABLE_BLOCKS_MAX {
-                    // A failed read of a segment's header, or of too many blocks, stays an error.
-                    // Without its header, the file would look like one that was never written.
+                    // A read error isn't replaced by zeros in a segment's header, or once too many
+                    // disk blocks have failed. With a header of zeros, the file would look as if it
+                    // was never written.
                     self.source.read(group, segment, at, block)?;
                     continue;
                 }

@@ -29,7 +29,7 @@ use hutong_protocol::model::position::Position;
 pub struct Segments {
     segment_bytes: u64,
     first: u64,
-    /// The id behind that of the last existing segment.
+    /// The id of the last existing segment, plus one.
     end: u64,
     /// How much of the last segment has space on disk.
     last_bytes: u64,
@@ -51,8 +51,9 @@ impl Segments {
 
     /// Limits the disk space of the last segment, in a journal that ends at `append`.
     pub(crate) fn with_last(self, last_bytes: u64, append: Position) -> Segments {
-        // A file system that compresses reports less space than the entries take. The entries must
-        // never be taken for a part of the segment that is still to be made.
+        // A file system that compresses reports less disk space than the entries take. So the
+        // segment's size is raised to cover them, or they would count as space that is yet to be
+        // allocated.
         let used = append.0.saturating_sub(self.end.saturating_sub(1) * self.segment_bytes);
         let blocks = last_bytes - last_bytes % ENTRY_ALIGN_BYTES as u64;
         let last_bytes = blocks.max(used).max(SEGMENT_HEADER_BYTES).min(self.segment_bytes);
@@ -125,8 +126,8 @@ impl Segments {
         Some(if is_nearly_whole { self.segment_bytes } else { bytes })
     }
 
-    /// The bytes of a segment to make now on a full disk: a small part of the next segment or, if
-    /// the last one is incomplete, more of that.
+    /// Chooses the segment and the range of its bytes to allocate on a nearly full disk. That is a
+    /// small part of the next segment, or more of the last one if it isn't fully allocated.
     pub(crate) fn begin_part(&mut self) -> Option<(SegmentId, Range<u64>)> {
         self.begin_up_to(self.part_bytes() + SEGMENT_PART_BYTES_MAX.min(self.segment_bytes / 16))
     }
@@ -243,7 +244,8 @@ mod tests {
         assert_eq!(segments.place(full, 4096), Some(first));
         assert_eq!(segments.place(full, BYTES / 16), None);
         assert_eq!(segments.left_behind(full), BYTES / 16);
-        // More space for the segment is requested, which first fails and then succeeds.
+        // A second part of the segment's disk space is requested. The first attempt fails, and the
+        // next one succeeds.
         assert_eq!(segments.begin_part(), Some((SegmentId(1), BYTES / 16..BYTES / 8)));
         segments.create_failed(SegmentId(1));
         assert_eq!(segments.left_behind(full), BYTES / 16);

@@ -16,7 +16,8 @@ pub trait SegmentSource {
         into: &mut [u8],
     ) -> Result<(), String>;
 
-    /// Reads one block after a larger read has failed. Returns false if it is a bad sector.
+    /// Reads one disk block of a segment after a larger read has failed. Returns false if it has a
+    /// bad sector.
     ///
     /// # Errors
     /// Any other failure, which says nothing about the bytes on the disk.

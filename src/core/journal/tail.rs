@@ -21,7 +21,8 @@ use hutong_protocol::model::position::Position;
 /// The smallest unit that any disk writes atomically.
 const SECTOR_BYTES: usize = 512;
 
-/// This many bytes of zeros behind the last entry show that the segment had no entries before.
+/// This many bytes of zeros after a journal's last entry show that its segment file is new, and not
+/// a reused one with old entries.
 const FRESH_BYTES: u64 = 4 << 20;
 
 /// In a bad entry of up to this size, a change of any one byte that makes the checksum right proves
@@ -36,11 +37,12 @@ const POLYNOMIAL: u32 = 0x82f6_3b78;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sign {
     Unreadable,
-    /// The entry's first sector was written, and isn't what it must have been.
+    /// The entry's header is wrong, although the disk sector that holds it was written.
     Header,
     /// The entry's checksum is right again after a change of one bit or byte.
     Flipped,
-    /// The entry has only one sector, or it was written over zeros and has no sector of zeros.
+    /// The entry is bad although all its disk sectors were written: it has only one, or it was
+    /// written over zeros and none of its sectors is all zeros.
     AllWritten,
 }
 
@@ -77,8 +79,8 @@ pub fn damaged_tail(
     let mut tail = Tail { files, recovered, source };
     let mut position = segments.entry_start(recovered.tail.append);
     let mut block = tail.read(position, ENTRY_ALIGN_BYTES)?;
-    // A block of zeros may mean that the journal continues in the next segment. An entry there only
-    // counts as flushed once these zeros are on disk.
+    // A disk block of zeros after the last intact entry may mean that the journal continues in the
+    // next segment. An entry there only counts as flushed once these zeros are on disk.
     let may_be_closed = is_zeros(&block) && !tail.source.has_failed(position, block.len());
     if may_be_closed && segments.locate(position).1 > SEGMENT_HEADER_BYTES {
         position = segments.next_segment_start(position);
@@ -95,7 +97,8 @@ struct Tail<'a, 'b> {
 }
 
 impl Tail<'_, '_> {
-    /// Examines the place of the next entry, which begins with `block`.
+    /// Looks for a sign of damage at `position`, where the entry after the last intact one would
+    /// begin. `block` is the disk block at that position.
     fn sign(&mut self, position: Position, block: &[u8]) -> Result<Option<Sign>, RecoverError> {
         if self.source.has_failed(position, block.len()) {
             return Ok(Some(Sign::Unreadable));
@@ -121,7 +124,8 @@ impl Tail<'_, '_> {
             return Ok(Some(Sign::AllWritten));
         }
         if !continues(&self.recovered.last, &head) {
-            // The leftover of another entry would name another predecessor.
+            // The header doesn't continue the journal. If it still has the checksum of the last
+            // intact entry, it is the damaged next entry: an old, leftover one would name another.
             let is_next = head.header.previous_crc == self.recovered.last.crc;
             return Ok(is_next.then_some(Sign::Header));
         }
@@ -135,7 +139,8 @@ impl Tail<'_, '_> {
         Ok((!has_hole && self.was_zeros(position)?).then_some(Sign::AllWritten))
     }
 
-    /// Whether a block has two of the three header fields that are known of the next entry.
+    /// Whether a disk block looks like the header of the entry after the last intact one: at least
+    /// two of its position, its index and its predecessor's checksum are right.
     fn names_its_place(&self, position: Position, block: &[u8]) -> bool {
         let last = &self.recovered.last;
         let fields = [
@@ -146,7 +151,8 @@ impl Tail<'_, '_> {
         fields.into_iter().filter(|is_right| *is_right).count() >= 2
     }
 
-    /// Whether an entry is intact with the length that its directory adds up to.
+    /// Whether only the length in an entry's header is damaged: the entry is intact if its length
+    /// is computed from the sizes of its runs.
     fn has_wrong_length(&mut self, head: &EntryHead) -> Result<bool, RecoverError> {
         let position = head.header.position;
         let data_at = ENTRY_HEADER_BYTES + head.header.run_count as usize * RUN_BYTES;
@@ -161,8 +167,8 @@ impl Tail<'_, '_> {
         Ok(Entry::read(&bytes, position).is_some())
     }
 
-    /// Whether the entries from `position` on were written over zeros, judging by the bytes behind
-    /// them.
+    /// Whether the entries from `position` on were written over zeros, and not over old entries of
+    /// a reused segment. The bytes that follow them tell.
     fn was_zeros(&mut self, position: Position) -> Result<bool, RecoverError> {
         // Without any entry header behind the journal's end, nothing is proven: such bytes may well
         // be the middle of an entry that was cut off long ago.

@@ -53,8 +53,9 @@ impl Asked {
             asked.leave_compression_to_producers();
             asked.keep_for_ever_without_a_policy(config)?;
         } else if asked.changes.iter().any(|(name, _)| name == MIN_LAG_MS || name == MAX_LAG_MS) {
-            // The lags of compaction are checked here and not by the catalog, which has accepted
-            // any lags while they had no effect.
+            // `min.compaction.lag.ms` and `max.compaction.lag.ms` are checked before the command is
+            // made. The catalog can't refuse them: it accepted any values while they had no effect,
+            // and must accept those for ever.
             all.check_lags(&config.changed(&asked.changes, false, all)?.raw)?;
         }
         Ok(asked)
@@ -179,7 +180,8 @@ impl Asked {
         Ok(asked)
     }
 
-    /// Replaces the sizes that the cluster's level can't store by ones with the same effect.
+    /// Replaces values of size settings, such as `retention.bytes`, that the cluster's feature
+    /// level can't store by values with the same effect.
     fn fit_sizes(&mut self, level: FeatureLevel) {
         if level >= FeatureLevel::ALL_SIZES {
             return;
@@ -230,7 +232,8 @@ impl Asked {
     }
 }
 
-/// Keeps a setting of queues out of the commands of a cluster whose nodes may not know it.
+/// Keeps the setting `name` out of `changes` below `FeatureLevel::JOBS`, where some nodes may not
+/// know it. Setting it is an error there, and deleting it is ignored.
 fn for_level(
     mut changes: Vec<(String, ConfigChange)>,
     name: &str,
@@ -304,7 +307,8 @@ mod tests {
         assert!(asked(&twice).unwrap_err().0.contains("more than once"));
         let append = ConfigChange::Append("1".to_owned());
         assert!(asked(&[("local.retention.ms", append)]).unwrap_err().0.contains("not a list"));
-        // The catalog itself refuses these values, so the translation lets them pass.
+        // The catalog itself refuses these values of topic settings, so they pass unchanged from a
+        // client's request into the command.
         for (name, value) in [("compression.type", "lzma"), ("cleanup.policy", "compact")] {
             let changes = asked(&[(name, set(value))]).unwrap().changes;
             assert!(

@@ -108,7 +108,8 @@ const PRODUCER_SETTINGS: &[Setting] =
 const FETCH_SETTINGS: &[Setting] = &[int(FETCH_SESSION_SLOTS, FETCH_SESSIONS_DEFAULT as i64, 0)
     .about("How many fetch sessions each broker keeps.")];
 
-/// The setting that holds retention. Below level 4, it is refused.
+/// `hutong.retention.hold`, which keeps retention from deleting anything. Below feature level 4, it
+/// is refused.
 const HOLD_SETTINGS: &[Setting] = &[boolean(RETENTION_HOLD, false).about(
     "Whether records and committed offsets stay although they have passed their retention.",
 )];
@@ -250,7 +251,7 @@ pub struct BrokerConfig {
     pub auto_create_topics: Option<bool>,
     /// `hutong.replication.factor.exact`, if it was changed.
     pub has_exact_factors: Option<bool>,
-    /// `hutong.retention.hold`
+    /// Whether `hutong.retention.hold` is on, so that retention deletes nothing.
     pub holds_retention: bool,
     pub bucket: BucketConfig,
     /// The settings of consumer groups.
@@ -328,13 +329,15 @@ impl BrokerConfig {
         set.unwrap_or(FETCH_SESSIONS_DEFAULT)
     }
 
-    /// `hutong.journals.per.node`, unless all journals take partitions.
+    /// How many journals of each node take new partitions (`hutong.journals.per.node`). `None` if
+    /// all do.
     pub(crate) fn journals_per_node(&self) -> Option<usize> {
         self.raw.get(JOURNALS_PER_NODE)?.trim().parse().ok().filter(|journals| *journals > 0)
     }
 
-    /// All settings of a broker, with their values. Those without effect only come if they are set.
-    /// They then hide a fact of the same name, since tools read back what they have set.
+    /// All settings of a broker, with their values. A setting that Hutong accepts but ignores is
+    /// only listed if it is set. Its value then replaces the one in `facts`, since tools read back
+    /// what they have set.
     pub fn describe(&self, facts: &BrokerFacts, level: FeatureLevel) -> Vec<DescribedConfig> {
         let settings = BROKER_SETTINGS.iter().map(|setting| setting.name);
         let more = at(level).iter().copied().flatten().map(|setting| setting.name);
@@ -349,7 +352,7 @@ impl BrokerConfig {
             .map(|setting| {
                 let mut described = setting.describe(self.raw.get(setting.name));
                 if !setting.has_effect() {
-                    // A setting without effect has no value that would apply in its place.
+                    // A setting that Hutong ignores is described without fallback values.
                     described.below.clear();
                 }
                 let started_with = facts.value(setting.name);

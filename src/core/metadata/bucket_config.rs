@@ -61,8 +61,8 @@ pub(super) const BUCKET_SETTINGS: &[Setting] = &[
     boolean(BACKUP_ENABLE, true).about("Whether the cluster backs itself up into its bucket."),
     int(BACKUP_MS, BucketConfig::DEFAULT.backup_ms, 100)
         .about("How often the cluster backs itself up, and deletes the garbage in its bucket."),
-    // The range is wider than that of an `int`, because clusters at level 3 may have stored any
-    // such number.
+    // This setting accepts any positive `i64` although its type is `int`, because clusters at
+    // feature level 3 may have stored such a value.
     Setting {
         rule: Rule::Number { min: 1, max: i64::MAX },
         ..int(FETCH_WAIT_MS, BucketConfig::DEFAULT.fetch_wait_ms, 1)

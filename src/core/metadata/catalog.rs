@@ -32,10 +32,11 @@ pub struct Topic {
     pub name: Rc<str>,
     /// The topic's unique id, which is never zero.
     pub id: TopicId,
-    /// The topic's id as shared bytes, like its name. A response that waits can hold either.
+    /// The topic's id as reference-counted bytes. The name is shared in the same way, so a waiting
+    /// response can refer to the topic by either without a copy.
     pub id_bytes: Rc<[u8]>,
-    /// The places of the topic's partitions, beginning with partition 0. The list is never empty,
-    /// and never shrinks.
+    /// The key and the Raft group of each of the topic's partitions, beginning with partition 0.
+    /// The list is never empty, and never shrinks.
     pub partitions: Vec<PartitionPlacement>,
     /// The topic's settings.
     pub config: TopicConfig,
@@ -157,7 +158,7 @@ impl Catalog {
         Some((self.slot(slot)?, number))
     }
 
-    /// The place of the partition with this key.
+    /// The Raft group of the partition with this key, and the base of its leader epochs.
     pub fn placement(&self, key: PartitionKey) -> Option<PartitionPlacement> {
         self.partition(key).map(|(topic, number)| topic.partitions[number as usize])
     }
@@ -222,7 +223,8 @@ impl Catalog {
             .filter(move |topic| topic.partitions.iter().any(|partition| partition.group == group))
     }
 
-    /// How many journals of a node have partitions, if only some of them take any.
+    /// How many of a node's journals have partitions. `None` unless `hutong.journals.per.node`
+    /// limits that number.
     pub(crate) fn journals_in_use(&self, node: NodeId) -> Option<usize> {
         self.broker_config.journals_per_node()?;
         let groups = self.layout.groups.iter().zip(&self.loads);
@@ -303,7 +305,8 @@ impl Catalog {
         }
     }
 
-    /// Sets the bases of the leader epochs of all partitions, in the order of `topics`.
+    /// Sets for each partition how far its leader epochs are above the terms of its Raft group.
+    /// `bases` is in the order of the topics' names, and then of the partitions' numbers.
     pub(super) fn set_epoch_bases(&mut self, bases: Vec<i32>) {
         let mut bases = bases.into_iter();
         for slot in self.by_name.values() {

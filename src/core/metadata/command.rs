@@ -126,8 +126,9 @@ pub enum Command {
     AllocateOwnProducerIds {
         /// 1 to `PRODUCER_IDS_PER_BLOCK_MAX`.
         count: u32,
-        /// Chooses where in `OWN_PRODUCER_IDS` the cluster's ids begin. If they have begun there
-        /// already, the lower 32 bits say how many ids are skipped.
+        /// A random number that chooses where in `OWN_PRODUCER_IDS` the cluster's producer ids
+        /// begin. If the cluster already uses that range, the lower 32 bits say how many ids are
+        /// skipped.
         random: u64,
     },
     /// Notes which ACLs or quotas a mirror has copied.
@@ -302,8 +303,8 @@ impl Command {
     }
 }
 
-/// Appends the list of unreachable nodes. Commands of earlier releases have no such list, and have
-/// other tags.
+/// Appends the list of unreachable nodes to an encoded command, if it has one. A command without
+/// the list, as earlier releases write it, begins with another type tag.
 fn put_down(out: &mut Vec<u8>, down: &Down) {
     if let Some(down) = down {
         put_list(out, down, |out, node| out.extend(node.0.to_le_bytes()));

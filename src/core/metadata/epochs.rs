@@ -12,10 +12,12 @@ use hutong_protocol::model::codec::{DecodeError, Reader, put_list};
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::Term;
 
-/// How many elections a group may be ahead of the term that a deletion names. Nodes go on telling
-/// clients of a topic's leaders until they have applied its deletion.
+/// By how many terms a Raft group may be ahead of the term that the command to delete a topic has
+/// for it. Elections can follow, and nodes go on telling clients the topic's leader epochs until
+/// they have applied the deletion.
 const TERMS_AHEAD: u32 = 100;
-/// For a group whose term a deletion doesn't name: how far it may be ahead of all other groups.
+/// By how many terms a Raft group is assumed to be ahead of the highest known term, if the command
+/// to delete a topic has no term for that group.
 const UNKNOWN_TERMS_AHEAD: u32 = 1000;
 /// The lowest leader epoch of new partitions never rises above this, which leaves room for terms in
 /// an `i32`. It takes about twenty million topics to get there, each created after the last one was
@@ -47,9 +49,9 @@ impl PartitionPlacement {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct EpochFloor {
     floor: u32,
-    /// Terms that the groups are known to have reached. The base of a new partition only makes up
-    /// the difference between such a term and the floor, so that the floor doesn't grow by a whole
-    /// term with each deletion.
+    /// The term that each Raft group is known to have reached. A new partition's leader epochs are
+    /// only raised above its group's terms by the gap between that term and `floor`. Otherwise each
+    /// deletion of a topic would add the group's whole term to `floor`.
     terms: Terms,
 }
 
@@ -70,7 +72,8 @@ impl EpochFloor {
         u32::try_from(base).is_ok_and(|base| base <= self.floor)
     }
 
-    /// Raises the floor above the epochs of deleted partitions.
+    /// Raises the lowest leader epoch of new partitions above all epochs of the `deleted` ones.
+    /// `told` has the Raft groups' terms from the command that deletes them.
     pub(super) fn pass(&mut self, deleted: &[PartitionPlacement], told: &[u32]) {
         let latest = self.terms.iter().chain(told).copied().max().unwrap_or(0);
         for partition in deleted {

@@ -17,7 +17,8 @@ use hutong_protocol::model::release::FeatureLevel;
 pub(crate) struct Mirrored {
     /// The topics that were promoted from mirrored copies, by their names.
     promoted: BTreeMap<String, Promotion>,
-    /// The receipts of all lists, each as the key of its list and the receipt itself.
+    /// The hashes (receipts) of the ACLs and quotas that mirrors have copied, each after the key of
+    /// its list. A source cluster has one list for ACLs, and one for quotas.
     receipts: BTreeSet<(u64, u64)>,
 }
 
@@ -30,11 +31,13 @@ struct Promotion {
     origin: String,
 }
 
-/// A change of one list of receipts.
+/// A change of one list of receipts, which are the hashes of the ACLs or quotas that a mirror has
+/// copied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReceiptChange {
     pub list: u64,
-    /// Each receipt, and whether the list has it from now on.
+    /// The hashes of copied ACLs or quotas, each with true to add it to the list or false to remove
+    /// it.
     pub receipts: Vec<(u64, bool)>,
 }
 
@@ -48,12 +51,13 @@ impl Mirrored {
         self.promoted.iter().map(|(name, promotion)| (name.as_str(), promotion.origin.as_str()))
     }
 
-    /// The receipts of a list.
+    /// The hashes of the copied ACLs or quotas that are stored under the key `list`.
     pub(crate) fn receipts(&self, list: u64) -> impl Iterator<Item = u64> {
         self.receipts.range((list, 0)..=(list, u64::MAX)).map(|(_, receipt)| *receipt)
     }
 
-    /// Notes that a topic has lost this value of `hutong.mirror.source`.
+    /// Records that a mirrored topic was promoted. `mark` is the value that its setting
+    /// `hutong.mirror.source` had until then.
     pub(super) fn promote(&mut self, name: &str, mark: &str, version: u64) {
         let origin = mark.rsplit_once('@').map_or(mark, |(origin, _)| origin);
         self.promoted.insert(name.to_owned(), Promotion { version, origin: origin.to_owned() });

@@ -10,7 +10,7 @@ use std::collections::BinaryHeap;
 
 use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId};
 
-/// The place of one partition.
+/// The Raft group that stores a partition, and the partition's key in that group's journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionPlacement {
     /// The key by which journals identify the partition.

@@ -64,7 +64,8 @@ pub struct Subscription {
 /// An offset at which a share group's queue in a partition was made to begin again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AlteredStart {
-    /// The catalog's version after the change. A queue that began with a lower number is outdated.
+    /// The catalog's version right after the share group's start offset was altered. A queue that
+    /// began at a lower version is outdated.
     pub number: u64,
     pub offset: i64,
 }

@@ -73,11 +73,14 @@ const WITH_ACCESS: u8 = 4;
 const WITH_FEATURES: u8 = 5;
 /// The settings of consumer groups, and behind them a catalog of another format.
 const WITH_GROUPS: u8 = 6;
-/// The format with share groups, and behind them a catalog of another format.
+/// The format byte of an encoded catalog's section with the share groups. The rest of the catalog
+/// follows with its own format byte.
 const WITH_SHARES: u8 = 7;
-/// The format with the catalog's memory of mirrors, and behind that a catalog of another format.
+/// The format byte of an encoded catalog's section with promoted topics and mirrors' receipts. The
+/// rest of the catalog follows with its own format byte.
 const WITH_MIRRORED: u8 = 8;
-/// The floor and the bases of leader epochs, and behind them a catalog of another format.
+/// The format byte of an encoded catalog's section with the numbers that keep leader epochs from
+/// falling (see `epochs`). The rest of the catalog follows with its own format byte.
 const WITH_EPOCHS: u8 = 9;
 
 /// The encoded size of a partition.

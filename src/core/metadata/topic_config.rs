@@ -113,7 +113,8 @@ pub struct TopicConfig {
     /// How many bytes each partition keeps before old records may be deleted. `None` means no
     /// limit.
     pub retention_bytes: Option<u64>,
-    /// Whether records stay until all share groups have finished them, and whether they go then.
+    /// Whether retention spares records until all share groups have finished them. `drops_finished`
+    /// says whether records are deleted once they are finished.
     pub keeps_unfinished: bool,
     pub drops_finished: bool,
     /// How the topic is compacted, if its cleanup policy has `compact`.
@@ -244,7 +245,8 @@ impl TopicConfig {
         TopicConfig::from_map(&raw, all)
     }
 
-    /// Refuses new settings that would leave the topic's records in a bucket behind.
+    /// Refuses to change a tiered topic's settings to `next` if its records would be stranded in
+    /// the bucket, as when tiered storage is turned off without deleting them.
     pub(crate) fn check_tiering(&self, next: &TopicConfig) -> Result<(), ConfigError> {
         let why = match next.tiering {
             _ if !self.tiering.is_on => return Ok(()),
@@ -318,7 +320,8 @@ impl TopicConfig {
             (PRIORITIES, Value::Number(count)) => self.priorities = count as u8,
             (TAKES_LETTERS, Value::Boolean(takes)) => self.takes_letters = takes,
             (MIRROR_SOURCE, Value::Text(source)) => self.is_mirror = !source.is_empty(),
-            // The other settings belong to the bucket or the cleanup policy, or have no effect.
+            // Any other topic setting is for tiered storage, or needs no field here: it belongs to
+            // the cleanup policy, or has no effect.
             (name, value) => self.tiering.set(name, value),
         }
         Ok(())

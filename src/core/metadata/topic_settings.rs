@@ -85,7 +85,8 @@ const OF_ALL_TABLES: Tables<'static> = &[
     TOPIC_SETTINGS,
 ];
 
-/// The sizes of which Kafka accepts more values than the first levels can store.
+/// `retention.bytes` and `max.message.bytes` with Kafka's full ranges, which are wider than the
+/// first feature levels can store.
 const ALL_SIZES: &[Setting] = &[
     Setting { rule: Rule::Number { min: i64::MIN, max: i64::MAX }, ..RETENTION_BYTES_SETTING },
     Setting { rule: Rule::Number { min: 0, max: i32::MAX as i64 }, ..MAX_MESSAGE_BYTES_SETTING },

@@ -38,7 +38,7 @@ struct Block {
     packed: Vec<u8>,
     count: usize,
     last: Aborted,
-    /// The smallest first offset of the block's transactions.
+    /// The lowest offset at which any aborted transaction in this part of the list begins.
     begins: Offset,
     /// No transaction of a later block begins before this offset. That ends a search.
     later_from: Offset,

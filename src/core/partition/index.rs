@@ -10,13 +10,16 @@ use std::ops::Range;
 
 use hutong_protocol::model::position::{Offset, Position};
 
-/// The index keeps another landmark after this many bytes of a partition.
+/// A partition's index adds a landmark, which maps an offset to a journal position, after this many
+/// bytes of the partition's records.
 const LANDMARK_BYTES: u64 = 16 << 10;
-/// The index also keeps another landmark after this many bytes of the journal. So the records of a
-/// small partition are found without reading all its neighbours'.
+/// A partition's index also adds a landmark (an offset with its journal position) after this many
+/// bytes of the journal. So the records of a small partition are found without reading much of the
+/// other partitions in that journal.
 const LANDMARK_JOURNAL_BYTES: u64 = 64 << 20;
 
-/// How many runs are tried from the end, before all are searched.
+/// How many of a partition's newest runs are checked for an offset, before all its recent runs are
+/// searched.
 const NEWEST_RUNS: usize = 4;
 
 /// A run of batches and its place.
@@ -40,9 +43,10 @@ pub struct Landmark {
     /// The first offset of the run at this place.
     pub offset: Offset,
     pub entry: Position,
-    /// How many bytes the partition has before this place.
+    /// How many bytes were appended to the partition before `offset`.
     pub bytes_before: u64,
-    /// The partition's largest timestamp before this place, or `i64::MIN` if there is none.
+    /// The largest timestamp of the partition's records before `offset`, or `i64::MIN` if there is
+    /// none.
     pub max_timestamp_before: i64,
 }
 
@@ -81,8 +85,8 @@ pub struct Index {
     evicted_max_timestamp: Option<i64>,
 }
 
-/// Frees the memory of a partition that is no longer busy. A small list keeps its room, or many
-/// quiet partitions would allocate for each run.
+/// Shrinks a list of a partition's index that is mostly unused. A small list keeps its capacity, or
+/// many quiet partitions would allocate for each new run.
 fn free_unused<T>(list: &mut VecDeque<T>) {
     if list.capacity() > 4 * list.len() + 64 {
         list.shrink_to(2 * list.len());
@@ -278,7 +282,7 @@ impl Index {
         if retention.is_old(max_timestamp) == Some(true) { Some(end) } else { found }
     }
 
-    /// How many bytes were ever appended.
+    /// How many bytes of batches were ever appended to the partition.
     pub(crate) fn bytes_appended(&self) -> u64 {
         self.bytes_appended
     }
@@ -295,7 +299,7 @@ impl Index {
         self.bytes_appended - before
     }
 
-    /// How many bytes the partition has at least from `offset` on.
+    /// A lower bound for the bytes of the partition's batches from `offset` on.
     pub(crate) fn bytes_at_least(&self, offset: Offset) -> u64 {
         if let Some(landmark) = self.landmark_within(offset..Offset(i64::MAX)) {
             return self.bytes_appended - landmark.bytes_before;

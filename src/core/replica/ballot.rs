@@ -33,8 +33,8 @@ impl GivenUp {
     }
 }
 
-/// The knowledge that a member without Raft has of its group's leader, which decides whether it
-/// votes.
+/// The facts about its group's leader that a replica keeps while it receives a snapshot, and so
+/// runs no Raft. They decide whether it answers a request for a vote.
 #[derive(Debug, Default)]
 pub(crate) struct Ballot {
     /// The latest leader that was heard. It may not serve yet.
@@ -87,16 +87,18 @@ impl Ballot {
         let (to, mut message) =
             (node_of(from)?, Message { msg_type, to: from, term, ..Message::default() });
         if commit < given_up.index.0 {
-            // The refusal names the snapshot's last entry, which the candidate's Raft commits if
-            // its log has it. Raft only reads a refusal of its own term, and a request for a
-            // pre-vote names the next term.
+            // The candidate doesn't know that the last entry of this replica's snapshot is
+            // committed, so the vote is refused. The refusal names that entry, which the candidate
+            // commits if its log has it. Raft only reads a refusal of its own term, which for a
+            // pre-vote is one below the term in the request.
             message.commit = given_up.index.0;
             message.commit_term = given_up.term?.0;
             message.reject = true;
             message.term = term - u64::from(!binds);
         }
         if message.term <= known.0 {
-            // The refusal tells the candidate which term it must get past.
+            // This replica already knows the requested term or a later one. It refuses the vote,
+            // and tells the candidate which term to get past.
             message.reject = true;
             message.term = known.0;
         }

@@ -90,13 +90,15 @@ impl Replica {
         }
     }
 
-    /// Keeps a heartbeat from committing entries that may not be its sender's.
+    /// Keeps a leader's heartbeat from committing entries of this follower that may differ from the
+    /// leader's.
     ///
-    /// A heartbeat names only an index that this member has acknowledged. After a lost write, a
-    /// start may have found an entry there that was cut off before. A log that ends in the leader's
-    /// term has no such entry. Any other log learns what is committed from messages that also name
-    /// a term. An idle leader sends none, so it is asked for a pre-vote in its own term. That
-    /// changes nothing there, and its refusal names the term of its last committed entry.
+    /// A heartbeat's commit index comes without a term. If the follower's disk has lost a write, a
+    /// restart may have brought back an entry at that index that was cut off before. That can't be
+    /// so if the follower's log ends in the leader's term. Otherwise the follower only believes a
+    /// commit index that comes with a term. An idle leader sends none, so the follower asks it for
+    /// a pre-vote in the leader's own term. That changes nothing at the leader, whose refusal names
+    /// the index and term of its last committed entry.
     pub(super) fn doubt_commit(&mut self, heartbeat: &mut Message) {
         let (log, term) = (&self.raw.raft.raft_log, heartbeat.term);
         if heartbeat.commit <= log.committed || log.last_term() == term || term < self.term().0 {
@@ -249,8 +251,8 @@ mod tests {
         assert_eq!(step(append(5, (3, 5), &[])), older(3));
         assert_eq!(step(append(5, (3, 2), &[2, 5, 5])), Ok(()), "what isn't committed may go");
         assert_eq!(step(append(5, (1, 1), &[1, 2, 2])), Ok(()), "it sends what is here");
-        // A leader sends this message to a member that may not know that their logs contradict each
-        // other.
+        // A leader whose log contradicts an entry that a follower has committed sends the index and
+        // term of its own entry. The follower must report the conflict.
         let leader = member(3, &[1, 1, 5], 3);
         let (index, term) = leader.contradiction(LogIndex(4), Term(2)).unwrap();
         assert_eq!(step(append(5, (index.0, term.0), &[])), older(3));

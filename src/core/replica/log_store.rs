@@ -59,8 +59,8 @@ pub(crate) struct LogStore {
     base_index: u64,
     base_term: u64,
     base_end: Position,
-    /// The first entry of each term among the compacted entries, as far as they were in memory. The
-    /// first item is the oldest known entry, whose term may have begun earlier.
+    /// The first index of each term among the entries that were dropped from the Raft log in
+    /// memory. The first item is the oldest known entry, whose term may have begun earlier.
     terms: VecDeque<TermAndIndex>,
     entries: VecDeque<Stored>,
 }

@@ -113,8 +113,9 @@ impl Members {
         self.voters.iter().copied().find(goes).map(Step::Remove)
     }
 
-    /// The members with which a group begins at a start, if `found` are the changes behind the
-    /// checkpoint that holds `self`.
+    /// The voters and learners with which a Raft group starts after a restart. `self` is the list
+    /// in its checkpoint, and `found` has the later lists in its journal. The last of them is left
+    /// out, since it may not be committed.
     pub fn at_start(self, mut found: Vec<Members>) -> Members {
         found.pop();
         found.pop().filter(|members| members.version > self.version).unwrap_or(self)

@@ -29,7 +29,7 @@ pub struct ReadEntry {
 #[derive(Clone, Debug)]
 pub struct Outgoing {
     pub to: NodeId,
-    /// The places of the entries whose bytes are sent with the message.
+    /// Where in the journal the entries lie whose bytes are sent with this Raft message.
     pub places: Vec<Descriptor>,
     pub(super) message: Message,
 }
@@ -49,7 +49,7 @@ impl Outgoing {
 /// A message from another member.
 #[derive(Clone, Debug)]
 pub struct Incoming {
-    /// The places of the entries whose bytes came with the message.
+    /// Where in the journal the entries lie whose bytes came with this Raft message.
     pub places: Vec<Descriptor>,
     pub(super) message: Message,
 }

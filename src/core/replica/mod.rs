@@ -109,7 +109,8 @@ pub struct Replica {
     seed: u64,
     /// The other members must be told at once when this entry, or an earlier one, is committed.
     hurried: LogIndex,
-    /// The term in which the other members are told of every commit at once.
+    /// The term in which this leader tells its followers of each new commit index at once, and not
+    /// with its next message.
     hurried_term: u64,
     /// The term for which `election_ticks` was drawn.
     drawn_for: u64,
@@ -132,7 +133,8 @@ pub struct Replica {
     /// the silent ticks. Candidates with a shorter log get no vote until this replica may become a
     /// candidate itself.
     longest_asked: TermAndIndex,
-    /// Term and commit index of the last heartbeat that wasn't believed. See `doubt_commit`.
+    /// The term and commit index of the leader's last heartbeat whose commit index this follower
+    /// ignored, since its own entries might differ. See `doubt_commit`.
     doubted: TermAndIndex,
     /// The last entry that each other member has in memory, as it has reported in this term.
     received: BTreeMap<u64, u64>,
@@ -154,7 +156,8 @@ struct Persisting {
     position: Option<Position>,
     /// This many votes must have been written before the `Ready` is persisted.
     votes: u64,
-    /// The index of an entry of Raft's own in the `Ready` that the journal hasn't placed yet.
+    /// The index of an entry in the `Ready` that Raft has made itself, such as a new leader's empty
+    /// entry, and that has no position in the journal yet.
     unplaced: Option<u64>,
     /// The messages that may leave once the `Ready` is persisted.
     held: Vec<Message>,
@@ -234,8 +237,8 @@ impl Replica {
         self.alone
     }
 
-    /// Whether this replica still waits to hear if other nodes know its node by another data
-    /// directory.
+    /// Whether this replica still waits to hear if other nodes know this node's id with another
+    /// data directory, which would mean that the node has lost its data.
     pub(crate) fn is_listening(&self) -> bool {
         self.listening > 0
     }

@@ -168,8 +168,9 @@ fn who_finds_its_own_removal_while_it_stands_for_election_is_not_elected() {
 
 #[test]
 fn who_has_all_entries_is_known_at_every_moment() {
-    // A member must also count as up to date at the moment when Raft forgets who was heard. The
-    // lead is handed over at fixed times, and these may be just those moments.
+    // A follower with all entries must count as up to date at every tick, even the one at which
+    // Raft resets which followers it has heard from. Leadership transfers are tried at fixed times,
+    // which may always fall on that tick.
     let (mut leader, mut other) = led_by_the_first();
     for tick in 0..5 * ELECTION_TICKS {
         assert!(leader.has_all(NodeId(1)), "after {tick} ticks");

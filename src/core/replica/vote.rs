@@ -59,7 +59,8 @@ impl VoteFile {
         decode_slot(bytes.get(..VOTE_COPY_BYTES)?)
     }
 
-    /// The oldest state that a vote file can have once it was written.
+    /// The contents of a vote file with the lowest term and sequence number that a written one can
+    /// have.
     pub fn first() -> VoteFile {
         let vote = Vote { term: Term(1), voted_for: None };
         VoteFile { vote, sequence: 1, ..VoteFile::default() }

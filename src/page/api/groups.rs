@@ -100,8 +100,8 @@ pub fn one(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         return Ok(answer);
     }
     let committed = committed(cluster, id)?;
-    // A row names its member by the index in `members`, since a client can make a member id very
-    // long.
+    // A partition's row names the consumer that it is assigned to by an index into `members`, since
+    // a client can make its member id very long.
     let owned = group.members.iter().enumerate();
     let owned =
         owned.flat_map(|(at, member)| member.partitions.iter().map(move |key| (key, Some(at))));

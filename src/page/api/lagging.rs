@@ -36,7 +36,8 @@ pub fn list(visitor: &mut Visitor<'_>, _: &Form) -> Result<Value> {
         Survey::ask(visitor, |group| group.group_state.as_str() != "Empty")?;
     let mut lagging = Vec::new();
     for group in &groups {
-        // A group keeps the offsets of topics that it has left. In a rebalance, none is assigned.
+        // A consumer group keeps its offsets in topics that it has stopped reading, so only
+        // assigned partitions count. During a rebalance none is assigned, and then all count.
         let is_read = |key| group.assigned.is_empty() || group.assigned.contains(key);
         for (key, committed) in group.places.iter().filter(|(key, _)| is_read(*key)) {
             let Some(Ok(ends)) = ends.get(key) else { continue };

@@ -77,7 +77,8 @@ pub struct Visitor<'a> {
     facts: &'a NodeFacts,
     pulses: AskPulses<'a>,
     schemas: Option<&'a Schemas>,
-    /// The origin of the times in the JSON answers, from which the browser computes rates.
+    /// The instant from which the times in the web UI's JSON answers are counted. The browser
+    /// computes rates from those times.
     epoch: Instant,
 }
 

@@ -28,8 +28,8 @@ impl Measured {
     fn ask(visitor: &mut Visitor<'_>, topics: &[MetadataResponseTopic]) -> Measured {
         let offsets = offsets(&mut visitor.cluster, topics);
         let at = visitor.seconds(Instant::now());
-        // The right is checked first, because a denied request would write a line to the audit log
-        // every second.
+        // The visitor's right to describe the cluster is checked before the sizes are requested. A
+        // denied request would write a line to the audit log at each refresh, every second.
         let may = visitor.may_describe_cluster();
         let sizes = may.then(|| Sizes::ask(&mut visitor.cluster, topics, &offsets));
         Measured { at, offsets, sizes }
@@ -42,7 +42,8 @@ impl Measured {
     fn answer(&self, rows: Value, omitted: usize) -> Value {
         let problem = self.offsets.values().find_map(|ends| ends.as_ref().err());
         let mut answer = json!({ "at": self.at, "omitted": omitted, "problem": problem });
-        // The rows are assigned afterwards, because `json!` would copy them.
+        // The rows are added to the JSON answer outside of `json!`, because the macro would copy
+        // them.
         answer["rows"] = rows;
         answer
     }

@@ -135,7 +135,8 @@ impl Other {
         while !wire.is_empty() {
             assert!(self.0.read_tls(&mut wire).unwrap() > 0, "bytes follow the last record");
             self.0.process_new_packets()?;
-            // The read always ends with `WouldBlock`, so its error is ignored.
+            // Reading all plain text of an open session always ends with `WouldBlock`, so the error
+            // is ignored.
             let _ = self.0.reader().read_to_end(&mut plain);
         }
         Ok(plain)

@@ -196,7 +196,8 @@ fn space_made_ahead_is_not_read_through() {
         rig.disk.write(segment, 0, &header.encode());
     }
     rig.disk.recover().unwrap();
-    // Recovery reads some of the first of 40 segments of 32 MiB, and the beginnings of the others.
+    // The journal has 40 segments of 32 MiB. Recovery reads much of the first few, and just
+    // the beginning of each other one.
     let read = rig.disk.bytes_read >> 20;
     assert!((64..64 + 40 * 9).contains(&read), "{read} MiB");
 }

@@ -53,7 +53,8 @@ fn any_flipped_bit_is_damage_also_in_a_reused_segment() {
 
 #[test]
 fn no_set_of_unwritten_sectors_is_damage() {
-    // The last sector of the shorter entry has a single byte, which has a single bit.
+    // The shorter entry has just one byte in its last sector, and only one bit of that byte is set.
+    // So that sector, if unwritten, could be mistaken for a flipped bit.
     for (old, bytes) in [(0, 2400), (0x5a, 2400), (0, 2049 - 120), (3, 2049 - 120)] {
         let (rig, last) = written_over(old, bytes);
         for unwritten in 0..64 {

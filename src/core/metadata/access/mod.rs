@@ -32,8 +32,8 @@ pub struct Access {
     pub acls: AclSet,
     /// Each entity has at least one rate.
     pub quotas: BTreeMap<quota::Entity, BTreeMap<quota::QuotaKey, quota::Rate>>,
-    /// Random bytes that came with the first user. All nodes make the same false credentials for
-    /// unknown users from them.
+    /// Random bytes that were stored when the first user was created. From them, all nodes derive
+    /// the same fake SCRAM credential for an unknown user, so a login doesn't reveal who exists.
     decoy_secret: Secret,
 }
 
@@ -45,8 +45,8 @@ impl Access {
 
     /// A user's credential, or one that looks like it and that no password fits.
     pub(crate) fn credential_or_decoy(&self, user: &str, hash: Hash) -> Credential {
-        // The false credential is also made for a user that exists, so that both cases take equally
-        // long.
+        // The fake credential for unknown users is also computed for a user that exists, so that
+        // the time of a login doesn't reveal who exists.
         let decoy = Credential::decoy(hash, user, &self.decoy_secret);
         self.credential(user, hash).cloned().unwrap_or(decoy)
     }

@@ -10,7 +10,7 @@ use hutong_protocol::limits::USER_NAME_BYTES_MAX;
 /// Kafka's names for the parts of an entity, in the order of [`Entity`].
 pub(crate) const ENTITY_TYPES: [&str; 3] = ["user", "client-id", "ip"];
 
-/// The user, the client id or the address in the owner of a quota.
+/// One part of the entity that a quota applies to: its user, its client id or its IP address.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Name {
     /// The entity has no such part. Clients share the quota, whatever their names are.

@@ -69,14 +69,14 @@ impl Layout {
         Ok(next)
     }
 
-    /// The layout with the numbers of shards and the racks that nodes were `seen` to have, if any
-    /// of them is news. The first facts are recorded for all nodes at once.
+    /// Returns the layout with the shard count and the rack that each node was `seen` to have, or
+    /// `None` if none has changed. The first time, they are recorded for all nodes at once.
     ///
-    /// Groups move in two cases, in which they were placed without these facts. A cluster that
-    /// `is_formed_so`, at level 3 or later, is balanced with its first facts. And an added node
-    /// gets another share if racks count, or if it has another number than was assumed. An older
-    /// cluster, or one whose node has restarted with other facts, stays as it is until it is
-    /// balanced.
+    /// Raft groups move in two cases, in which they were placed without knowing shards and racks. A
+    /// cluster that was formed at feature level 3 or later (`is_formed_so`) is balanced when they
+    /// are first recorded. And an added node gets another share of the groups if racks count, or if
+    /// it has another shard count than was assumed. An older cluster, or one whose node has
+    /// restarted with other shards or another rack, stays as it is until it is balanced.
     pub fn with_facts<'a>(
         &self,
         seen: impl Fn(NodeId) -> Option<(u16, &'a str)>,

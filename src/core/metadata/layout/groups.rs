@@ -70,10 +70,10 @@ impl Layout {
         groups
     }
 
-    /// Chooses as many of these groups as give each node about this many `journals` with
-    /// partitions. The chosen groups are spread over nodes and shards, and groups that have
-    /// partitions according to `loads` come first. Groups that were added to the cluster are always
-    /// chosen. The results must never change.
+    /// Chooses the Raft groups that take partitions: so many of `groups` that each node has about
+    /// `journals` of them. They are spread over nodes and shards, and groups that have partitions
+    /// according to `loads` come first. Groups that were added to the cluster are always chosen.
+    /// All releases must compute the same result.
     pub(crate) fn in_use(
         &self,
         mut groups: Vec<RaftGroupId>,

@@ -37,7 +37,8 @@ pub const OVERTAKEN: &str = "changed by somebody else";
 const FORGOTTEN: u8 = 3;
 /// Added to a node's encoded state if its number of shards follows.
 const HAS_SHARDS: u8 = 0x80;
-/// Added to a node's encoded state if its rack follows.
+/// A flag in the byte that encodes a node's state in the layout. It says that the node's rack
+/// follows.
 const HAS_RACK: u8 = 0x40;
 
 /// The nodes of a cluster, and the groups that each of them holds.

@@ -245,8 +245,8 @@ pub(super) mod tests {
         assert!(!forgotten.nodes.contains_key(&NodeId(3)));
         assert!(layout.forgetting(NodeId(1)).is_err());
         for used in [3, 5] {
-            // A removed node's id is also refused if the catalog is older than the list of
-            // forgotten nodes.
+            // A removed node's id can't be used again. Catalogs of earlier releases have no list of
+            // such ids, and then only the ids of the first members of Raft groups are refused.
             let mut without = add(&three(), 5).without_node(NodeId(used), |_| true, none).unwrap();
             without = without.forgetting(NodeId(used)).unwrap();
             let refused = without.with_node(NodeId(used), "localhost", 9092).unwrap_err();

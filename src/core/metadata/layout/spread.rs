@@ -25,12 +25,12 @@ pub(super) type MayMove<'a> = &'a dyn Fn(RaftGroupId, NodeId, NodeId) -> bool;
 /// How busy a shard is. An earlier field outweighs the later ones.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Load {
-    /// How many groups with the current number of replicas the shard has. A topic only uses groups
-    /// of one such kind, so each kind must be spread by itself.
+    /// How many Raft groups the shard has with the replica count that is being spread. All groups
+    /// of a topic have the same replica count, so each count must be spread by itself.
     of_kind: usize,
     /// How many groups the shard has in all.
     of_shard: usize,
-    /// How many groups with the current number of replicas the shard's node has.
+    /// How many Raft groups the shard's node has with the replica count that is being spread.
     of_node_kind: usize,
     /// How many groups the shard's node has in all.
     of_node: usize,
@@ -63,7 +63,8 @@ impl Node {
 #[derive(Clone)]
 struct Shard {
     node: usize,
-    /// The shard's groups of the kind that is being spread. The last one is the cheapest to move.
+    /// The shard's Raft groups with the replica count that is being spread. The last one is the
+    /// cheapest to move.
     groups: Vec<RaftGroupId>,
     load: usize,
 }
@@ -75,18 +76,21 @@ struct Move {
     to: usize,
 }
 
-/// A shard that the search for a chain of moves has reached.
+/// A shard that the planner has reached in its search for a chain of moves, each of which passes a
+/// Raft group from one shard to another.
 #[derive(Clone, Copy)]
 struct Reached {
     shard: usize,
-    /// The last move on the way to the shard. `None` where the search begins.
+    /// The move of a Raft group by which the planner's search has reached this shard. `None` for a
+    /// shard at which the search begins.
     last: Option<LastMove>,
 }
 
-/// The move by which a search has reached a shard.
+/// The move of a Raft group by which the planner's search has reached a shard.
 #[derive(Clone, Copy)]
 struct LastMove {
-    /// The index, among the reached shards, of the one that makes the move.
+    /// The shard that gives the Raft group away, as an index into the shards that the search has
+    /// reached.
     giver: usize,
     step: Move,
 }

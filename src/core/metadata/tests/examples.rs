@@ -154,7 +154,8 @@ fn a_group_in_which_there_are_partitions_is_not_given_up() {
     assert_eq!(catalog.topics_in(RaftGroupId(5)).count(), 1);
     let is_up = |node| node != NodeId(3);
     let without = |catalog: &Catalog| {
-        // The layout change was made without knowing about the topic.
+        // The removal of node 3 is planned as if no Raft group had a topic, so it overlooks the
+        // topic whose only replica is there.
         let layout = catalog.layout().without_node(NodeId(3), is_up, |_| Vec::new()).unwrap();
         Command::SetLayout { layout: Box::new(layout) }
     };

@@ -36,7 +36,8 @@ mod tests {
         Ok(String::from_utf8(to_json(&parse(&[schema.into()])?, content)?).unwrap())
     }
 
-    /// A schema of records, each of which has the next one in all of its `fields`.
+    /// Builds an Avro schema with a chain of `records` record types. Each has `fields` fields, all
+    /// of the next type in the chain.
     fn chain(records: usize, fields: usize, wrap: fn(String) -> Value) -> String {
         let record = |number: usize| {
             let next =

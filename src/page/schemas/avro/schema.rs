@@ -61,7 +61,7 @@ struct NameUse<'a> {
     /// The index in `types` that must refer to the named type.
     at: usize,
     name: &'a str,
-    /// The namespace that encloses the use.
+    /// The Avro namespace of the definition in which the type's name is used.
     space: &'a str,
 }
 
@@ -159,7 +159,8 @@ impl<'a> Parser<'a> {
         })
     }
 
-    /// Notes the name of a type, and returns its namespace. Several texts may have the same type.
+    /// Registers the name of an Avro type, and returns its namespace. If several schemas define the
+    /// same name, the first definition counts.
     fn define(&mut self, at: usize, schema: &'a Value, space: &'a str) -> Result<&'a str, String> {
         let name = qualified(name(&schema["name"])?, schema["namespace"].as_str().unwrap_or(space));
         self.defined.entry(name).or_insert(at);

@@ -197,7 +197,8 @@ fn the_groups_of_a_topic_are_where_they_always_were() {
     };
     let by_node = [[1, 2], [3, 1], [2, 3], [1, 2], [3, 1], [2, 3], [1, 2], [3, 1], [2, 3]];
     assert_eq!(made(formed(9, 3)), by_node);
-    // The second rule for new groups also spreads the leaders of the groups that were there.
+    // In a layout without the nodes' shard counts, adding Raft groups for a new replica count also
+    // spreads the leaders of the existing groups.
     let uneven = formed(3, 3).preferring(RaftGroupId(1), NodeId(1)).unwrap();
     let more = uneven.with_groups_of(1, &[], false).unwrap().unwrap();
     assert_eq!(more.first(RaftGroupId(1)), Some(NodeId(2)));
