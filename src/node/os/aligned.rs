@@ -1,4 +1,4 @@
-//! Files for O_DIRECT, as threads without an executor use them.
+//! Opens files for direct I/O (O_DIRECT) and flushes directories, on threads without an executor.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -10,7 +10,7 @@ use nix::libc;
 pub use hutong_memory::aligned::AlignedMemory;
 
 /// Opens a file for direct reads and writes, with additional `flags`. On a file system without
-/// direct I/O (tmpfs before Linux 6.6), it is opened normally.
+/// direct I/O (tmpfs before Linux 6.6), the file is opened without O_DIRECT.
 pub fn open_direct(path: &Path, create: bool, flags: i32) -> io::Result<File> {
     let open = |flags| {
         OpenOptions::new()

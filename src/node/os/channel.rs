@@ -1,7 +1,7 @@
 //! Channels between shards and other threads, on which a shard makes no futex call.
 //!
 //! Their queues have no lock, so a shard never waits for a thread that has lost its CPU. A helper
-//! thread sleeps on an eventfd. The limits of the queues are kept by those who send.
+//! thread sleeps on an eventfd. The queues are unbounded, so their senders must keep a limit.
 
 use std::io;
 use std::os::fd::AsFd;
@@ -28,7 +28,7 @@ struct Bell(EventFd);
 
 impl Wake for Bell {
     fn wake(self: Arc<Self>) {
-        // This only fails if the bell has rung so often that it can't count further.
+        // The write only fails if the eventfd's counter is full, and then the thread wakes anyway.
         let _ = self.0.write(1);
     }
 }
@@ -44,7 +44,7 @@ pub(crate) fn blocking<T>() -> io::Result<(Sender<T>, Blocking<T>)> {
 }
 
 impl<T> Blocking<T> {
-    /// Waits for the next message. One that is there already is returned even after the deadline.
+    /// Waits for the next message. A queued message is returned even after the deadline.
     ///
     /// # Errors
     /// If the deadline has passed, or all senders are gone.
@@ -58,7 +58,7 @@ impl<T> Blocking<T> {
             if left.is_some_and(|left| left.is_zero()) {
                 return Err(RecvTimeoutError::Timeout);
             }
-            // After a signal or a timeout there is nothing to read, and the loop looks again.
+            // After a signal or a timeout there is nothing to read, and the loop checks again.
             let bell = PollFd::new(self.bell.0.as_fd(), PollFlags::POLLIN);
             let _ = ppoll(&mut [bell], left.map(Into::into), None);
             let _ = self.bell.0.read();
@@ -80,13 +80,13 @@ mod tests {
                 tell.unbounded_send(number).unwrap();
             }
         });
-        let patience = || Some(Instant::now() + Duration::from_secs(60));
+        let deadline = || Some(Instant::now() + Duration::from_secs(60));
         for number in 0..200 {
             ask.unbounded_send(number).unwrap();
-            assert_eq!(told.wait(patience()), Ok(number));
+            assert_eq!(told.wait(deadline()), Ok(number));
         }
         drop(ask);
-        assert_eq!(told.wait(patience()), Err(RecvTimeoutError::Disconnected));
+        assert_eq!(told.wait(deadline()), Err(RecvTimeoutError::Disconnected));
         echo.join().unwrap();
     }
 

@@ -1,6 +1,7 @@
 //! A file that tasks read and write through their executor, bypassing the page cache.
 //!
-//! A request goes on after EINTR, EAGAIN, or a part of its bytes. Any other error is final.
+//! A read or write continues after EINTR and EAGAIN, and after the kernel has moved only a part of
+//! its bytes. Any other error is final.
 
 #[cfg(test)]
 pub(super) mod faults;
@@ -21,26 +22,27 @@ use nix::libc;
 
 use super::disk_memory::DiskBuffer;
 use super::executor::{DiskRequest, begin, sleep};
-use super::retry::{Pauses, asks_again};
+use super::retry::{Pauses, is_transient};
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 
 /// A write is given up when the disk has taken less than a block this many times in a row.
 pub(super) const STALLS_MAX: usize = 12;
 
-/// How often a file that is written is checked for its name. Each check costs a system call. But
-/// the writes since the last check stay unchecked if no further one comes.
+/// The shortest time between two checks whether another program has deleted a file that is being
+/// written. Each check costs a system call. The price of a longer interval is that the last writes
+/// before a pause stay unchecked.
 const NAME_CHECK_INTERVAL: Duration = Duration::from_millis(1);
 
-/// An open file.
+/// A file that is open for direct I/O.
 pub struct DirectFile {
     file: File,
-    /// When [`DirectFile::has_lost_its_name`] next asks the system.
+    /// Until this time, [`DirectFile::has_lost_its_name`] makes no system call.
     next_name_check: Cell<Option<Instant>>,
 }
 
 impl DirectFile {
     /// Opens an existing file, with additional `flags` such as `O_DSYNC`. On a file system without
-    /// direct I/O (tmpfs before Linux 6.6), it is opened normally.
+    /// direct I/O (tmpfs before Linux 6.6), the file is opened without O_DIRECT.
     ///
     /// # Errors
     /// The system's error.
@@ -55,19 +57,24 @@ impl DirectFile {
     }
 
     /// Writes a buffer. Its length and `at` must be multiples of the block size. Returns how many
-    /// bytes the disk took. That is all of them, unless it keeps refusing the rest without an
+    /// bytes were written. The count is only short if the disk keeps refusing the rest without an
     /// error.
     ///
     /// # Errors
-    /// The system's error. It is then unknown what was written.
+    /// The system's error. After an error, any part of the buffer may have been written.
     pub async fn write_at(self: &Rc<Self>, buffer: Rc<DiskBuffer>, at: u64) -> io::Result<usize> {
-        let (mut done, mut stalls, mut pauses) = (0, 0, Pauses::default());
+        let mut done = 0;
+        let mut stalls = 0;
+        let mut pauses = Pauses::default();
         while stalls < STALLS_MAX {
             let rest = &buffer.bytes()[done..];
-            let (from, bytes) = (rest.as_ptr(), rest.len() as u32);
-            let request = DiskRequest::Write { fd: self.fd(), from, bytes, at: at + done as u64 };
-            // SAFETY: the buffer's memory stays where it is while the buffer is held, and so is the
-            // descriptor open.
+            let request = DiskRequest::Write {
+                fd: self.fd(),
+                from: rest.as_ptr(),
+                bytes: rest.len() as u32,
+                at: at + done as u64,
+            };
+            // SAFETY: the operation holds the buffer, whose memory never moves, and the open file.
             let (written, _) = unsafe { perform(request, (buffer.clone(), self.clone())) }.await;
             match written? as usize {
                 written if written == rest.len() => return Ok(done + written),
@@ -75,14 +82,17 @@ impl DirectFile {
                     stalls += 1;
                     sleep(pauses.longer()).await;
                 }
-                // O_DIRECT can't go on within a block, so that block is written again.
-                written => (done, stalls) = (done + written - written % ENTRY_ALIGN_BYTES, 0),
+                // A direct write can't begin within a block, so a partly written block is repeated.
+                written => {
+                    done += written - written % ENTRY_ALIGN_BYTES;
+                    stalls = 0;
+                }
             }
         }
         Ok(done)
     }
 
-    /// Reads this many bytes, or fewer at the end of the file.
+    /// Reads `bytes` bytes from the position `at`, or fewer at the end of the file.
     ///
     /// # Errors
     /// The system's error.
@@ -92,7 +102,7 @@ impl DirectFile {
         Ok(buffer)
     }
 
-    /// Reads into a part of a buffer. Returns the buffer, and where the new bytes end in it.
+    /// Reads into a part of a buffer. Returns the buffer, and the index behind the last byte read.
     pub(crate) async fn read_into(
         self: &Rc<Self>,
         mut buffer: DiskBuffer,
@@ -102,12 +112,15 @@ impl DirectFile {
         loop {
             let into = buffer.bytes_mut()[part.clone()].as_mut_ptr();
             let request = DiskRequest::Read { fd: self.fd(), into, bytes: part.len() as u32, at };
-            // SAFETY: as in `write_at`; nobody else has this buffer.
-            let (read, held) = unsafe { perform(request, (buffer, self.clone())) }.await;
+            // SAFETY: the operation owns the buffer, whose memory never moves, and holds the file.
+            let (read, (filled, _)) = unsafe { perform(request, (buffer, self.clone())) }.await;
             let read = read? as usize;
-            (buffer, part.start, at) = (held.0, part.start + read, at + read as u64);
+            buffer = filled;
+            part.start += read;
+            at += read as u64;
             // Only the end of the file makes a read stop within a block.
-            if part.is_empty() || read == 0 || !read.is_multiple_of(ENTRY_ALIGN_BYTES) {
+            let is_at_end = read == 0 || !read.is_multiple_of(ENTRY_ALIGN_BYTES);
+            if part.is_empty() || is_at_end {
                 return Ok((buffer, part.start));
             }
         }
@@ -119,13 +132,13 @@ impl DirectFile {
     /// The system's error. Data that wasn't on disk before may then be lost for good.
     pub async fn fdatasync(self: &Rc<Self>) -> io::Result<()> {
         let request = DiskRequest::Fdatasync { fd: self.fd() };
-        // SAFETY: it points to nothing; the descriptor stays open.
+        // SAFETY: the request points to no memory, and the operation holds the open file.
         let (synced, _) = unsafe { perform(request, self.clone()) }.await;
         synced.map(|_| ())
     }
 
     /// Whether the file was deleted or replaced, so that its bytes will vanish with this process.
-    /// It says no if it has asked the system a moment ago.
+    /// Within `NAME_CHECK_INTERVAL` of the last check, the answer is false without a new check.
     pub(crate) fn has_lost_its_name(&self, path: impl FnOnce() -> PathBuf) -> bool {
         let now = Instant::now();
         if self.next_name_check.get().is_some_and(|next| now < next) {
@@ -135,7 +148,7 @@ impl DirectFile {
             self.next_name_check.set(Some(now + NAME_CHECK_INTERVAL));
             return false;
         };
-        // Some file systems count no links, so the path must confirm it.
+        // Some file systems count no links, so the path must confirm that the file is gone.
         match std::fs::metadata(path()) {
             Ok(named) => named.ino() != own.ino(),
             Err(error) => error.kind() == io::ErrorKind::NotFound,
@@ -147,10 +160,10 @@ impl DirectFile {
     }
 }
 
-/// Carries out a request, as often as the kernel asks for it again.
+/// Carries out a disk request, and repeats it after a pause as long as it gets EINTR or EAGAIN.
 ///
 /// # Safety
-/// As for [`begin`].
+/// The memory and the descriptor of `request` must be valid as long as `held` lives.
 async unsafe fn perform<T: Unpin + 'static>(
     request: DiskRequest,
     mut held: T,
@@ -159,11 +172,11 @@ async unsafe fn perform<T: Unpin + 'static>(
     loop {
         #[cfg(test)]
         let (request, planned) = faults::apply(request);
-        // SAFETY: as the caller promises.
+        // SAFETY: the caller promises that `held` keeps the request's memory and descriptor valid.
         let (result, returned) = unsafe { begin(request, held) }.await;
         #[cfg(test)]
         let result = planned.unwrap_or(result);
-        if !result.as_ref().is_err_and(asks_again) {
+        if !result.as_ref().is_err_and(is_transient) {
             return (result, returned);
         }
         held = returned;
@@ -173,7 +186,7 @@ async unsafe fn perform<T: Unpin + 'static>(
 
 async fn open(name: CString, flags: i32) -> io::Result<File> {
     let request = DiskRequest::Open { path: name.as_ptr(), flags };
-    // SAFETY: the name's memory stays where it is while it is held.
+    // SAFETY: the operation holds the name, whose memory never moves.
     let (opened, _) = unsafe { perform(request, name) }.await;
     // SAFETY: the kernel has just given us this descriptor.
     opened.map(|fd| unsafe { File::from_raw_fd(fd as i32) })

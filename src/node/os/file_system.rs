@@ -1,4 +1,4 @@
-//! Finds the file system of a directory, and says which promises it can't keep.
+//! Finds the file system of a directory, and names its known risks for records.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -6,18 +6,18 @@ use std::path::{Path, PathBuf};
 use nix::errno::Errno;
 use nix::fcntl::{FallocateFlags, fallocate};
 
-/// The cause and the cure, if [`can_reserve`] says no.
+/// The message for a file system on which [`can_reserve`] returns false, with the cure.
 pub const NO_FALLOCATE: &str = "this file system can't reserve disk space (fallocate), which \
                                 journals need: use XFS, or ext4 with extents";
 
-/// Tries with an empty file whether its file system has `fallocate`. A full one has it.
+/// Tests on an empty file whether its file system supports `fallocate`. A full disk passes.
 pub fn can_reserve(empty: &File) -> bool {
     let reserved = fallocate(empty, FallocateFlags::empty(), 0, 1);
     let _ = empty.set_len(0);
     reserved != Err(Errno::EOPNOTSUPP)
 }
 
-/// The promise that this kind of file system is known to break, and the cure.
+/// A warning with its cure, if this type of file system is known to lose records or to end a node.
 pub fn weakness(kind: &str) -> Option<&'static str> {
     Some(match kind {
         "tmpfs" | "ramfs" => {
@@ -43,13 +43,13 @@ pub fn weakness(kind: &str) -> Option<&'static str> {
 /// A mounted file system.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mount {
-    /// `ext4`, `xfs` and so on.
+    /// The type of the file system, such as `ext4` or `xfs`.
     pub kind: String,
-    /// What is mounted: mostly a device's path.
+    /// The source of the mount, which is usually the path of a device.
     pub source: String,
-    /// Where it is mounted.
+    /// The directory at which the file system is mounted.
     pub point: PathBuf,
-    /// The options it is mounted with.
+    /// The mount options, such as `rw,noatime`.
     pub options: String,
 }
 
@@ -58,8 +58,8 @@ pub fn mount_of(directory: &Path) -> Option<Mount> {
     find_mount(&fs::read_to_string("/proc/self/mountinfo").ok()?, directory)
 }
 
-/// The mount with the longest mount point above the directory. If several are at the same place,
-/// the last one counts.
+/// The mount with the longest mount point above the directory. Of several mounts at one point, the
+/// last hides the others.
 fn find_mount(mountinfo: &str, directory: &Path) -> Option<Mount> {
     mountinfo
         .lines()
@@ -68,18 +68,20 @@ fn find_mount(mountinfo: &str, directory: &Path) -> Option<Mount> {
         .max_by_key(|mount| mount.point.components().count())
 }
 
-/// Parses a line such as `27 1 254:0 / /mnt rw,relatime shared:1 - ext4 /dev/vda rw`.
+/// Parses a line of `/proc/self/mountinfo`, such as
+/// `27 1 254:0 / /mnt rw,relatime shared:1 - ext4 /dev/vda rw`.
 fn parse_mount(line: &str) -> Option<Mount> {
     let (left, right) = line.split_once(" - ")?;
     let mut left = left.split(' ').skip(4);
-    let (point, options) = (left.next()?, left.next()?);
+    let point = PathBuf::from(unescape(left.next()?));
+    let options = left.next()?.to_owned();
     let mut right = right.split(' ');
-    let (kind, source) = (right.next()?.to_owned(), unescape(right.next()?));
-    let point = PathBuf::from(unescape(point));
-    Some(Mount { kind, source, point, options: options.to_owned() })
+    let kind = right.next()?.to_owned();
+    let source = unescape(right.next()?);
+    Some(Mount { kind, source, point, options })
 }
 
-/// Replaces the kernel's escapes: it writes a blank in a path as `\040`.
+/// Decodes the octal escapes in a path of `/proc/self/mountinfo`, such as `\040` for a blank.
 fn unescape(text: &str) -> String {
     text.replace("\\040", " ").replace("\\011", "\t").replace("\\134", "\\")
 }

@@ -1,4 +1,4 @@
-//! What a node asks of its machine: open files, CPUs and memory.
+//! Sets up the limit of open files, the CPUs and priorities of threads, and the allocator.
 
 use std::os::fd::RawFd;
 use std::sync::Once;
@@ -16,14 +16,17 @@ const DESCRIPTORS_OF_SHARD: u64 = 288;
 /// How many other descriptors a node needs: connections to other nodes, and connections that still
 /// have to prove that they come from one.
 const DESCRIPTORS_OF_NODE: u64 = 128;
-/// The largest memory block that is taken from the kept memory. glibc allows no more.
+/// The largest block that the allocator takes from its heap instead of mapping it. glibc allows no
+/// larger value.
 const KEPT_BLOCK_BYTES: usize = 32 << 20;
-/// The same on a node with a bucket. Packs and parts of backups are larger, and pass through
-/// several threads. Each of those would keep the most that it has ever held.
+/// The largest block from the allocator's heap on a node with tiered storage. The objects for the
+/// bucket are larger and pass through several threads, each of which would keep its peak of memory.
 const KEPT_BLOCK_BYTES_WITH_BUCKET: usize = 2 << 20;
-/// How much freed memory each thread keeps on such a node. A pack is made of smaller blocks.
+/// How much freed memory each thread keeps on a node with tiered storage. The objects for the
+/// bucket are built from smaller blocks, which reuse this memory.
 const KEPT_BYTES_WITH_BUCKET: usize = 8 << 20;
-/// How much longer than others the time slice of a thread of low priority is. Any amount will do.
+/// The nanoseconds that are added to the time slice of a thread of low priority, so that a shard
+/// with the normal slice preempts that thread. Any amount above zero has this effect.
 const SLICE_BEYOND_NANOS: u64 = 100_000;
 
 /// Raises the limit of open files as far as possible, since every client and every segment needs
@@ -38,8 +41,8 @@ pub fn raise_open_files() {
 }
 
 /// The first file descriptor that clients may not use, for a node with this many shards. The kernel
-/// always gives the lowest free one, so its number shows how many are in use. The rest is for
-/// journals and other nodes. Without those, the node couldn't continue.
+/// always gives the lowest free one, so its number shows how many are in use. The higher ones
+/// are reserved for journals and other nodes, without which the node couldn't continue.
 pub(crate) fn descriptors_for_clients(shards: usize) -> RawFd {
     let limit = getrlimit(Resource::RLIMIT_NOFILE).map_or(u64::MAX, |(soft, _)| soft);
     leave_descriptors(limit, shards as u64)
@@ -87,7 +90,9 @@ pub fn lower_thread_priority() {
     unsafe { libc::nice(10) };
     // Whatever its nice value, a thread may finish its time slice, unless one with a shorter slice
     // wakes up (`kernel-notes/014-*`). Before Linux 6.12 the slice reads as 0 and can't be set.
-    if let Some(mut scheduling) = thread_scheduling().filter(|it| it.sched_runtime > 0) {
+    if let Some(mut scheduling) = thread_scheduling()
+        && scheduling.sched_runtime > 0
+    {
         scheduling.sched_runtime += SLICE_BEYOND_NANOS;
         // SAFETY: the kernel reads as many bytes as it has written there itself.
         unsafe { libc::syscall(libc::SYS_sched_setattr, 0, &raw const scheduling, 0) };
@@ -96,7 +101,7 @@ pub fn lower_thread_priority() {
 
 /// The policy, the nice value and the time slice of the calling thread. A sandbox may refuse them.
 fn thread_scheduling() -> Option<libc::sched_attr> {
-    // SAFETY: it only has integers.
+    // SAFETY: `sched_attr` only has integers, for which zero is valid.
     let mut scheduling: libc::sched_attr = unsafe { std::mem::zeroed() };
     let bytes = size_of_val(&scheduling);
     // SAFETY: the kernel writes no more than `bytes`.
@@ -122,12 +127,13 @@ pub(crate) fn keep_freed_memory(bytes: usize, has_bucket: bool) {
     }
 }
 
-/// Gives this process no more huge pages. If a sandbox forbids that, it only takes more memory.
+/// Gives this process no more huge pages. If a sandbox forbids the call, the process only
+/// takes more memory.
 pub(crate) fn refuse_huge_pages() {
     let _ = nix::sys::prctl::set_thp_disable(true);
 }
 
-/// What the kernel says of this process under a name such as `Seccomp`.
+/// The value of a field in `/proc/self/status`, such as `Seccomp`.
 pub fn status_field(name: &str) -> Option<String> {
     let status = fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
@@ -140,7 +146,10 @@ mod tests {
 
     #[test]
     fn a_thread_of_low_priority_and_those_that_it_starts_have_a_longer_slice_than_others() {
-        let read = || thread_scheduling().map(|it| (it.sched_nice, it.sched_runtime)).unwrap();
+        let read = || {
+            let scheduling = thread_scheduling().unwrap();
+            (scheduling.sched_nice, scheduling.sched_runtime)
+        };
         let (nice, slice) = read();
         let lowered = std::thread::spawn(move || {
             lower_thread_priority();

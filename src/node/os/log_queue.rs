@@ -1,23 +1,25 @@
-//! Holds log lines until a thread has written them, so that nobody waits for the log's reader.
+//! Holds log lines until a thread has written them, so that a slow reader blocks no shard.
 //!
 //! A full queue drops its oldest lines, since the newest ones say why a node ends. The queue's lock
-//! is never held during a write.
+//! is never held during a write. A *vital* line is never dropped: it says that the node is ready,
+//! or why the node ends.
 
 use std::collections::VecDeque;
 use std::io;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// How many bytes of lines may wait.
+/// How many bytes of log lines may wait in the queue before the oldest are dropped.
 const QUEUE_BYTES_MAX: usize = 1 << 20;
-/// How long a process that ends waits until all lines are written.
+/// How long an ending process waits until all its log lines are written.
 const ALL_LINES_TIMEOUT: Duration = Duration::from_secs(1);
-/// After that it drops all lines except these last bytes, which a slow reader can still take.
+/// How many bytes of its newest log lines an ending process keeps once `ALL_LINES_TIMEOUT` has
+/// passed. A slow reader can still take so few.
 const LAST_LINES_BYTES: usize = 4 << 10;
-/// How long it then waits for those.
+/// How long an ending process waits for its newest log lines, after it has dropped the older ones.
 const LAST_LINES_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The lines between those who log and the thread that writes.
+/// The queue of log lines between the threads that log and the thread that writes standard error.
 #[derive(Default)]
 pub(super) struct LogQueue {
     state: Mutex<State>,
@@ -28,8 +30,9 @@ pub(super) struct LogQueue {
 #[derive(Default)]
 struct State {
     lines: VecDeque<Line>,
-    /// The size of the lines that may be dropped.
+    /// The total bytes of the queued lines that may be dropped.
     bytes: usize,
+    /// How many lines were dropped, or couldn't be written.
     lost: u64,
     is_writing: bool,
     is_closed: bool,
@@ -43,7 +46,9 @@ struct Line {
 impl State {
     fn remove(&mut self, at: usize) -> Option<Vec<u8>> {
         let line = self.lines.remove(at)?;
-        self.bytes -= if line.may_drop { line.text.len() } else { 0 };
+        if line.may_drop {
+            self.bytes -= line.text.len();
+        }
         Some(line.text)
     }
 
@@ -75,13 +80,13 @@ impl LogQueue {
         self.has_lines.notify_one();
     }
 
-    /// Adds a line that is never dropped. A process may only have a few of these.
+    /// Adds a line that is never dropped. The queue's limit doesn't cover it, so use this rarely.
     pub fn push_vital(&self, text: Vec<u8>) {
         self.state().lines.push_back(Line { text, may_drop: false });
         self.has_lines.notify_one();
     }
 
-    /// Takes only vital lines from now on.
+    /// Makes the queue ignore all further lines, except those that may never be dropped.
     pub fn close(&self) {
         self.state().is_closed = true;
     }
@@ -91,7 +96,7 @@ impl LogQueue {
         self.state().lost
     }
 
-    /// Waits a bounded time until the lines are written.
+    /// Waits until the queued lines are written, but for three seconds at most.
     pub fn flush(&self) {
         let wait = |timeout| {
             drop(self.is_written.wait_timeout_while(self.state(), timeout, State::is_busy));
@@ -101,13 +106,15 @@ impl LogQueue {
         wait(LAST_LINES_TIMEOUT);
     }
 
-    /// Writes lines for ever. `notice` makes the line that stands for a number of lost ones.
+    /// Passes the queued lines to `write`, and never returns. After lines were lost, `notice` makes
+    /// the line that reports their number.
     pub fn drain(
         &self,
         mut write: impl FnMut(&[u8]) -> io::Result<()>,
         notice: impl Fn(u64) -> Vec<u8>,
     ) {
-        let (mut told_lost, mut is_torn) = (0, false);
+        let mut reported_lost = 0;
+        let mut is_torn = false;
         let mut write_line = |mut text: Vec<u8>| {
             // A failed write may have left half a line.
             if is_torn {
@@ -118,8 +125,8 @@ impl LogQueue {
         };
         loop {
             let (text, lost) = self.next_line();
-            if lost > told_lost && write_line(notice(lost - told_lost)) {
-                told_lost = lost;
+            if lost > reported_lost && write_line(notice(lost - reported_lost)) {
+                reported_lost = lost;
             }
             if !write_line(text) {
                 self.state().lost += 1;
@@ -127,7 +134,7 @@ impl LogQueue {
         }
     }
 
-    /// Waits for a line. Returns it, and how many were lost so far.
+    /// Waits for the next log line. Returns its text, and the number of lines lost so far.
     fn next_line(&self) -> (Vec<u8>, u64) {
         let mut state = self.state();
         loop {
@@ -156,10 +163,11 @@ mod tests {
         format!("{number:LINE_BYTES$}")
     }
 
-    /// What is written up to the line `end`, if the first `failures` writes fail.
+    /// Drains a queue while the first `failures` writes fail, and returns the lines written.
     fn written(queue: LogQueue, failures: usize) -> Vec<String> {
         queue.push_vital("end".into());
-        let ((sender, lines), mut failures) = (flume::unbounded(), 0..failures);
+        let (sender, lines) = flume::unbounded();
+        let mut failures = 0..failures;
         let write = move |text: &[u8]| match failures.next() {
             Some(_) => Err(io::ErrorKind::StorageFull.into()),
             None => sender.send(String::from_utf8(text.into()).unwrap()).map_err(io::Error::other),
@@ -170,7 +178,8 @@ mod tests {
 
     #[test]
     fn a_full_queue_drops_its_oldest_lines_but_no_vital_one() {
-        let (queue, count) = (LogQueue::default(), QUEUE_BYTES_MAX / LINE_BYTES + 5);
+        let queue = LogQueue::default();
+        let count = QUEUE_BYTES_MAX / LINE_BYTES + 5;
         queue.push_vital("ready".into());
         (0..count).for_each(|number| queue.push(numbered(number).into()));
         assert_eq!(queue.lost(), 5);

@@ -1,6 +1,6 @@
 //! Writes log lines to standard error, as text for people or as JSON for machines.
 //!
-//! In a node, a thread does the writing. So the process must call [`flush`] before it ends.
+//! In a node, a separate thread writes the lines. So a node must call [`flush`] before it ends.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::cell::{Cell, RefCell};
@@ -17,14 +17,14 @@ use crate::config::{LogFormat, LogLevel};
 use hutong_core::shard::output;
 use hutong_protocol::model::time::Time;
 
-/// How often a client's mistakes may cause a log line.
-const COMPLAINT_PERIOD: Duration = Duration::from_secs(1);
+/// The shortest time between two warnings that the mistakes of clients cause.
+const WARNING_PERIOD: Duration = Duration::from_secs(1);
 
-/// This is set once the thread runs. Without it, lines are written at once.
+/// The queue of the log's thread. Until that thread is started, each caller writes its own lines.
 static QUEUE: OnceLock<Arc<LogQueue>> = OnceLock::new();
 
 thread_local! {
-    /// While this is set, it gets the lines of this thread in place of the queue.
+    /// While `CAPTURED` is `Some`, a log line of this thread is stored there and not queued.
     static CAPTURED: RefCell<Option<Vec<u8>>> = const { RefCell::new(None) };
 }
 
@@ -50,17 +50,18 @@ pub fn start(format: LogFormat, level: LogLevel) {
     };
 }
 
-/// Leaves the writing to a thread from now on. It inherits the caller's blocked signals.
+/// Starts the thread that writes all further log lines. It inherits the caller's blocked signals.
 pub(crate) fn start_thread() -> io::Result<()> {
     let queue = Arc::<LogQueue>::default();
-    let (thread, lines) = (std::thread::Builder::new().name("log".into()), queue.clone());
+    let lines = queue.clone();
+    let thread = std::thread::Builder::new().name("log".into());
     thread.spawn(move || lines.drain(write_now, notice_of_lost))?;
     let _ = QUEUE.set(queue);
     Ok(())
 }
 
-/// Writes a line as it is, behind those that were logged. It is never dropped, so a node only uses
-/// this to say that it is ready, or why it ends.
+/// Writes an unformatted line behind the queued log lines. The line is never dropped, so a node
+/// only uses this function to say that it is ready, or why it ends.
 pub fn say(line: &str) {
     let text = format!("{line}\n").into_bytes();
     match QUEUE.get() {
@@ -78,27 +79,29 @@ pub fn close() {
     }
 }
 
-/// Waits until the last lines are written, but only for a few seconds.
+/// Waits until the queued log lines are written, but only for a few seconds.
 pub fn flush() {
     if let Some(queue) = QUEUE.get() {
         queue.flush();
     }
 }
 
-/// How many lines were dropped, or couldn't be written.
+/// How many log lines were dropped, or couldn't be written.
 pub fn lines_lost() -> u64 {
     QUEUE.get().map_or(0, |queue| queue.lost())
 }
 
-/// Takes the formatted lines, each in one call.
+/// The writer behind `tracing`. Each call of `write` brings one whole formatted log line.
 struct Lines;
 
 impl Write for Lines {
     fn write(&mut self, text: &[u8]) -> io::Result<usize> {
-        match QUEUE.get() {
-            _ if CAPTURED.with_borrow(Option::is_some) => CAPTURED.set(Some(text.into())),
-            Some(queue) => queue.push(text.into()),
-            None => write_now(text)?,
+        if CAPTURED.with_borrow(Option::is_some) {
+            CAPTURED.set(Some(text.into()));
+        } else if let Some(queue) = QUEUE.get() {
+            queue.push(text.into());
+        } else {
+            write_now(text)?;
         }
         Ok(text.len())
     }
@@ -109,11 +112,11 @@ impl Write for Lines {
 }
 
 fn write_now(text: &[u8]) -> io::Result<()> {
-    // The lock keeps the lines of the audit log out of this one.
+    // The audit log may write to standard error, too. The lock keeps both lines whole.
     Patient(io::stderr().lock()).write_all(text)
 }
 
-/// The line that stands for lost ones, in the log's format. As an error, it shows at every level.
+/// Formats the log line that reports lost lines. It is an error, so it shows at every log level.
 fn notice_of_lost(count: u64) -> Vec<u8> {
     CAPTURED.set(Some(Vec::new()));
     tracing::error!(
@@ -123,9 +126,9 @@ fn notice_of_lost(count: u64) -> Vec<u8> {
     CAPTURED.take().unwrap_or_default()
 }
 
-/// Ends the process after a panic. It means that an invariant is broken, so no thread may continue.
+/// Makes any panic end the process. A panic means a broken invariant, so no thread may continue.
 pub(crate) fn end_process_on_panic() {
-    // The usual hook would overtake the lines in the queue, and wait for the reader without end.
+    // Rust's default hook would overtake the queued log lines, and could block on a full pipe.
     std::panic::set_hook(Box::new(|panic| {
         close();
         say(&format!("thread '{}' {panic}", std::thread::current().name().unwrap_or("<unnamed>")));
@@ -153,8 +156,8 @@ pub(crate) fn core_line(
     }
 }
 
-/// Log lines that clients can cause. There is at most one a second, with the number of omitted
-/// ones.
+/// Limits the warnings that clients can cause to one a second. Each logged warning says how many
+/// were omitted before it.
 pub struct Complaints {
     clock: Clock,
     next: Cell<Time>,
@@ -162,19 +165,19 @@ pub struct Complaints {
 }
 
 impl Complaints {
-    /// Uses this clock to limit the lines.
+    /// Makes a limiter that lets the first warning pass at once.
     pub fn new(clock: Clock) -> Complaints {
         Complaints { clock, next: Cell::new(Time(0)), left_out: Cell::new(0) }
     }
 
-    /// Logs the line, unless there was one within the last second.
+    /// Logs a warning, unless another one was logged within the last second.
     pub fn say(&self, line: impl FnOnce() -> String) {
         let now = self.clock.time();
         if now < self.next.get() {
             self.left_out.set(self.left_out.get() + 1);
             return;
         }
-        self.next.set(now + COMPLAINT_PERIOD);
+        self.next.set(now + WARNING_PERIOD);
         match self.left_out.take() {
             0 => tracing::warn!("{}", line()),
             more => tracing::warn!("{} (and {more} such lines before)", line()),
@@ -192,7 +195,7 @@ mod tests {
     fn a_panic_is_told_behind_the_newest_lines_and_the_number_of_lost_ones() {
         const LINES: usize = 2000;
         const IS_CHILD: &str = "HUTONG_TEST_PANICS";
-        // The log belongs to a whole process, so the test starts itself once more.
+        // The log belongs to a whole process, so the test runs in a child process.
         if std::env::var_os(IS_CHILD).is_some() {
             start(LogFormat::Json, LogLevel::Info);
             start_thread().unwrap();

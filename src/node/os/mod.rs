@@ -5,10 +5,10 @@
 //! - `aligned`: aligned memory and files for ordinary threads
 //! - `channel`: queues without locks between shards and helper threads, which sleep on an eventfd
 //! - `clock`: the only code that reads clocks
-//! - `logging`, `log_queue`: the log on standard error, for whose reader nobody waits
+//! - `logging`, `log_queue`: the log on standard error. A slow reader of the log blocks no shard
 //! - `retry`: repeats system calls after EINTR and EAGAIN
 //! - `host`, `process`: check the machine at the start, and tell what this process uses
-//! - `file_system`: finds the file system of a directory, and says which promises it can't keep
+//! - `file_system`: finds the file system of a directory, and names its known risks for records
 //! - `program`: the name of this program's release
 //! - `systemd`, `static_libc`: tell systemd of the start, and look up hosts in a static program
 

@@ -1,4 +1,4 @@
-//! What the system knows about this process and the disk of its data.
+//! Reads how many resources this process uses, and how full the disk of its data is.
 
 use std::path::Path;
 use std::time::Duration;
@@ -11,17 +11,17 @@ use nix::unistd::{SysconfVar, sysconf};
 /// The unit of times in `/proc`: ticks in a second, which are the same on every Linux.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// What the process uses. Values that can't be read are missing.
+/// The resources that this process uses. Values that can't be read are missing.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Usage {
-    /// Seconds since 1970.
+    /// The start of the process, in seconds since 1970.
     pub started: Option<f64>,
     pub cpu: Option<Duration>,
     pub resident_bytes: Option<u64>,
     pub open_files: Option<u64>,
 }
 
-/// Reads the values from the system.
+/// Reads the present resource usage of this process from the system.
 pub fn usage() -> Usage {
     let statm = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
     let pages = statm.split_whitespace().nth(1).and_then(|pages| pages.parse::<u64>().ok());
@@ -36,7 +36,7 @@ pub fn usage() -> Usage {
         started: started(),
         cpu,
         resident_bytes: pages.map(|pages| pages * page_bytes),
-        // One of them belongs to the listing itself.
+        // One descriptor belongs to the listing of the directory itself.
         open_files: files.map(|count| count.saturating_sub(1)),
     }
 }

@@ -67,11 +67,11 @@ impl Stream {
         Stream { socket, reading: Direction::default(), writing: Direction::default() }
     }
 
-    /// Connects, but waits no longer than `patience`.
+    /// Connects, but waits no longer than `timeout`.
     ///
     /// # Errors
     /// The system's error, or a timeout.
-    pub async fn connect(address: SocketAddr, patience: Duration) -> io::Result<Stream> {
+    pub async fn connect(address: SocketAddr, timeout: Duration) -> io::Result<Stream> {
         let family = if address.is_ipv6() { AddressFamily::Inet6 } else { AddressFamily::Inet };
         let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
         let socket = socket(family, SockType::Stream, flags, None)?;
@@ -83,7 +83,7 @@ impl Stream {
                     Ok(())
                 };
                 let too_late = async {
-                    Timer::after(patience).await;
+                    Timer::after(timeout).await;
                     Err(io::Error::from(io::ErrorKind::TimedOut))
                 };
                 futures_lite::future::or(answered, too_late).await?;

@@ -1,4 +1,4 @@
-//! Lets a test decide what becomes of the next disk requests of its thread.
+//! Lets a test inject errors and short results into the next disk requests of its thread.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -10,7 +10,7 @@ use crate::os::executor::DiskRequest;
 pub enum Fault {
     /// The request isn't carried out, and gets this error number.
     Error(i32),
-    /// The result is this many bytes. Only the whole blocks among them are moved.
+    /// The request reports this many bytes, and only moves the whole blocks among them.
     Short(u32),
 }
 
@@ -18,12 +18,12 @@ thread_local! {
     static PLANNED: RefCell<VecDeque<Fault>> = RefCell::default();
 }
 
-/// Plans a fault for each of the next requests. All earlier ones must have happened.
+/// Plans a fault for each of the next disk requests. Panics if an earlier fault is still pending.
 pub fn plan(faults: &[Fault]) {
     assert!(PLANNED.replace(faults.iter().copied().collect()).is_empty());
 }
 
-/// Changes the request, and returns the result that replaces the kernel's.
+/// Applies the next planned fault. Returns the changed request, and the result to report for it.
 pub(super) fn apply(mut request: DiskRequest) -> (DiskRequest, Option<io::Result<u32>>) {
     let (moved, result) = match PLANNED.with_borrow_mut(VecDeque::pop_front) {
         None => return (request, None),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::poller::Poller;
 use super::ring::Ring;
 
-/// What a task asks of the disk. Each request stands for the system call of its name.
+/// A disk operation that a task requests. Each variant stands for the system call of its name.
 #[derive(Clone, Copy)]
 pub enum DiskRequest {
     Open { path: *const c_char, flags: i32 },
@@ -16,8 +16,12 @@ pub enum DiskRequest {
     Fdatasync { fd: RawFd },
 }
 
-/// The key of an operation, and its result. A negative result is an error number.
-pub(crate) type Completion = (usize, i32);
+/// The end of an operation.
+pub(crate) struct Completion {
+    pub key: usize,
+    /// The kernel's result. A negative result is an error number.
+    pub result: i32,
+}
 
 /// Carries out operations. Each one has exactly one completion, even if it is cancelled.
 pub(crate) enum Backend {
@@ -58,13 +62,13 @@ impl Backend {
         }
     }
 
-    /// Checks the kernel. With `patience`, also waits until an operation completes, but no longer
+    /// Checks the kernel. With `timeout`, also waits until an operation completes, but no longer
     /// than that. It may return earlier.
     #[inline]
-    pub fn enter(&mut self, patience: Option<Duration>) {
+    pub fn enter(&mut self, timeout: Option<Duration>) {
         match self {
-            Backend::Ring(ring) => ring.enter(patience),
-            Backend::Poller(poller) => poller.enter(patience),
+            Backend::Ring(ring) => ring.enter(timeout),
+            Backend::Poller(poller) => poller.enter(timeout),
         }
     }
 

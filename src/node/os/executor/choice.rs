@@ -14,13 +14,13 @@ use super::ring::Ring;
 use crate::config::Io;
 use crate::os::host::status_field;
 
-/// What a node without io_uring does, and what that costs.
+/// The part of a warning that describes a node without io_uring, and the cost of that.
 pub const ON_EPOLL: &str = "runs on epoll and disk threads, which is as durable but costs more \
                             CPU and latency for each disk write";
 
 static CHOSEN: OnceLock<Io> = OnceLock::new();
 
-/// Sets what all executors of this process run on. Without this call, `HUTONG_IO` says it.
+/// Chooses io_uring or epoll for all executors of this process. Without it, `HUTONG_IO` decides.
 ///
 /// # Errors
 /// A message that says what to allow, if io_uring is demanded and refused.
@@ -33,7 +33,7 @@ pub fn choose_io(io: Io) -> Result<()> {
     Ok(())
 }
 
-/// The choice of this process. Tools and tests have no option for it, only the variable.
+/// The choice between io_uring and epoll for this process. Tools and tests only have `HUTONG_IO`.
 ///
 /// # Errors
 /// A message, if the variable has an unknown value.
@@ -71,19 +71,19 @@ pub(super) fn make_backend(io: Io, disk_cpus: Option<CpuSet>) -> Result<Backend>
 /// Tests whether io_uring works here.
 ///
 /// # Errors
-/// Why it doesn't.
+/// The reason for which io_uring is refused, and the cure.
 pub fn try_io_uring() -> Result<(), Refusal> {
     Ring::probe().map_err(|error| Refusal::explain(&error))
 }
 
-/// Why this process gets no ring.
+/// The reason for which this process can't use io_uring.
 #[derive(Debug)]
 pub struct Refusal {
     /// The system's error number, if it gave one.
     pub errno: Option<i32>,
-    /// What forbids it.
+    /// The setting or limit that forbids io_uring.
     pub cause: String,
-    /// What would allow it.
+    /// The change that would allow io_uring.
     pub cure: &'static str,
 }
 

@@ -21,10 +21,10 @@ use hutong_protocol::limits::{DISK_READERS_MAX, DISK_THREADS_MAX, DISK_WRITERS_M
 
 /// A disk thread does nothing but system calls.
 const STACK_BYTES: usize = 128 << 10;
-/// How long no thread is asked for after the system has refused one.
+/// How long a pool doesn't try to grow after the system has refused a thread.
 const REFUSAL_PAUSE: Duration = Duration::from_secs(10);
 
-/// The disk threads of all executors.
+/// The number of disk threads of all executors in this process.
 static THREADS: AtomicUsize = AtomicUsize::new(0);
 
 /// The disk threads of one executor. They end after this is dropped.
@@ -34,7 +34,7 @@ pub(crate) struct DiskThreads {
     outbox: Arc<Outbox>,
 }
 
-/// Where the threads leave their results.
+/// The results of the disk threads, until the executor takes them.
 struct Outbox {
     completed: Mutex<Vec<Completion>>,
     bell: EventFd,
@@ -44,7 +44,7 @@ struct Outbox {
 struct Pool {
     name: &'static str,
     queue: flume::Sender<Job>,
-    /// Each new thread gets a copy.
+    /// The state that each new thread of the pool gets a copy of.
     worker: Worker,
     threads: usize,
     threads_max: usize,
@@ -88,7 +88,7 @@ impl DiskThreads {
         Ok(DiskThreads { readers, writers, outbox })
     }
 
-    /// Is signalled when there are completions to take.
+    /// The eventfd that a disk thread signals when there are completions to take.
     pub(crate) fn bell(&self) -> &EventFd {
         &self.outbox.bell
     }
@@ -153,13 +153,13 @@ impl Drop for Pool {
 impl Worker {
     fn run(self) {
         if let Some(cpus) = &self.cpus {
-            // Where this is refused, the shard isn't pinned either.
+            // If the system refuses this call, it hasn't pinned the shard either.
             let _ = sched_setaffinity(Pid::from_raw(0), cpus);
         }
         for job in &self.jobs {
             let result = job.perform();
             self.unfinished.fetch_sub(1, Ordering::Relaxed);
-            self.outbox.put((job.key, result));
+            self.outbox.put(Completion { key: job.key, result });
         }
     }
 }
@@ -178,7 +178,7 @@ impl Outbox {
 }
 
 impl Job {
-    /// Makes the system call, and returns its result as a ring would.
+    /// Makes the job's system call. Returns its result, or the negated error number.
     fn perform(&self) -> i32 {
         // SAFETY: the memory and the descriptor are valid, as `DiskThreads::begin` demands.
         let result = unsafe {

@@ -45,7 +45,7 @@ pub use ring::RING_BYTES;
 pub use timers::{Timer, sleep};
 
 /// How long tasks may keep waking each other before the kernel is checked.
-const LOOK_PERIOD: Duration = Duration::from_micros(20);
+const CHECK_PERIOD: Duration = Duration::from_micros(20);
 /// The longest sleep.
 const SLEEP_MAX: Duration = Duration::from_secs(3600);
 
@@ -59,8 +59,9 @@ struct Executor {
     /// A waker for each unfinished task.
     tasks: RefCell<Slab<Waker>>,
     /// Tasks that wait until the kernel was checked.
-    lookers: RefCell<Vec<Waker>>,
-    looks: Cell<u64>,
+    awaiting_check: RefCell<Vec<Waker>>,
+    /// How often the kernel was checked for completed operations.
+    checks: Cell<u64>,
     operations: Operations,
     timers: Timers,
     remote: Arc<Remote>,
@@ -130,8 +131,8 @@ fn begin_on_this_thread(io: Io, cpu: Option<usize>) -> Result<Running> {
     let executor = Rc::new(Executor {
         ready: RefCell::default(),
         tasks: RefCell::default(),
-        lookers: RefCell::default(),
-        looks: Cell::new(0),
+        awaiting_check: RefCell::default(),
+        checks: Cell::new(0),
         operations,
         timers: Timers::default(),
         remote: Arc::new(remote),
@@ -152,15 +153,15 @@ impl Running {
         let remote = self.0.remote.clone();
         spawn_local(async move { remote.answer_bell().await }).detach();
         let main = spawn_local(main);
-        let mut looked = Instant::now();
+        let mut checked = Instant::now();
         while !main.is_finished() {
             self.0.take_arrivals();
             let now = Instant::now();
             self.0.timers.wake_due(now);
             let sleeps = self.0.ready.borrow().is_empty();
-            if sleeps || now.duration_since(looked) >= LOOK_PERIOD {
-                self.0.look(sleeps, now);
-                looked = Instant::now();
+            if sleeps || now.duration_since(checked) >= CHECK_PERIOD {
+                self.0.check_kernel(sleeps, now);
+                checked = Instant::now();
             }
             self.0.run_ready();
         }
@@ -201,8 +202,8 @@ impl Executor {
     }
 
     /// Checks the kernel. If nothing is ready, sleeps until there is something to do.
-    fn look(&self, sleeps: bool, now: Instant) {
-        if sleeps && self.lookers.borrow().is_empty() {
+    fn check_kernel(&self, sleeps: bool, now: Instant) {
+        if sleeps && self.awaiting_check.borrow().is_empty() {
             self.remote.falls_asleep();
             self.take_arrivals();
             if self.ready.borrow().is_empty() {
@@ -214,9 +215,9 @@ impl Executor {
             self.operations.enter(None);
         }
         self.operations.wake_done();
-        self.looks.set(self.looks.get() + 1);
-        let lookers = self.lookers.take();
-        lookers.into_iter().for_each(Waker::wake);
+        self.checks.set(self.checks.get() + 1);
+        let awaiting_check = self.awaiting_check.take();
+        awaiting_check.into_iter().for_each(Waker::wake);
     }
 }
 
@@ -273,13 +274,13 @@ impl Drop for Listed {
 
 /// Waits until all ready tasks have run and the kernel was checked.
 pub async fn let_io_in() {
-    let before = with_executor(|on| on.looks.get());
+    let before = with_executor(|on| on.checks.get());
     poll_fn(|context| {
         with_executor(|on| {
-            if on.looks.get() > before {
+            if on.checks.get() > before {
                 return Poll::Ready(());
             }
-            on.lookers.borrow_mut().push(context.waker().clone());
+            on.awaiting_check.borrow_mut().push(context.waker().clone());
             Poll::Pending
         })
     })

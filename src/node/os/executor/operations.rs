@@ -46,8 +46,8 @@ impl Operations {
     }
 
     /// See [`Backend::enter`].
-    pub fn enter(&self, patience: Option<Duration>) {
-        self.backend.borrow_mut().enter(patience);
+    pub fn enter(&self, timeout: Option<Duration>) {
+        self.backend.borrow_mut().enter(timeout);
     }
 
     fn new_key(&self) -> usize {
@@ -58,13 +58,15 @@ impl Operations {
     pub(crate) fn wake_done(&self) {
         let mut completed = self.spare.take();
         self.backend.borrow_mut().take_completions(&mut completed);
-        for (key, result) in completed.drain(..) {
+        for Completion { key, result } in completed.drain(..) {
             let mut pending = self.pending.borrow_mut();
             let Some(operation) = pending.get_mut(key) else { continue };
             match std::mem::replace(operation, Pending::Done(result)) {
                 Pending::Awaited(waker) => {
                     drop(pending);
-                    waker.into_iter().for_each(Waker::wake);
+                    if let Some(waker) = waker {
+                        waker.wake();
+                    }
                 }
                 Pending::Left(held) => {
                     pending.remove(key);
@@ -165,7 +167,7 @@ pub unsafe fn begin<T: 'static>(request: DiskRequest, held: T) -> Op<T> {
 }
 
 /// Waits until a file descriptor is ready for one of `events` (`POLLIN`, ...). Dropping the result
-/// cancels the wait. Whoever closes the descriptor must drop the result with it.
+/// cancels the wait. The result must be dropped when the descriptor is closed.
 pub fn ready(fd: RawFd, events: i16) -> Op<()> {
     with_executor(|on| {
         let key = on.operations.new_key();

@@ -43,11 +43,17 @@ pub struct Poller {
 /// The waits for one descriptor. A connection has one for each direction.
 #[derive(Default)]
 struct Watched {
-    /// The key and the events of each wait. `poll` and epoll have the same numbers for events.
-    waits: Vec<(usize, i32)>,
+    waits: Vec<Wait>,
     /// How often this number was armed. A closed descriptor stays in epoll as long as a copy of it
     /// is open, and its event must not be taken for that of the next one with its number.
     armings: u32,
+}
+
+/// An operation that waits until a descriptor is ready.
+struct Wait {
+    key: usize,
+    /// The events that end the wait. `poll` and epoll have the same numbers for events.
+    events: i32,
 }
 
 impl Poller {
@@ -85,31 +91,31 @@ impl Poller {
     /// Begins a wait for a descriptor.
     pub fn watch(&mut self, key: usize, fd: RawFd, events: i16) {
         let watched = self.watched.entry(fd).or_default();
-        watched.waits.push((key, events.into()));
+        watched.waits.push(Wait { key, events: events.into() });
         watched.arm(&self.epoll, fd, &mut self.completed);
     }
 
     /// Completes a wait at once. The descriptor stays armed, which costs one event at most.
     pub(crate) fn cancel(&mut self, key: usize, fd: RawFd) {
         if let Some(watched) = self.watched.get_mut(&fd)
-            && let Some(at) = watched.waits.iter().position(|(other, _)| *other == key)
+            && let Some(at) = watched.waits.iter().position(|wait| wait.key == key)
         {
             watched.waits.swap_remove(at);
-            self.completed.push((key, -libc::ECANCELED));
+            self.completed.push(Completion { key, result: -libc::ECANCELED });
         }
     }
 
-    /// Takes the kernel's events. With `patience`, waits for one, but no longer than that.
-    pub fn enter(&mut self, patience: Option<Duration>) {
-        let timeout = match patience {
+    /// Takes the kernel's events. With `timeout`, waits for one, but no longer than that.
+    pub fn enter(&mut self, timeout: Option<Duration>) {
+        let epoll_timeout = match timeout {
             // A timerfd that is set to zero never rings.
-            Some(patience) if !patience.is_zero() && self.completed.is_empty() => {
-                self.wake_within(patience);
+            Some(timeout) if !timeout.is_zero() && self.completed.is_empty() => {
+                self.wake_within(timeout);
                 EpollTimeout::NONE
             }
             _ => EpollTimeout::ZERO,
         };
-        let count = match self.epoll.wait(&mut self.events, timeout) {
+        let count = match self.epoll.wait(&mut self.events, epoll_timeout) {
             Ok(count) => count,
             Err(Errno::EINTR) => 0,
             Err(error) => panic!("epoll_wait: {error}"),
@@ -130,13 +136,13 @@ impl Poller {
         &mut self.completed
     }
 
-    /// An alarm that rings earlier is left alone. One idle round costs less than a system call
-    /// before each sleep.
-    fn wake_within(&mut self, patience: Duration) {
-        let at = Instant::now() + patience;
+    /// Sets the timerfd to end the next sleep within `timeout`. An earlier setting is kept, since
+    /// one needless wake-up costs less than a system call before each sleep.
+    fn wake_within(&mut self, timeout: Duration) {
+        let at = Instant::now() + timeout;
         if self.alarm_at.is_none_or(|set| at < set) {
             self.alarm
-                .set(Expiration::OneShot(patience.into()), TimerSetTimeFlags::empty())
+                .set(Expiration::OneShot(timeout.into()), TimerSetTimeFlags::empty())
                 .expect("a timerfd takes any time up to the longest sleep");
             self.alarm_at = Some(at);
         }
@@ -144,13 +150,14 @@ impl Poller {
 
     fn end_waits(&mut self, tag: u64, happened: i32) {
         let fd = tag as RawFd;
-        let Some(watched) = self.watched.get_mut(&fd).filter(|it| it.tag(fd) == tag) else {
+        let Some(watched) = self.watched.get_mut(&fd) else { return };
+        if watched.tag(fd) != tag {
             return;
-        };
-        watched.waits.retain(|(key, events)| {
-            let seen = happened & (events | ENDINGS);
+        }
+        watched.waits.retain(|wait| {
+            let seen = happened & (wait.events | ENDINGS);
             if seen != 0 {
-                self.completed.push((*key, seen));
+                self.completed.push(Completion { key: wait.key, result: seen });
             }
             seen == 0
         });
@@ -168,7 +175,7 @@ impl Watched {
     /// Asks for the next event that ends a wait. If the kernel refuses, all waits get its error.
     fn arm(&mut self, epoll: &Epoll, fd: RawFd, completed: &mut Vec<Completion>) {
         self.armings = self.armings.wrapping_add(1);
-        let events = self.waits.iter().fold(libc::EPOLLONESHOT, |all, (_, events)| all | events);
+        let events = self.waits.iter().fold(libc::EPOLLONESHOT, |all, wait| all | wait.events);
         let mut event = libc::epoll_event { events: events as u32, u64: self.tag(fd) };
         let mut control = |change| {
             // SAFETY: the kernel only reads the event, which outlives the call.
@@ -179,7 +186,8 @@ impl Watched {
             armed => armed,
         };
         if let Err(error) = armed {
-            completed.extend(self.waits.drain(..).map(|(key, _)| (key, -(error as i32))));
+            let result = -(error as i32);
+            completed.extend(self.waits.drain(..).map(|wait| Completion { key: wait.key, result }));
         }
     }
 }

@@ -84,7 +84,7 @@ impl Ring {
     }
 
     fn push(&mut self, entry: &Entry) {
-        // SAFETY: what the entry points to is valid until its completion: `begin`.
+        // SAFETY: the caller of `begin` keeps the entry's memory valid until its completion.
         while unsafe { self.uring.submission().push(entry) }.is_err() {
             // The queue is full. Submit its operations. The kernel may first need room for
             // completions.
@@ -99,15 +99,15 @@ impl Ring {
         !submission.is_empty() || submission.taskrun() || submission.cq_overflow()
     }
 
-    /// Submits the requested operations. With `patience`, also waits until an operation completes,
+    /// Submits the requested operations. With `timeout`, also waits until an operation completes,
     /// but no longer than that.
-    pub fn enter(&mut self, patience: Option<Duration>) {
+    pub fn enter(&mut self, timeout: Option<Duration>) {
         // If completions were already taken, their tasks must not wait for another one.
-        let entered = match patience.filter(|_| self.completed.is_empty()) {
+        let entered = match timeout.filter(|_| self.completed.is_empty()) {
             None if !self.has_to_enter() => return,
             None => self.uring.submitter().submit(),
-            Some(patience) => {
-                let timeout = Timespec::from(patience);
+            Some(timeout) => {
+                let timeout = Timespec::from(timeout);
                 self.uring.submitter().submit_with_args(1, &SubmitArgs::new().timespec(&timeout))
             }
         };
@@ -122,7 +122,9 @@ impl Ring {
     /// The completions that were not passed on yet.
     pub fn collect(&mut self) -> &mut Vec<Completion> {
         let heard = self.uring.completion().filter(|done| done.user_data() != UNHEARD);
-        self.completed.extend(heard.map(|done| (done.user_data() as usize, done.result())));
+        self.completed.extend(
+            heard.map(|done| Completion { key: done.user_data() as usize, result: done.result() }),
+        );
         &mut self.completed
     }
 }

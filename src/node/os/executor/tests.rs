@@ -22,7 +22,8 @@ use hutong_testkit::or_skip;
 /// Both backends, unless this machine refuses io_uring.
 fn backends() -> Vec<Io> {
     static RING: OnceLock<Option<()>> = OnceLock::new();
-    let ring = RING.get_or_init(|| or_skip("io_uring", try_io_uring().map_err(|it| it.cause)));
+    let ring =
+        RING.get_or_init(|| or_skip("io_uring", try_io_uring().map_err(|refusal| refusal.cause)));
     ring.map(|()| Io::IoUring).into_iter().chain([Io::Epoll]).collect()
 }
 
@@ -104,10 +105,10 @@ fn a_sleep_is_neither_rounded_up_to_a_millisecond_nor_spent_spinning() {
         spawn_blocking("slow", || std::thread::sleep(Duration::from_millis(5))).await.unwrap();
         // Load can make any number of sleeps late, but rounding would make all of them late.
         for _ in 0..20_000 {
-            let (began, looks) = (Instant::now(), with_executor(|on| on.looks.get()));
+            let (began, checks) = (Instant::now(), with_executor(|on| on.checks.get()));
             sleep(Duration::from_micros(300)).await;
-            let looks = with_executor(|on| on.looks.get()) - looks;
-            if began.elapsed() < Duration::from_millis(1) && (1..=3).contains(&looks) {
+            let checks = with_executor(|on| on.checks.get()) - checks;
+            if began.elapsed() < Duration::from_millis(1) && (1..=3).contains(&checks) {
                 return;
             }
         }
@@ -234,7 +235,7 @@ fn who_lets_io_in_finds_what_was_done_meanwhile() {
         assert!(!seen.get());
         writer.write_all(&[1]).unwrap();
         let_io_in().await;
-        assert!(seen.get(), "woken by the look, and so before who waited for it");
+        assert!(seen.get(), "woken by the check, and so before who waited for it");
     });
 }
 

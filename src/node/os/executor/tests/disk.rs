@@ -14,19 +14,21 @@ use crate::os::disk_memory::DiskBuffer;
 use hutong_protocol::limits::DISK_WRITERS_MAX;
 
 /// A file of zeros that is deleted when this is dropped.
-struct Scratch(std::path::PathBuf);
+struct Scratch {
+    path: std::path::PathBuf,
+}
 
 impl Scratch {
     fn new(name: &str, bytes: usize) -> Scratch {
         let path = std::env::current_dir().unwrap().join(format!(".{name}-{}", std::process::id()));
         std::fs::write(&path, vec![0; bytes]).unwrap();
-        Scratch(path)
+        Scratch { path }
     }
 }
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        let _ = std::fs::remove_file(&self.0);
+        let _ = std::fs::remove_file(&self.path);
     }
 }
 
@@ -34,7 +36,7 @@ impl Drop for Scratch {
 fn files_keep_what_is_written() {
     for io in backends() {
         let scratch = Scratch::new("executor-file", 8 << 20);
-        let path = scratch.0.clone();
+        let path = scratch.path.clone();
         run_on(io, move || async move {
             let file = DirectFile::open(&path, nix::libc::O_DSYNC).await.unwrap();
             for (nth, bytes) in [4096, 2 << 20].into_iter().enumerate() {
@@ -58,7 +60,7 @@ fn files_keep_what_is_written() {
 fn a_write_goes_on_though_nobody_waits_for_it() {
     for io in backends() {
         let scratch = Scratch::new("executor-left", 1 << 20);
-        let path = scratch.0.clone();
+        let path = scratch.path.clone();
         run_on(io, move || async move {
             let file = DirectFile::open(&path, 0).await.unwrap();
             for nth in 0..64u64 {
@@ -69,7 +71,7 @@ fn a_write_goes_on_though_nobody_waits_for_it() {
             }
             // The last writes are still under way when the executor ends.
         });
-        let bytes = std::fs::read(&scratch.0).unwrap();
+        let bytes = std::fs::read(&scratch.path).unwrap();
         for (nth, block) in bytes.chunks(4096).take(64).enumerate() {
             assert!(block.iter().all(|byte| *byte == nth as u8 + 1), "block {nth}");
         }
@@ -91,7 +93,7 @@ fn requests_go_on_after_interruptions_and_parts() {
     const BYTES: usize = 5 * 4096;
     for io in backends() {
         let scratch = Scratch::new("executor-again", 4096 + BYTES);
-        let path = scratch.0.clone();
+        let path = scratch.path.clone();
         run_on(io, move || async move {
             let [interrupted, busy] = [libc::EINTR, libc::EAGAIN].map(Fault::Error);
             plan(&[interrupted, busy]);
@@ -112,7 +114,7 @@ fn requests_go_on_after_interruptions_and_parts() {
 #[test]
 fn a_real_failure_is_not_tried_again() {
     let scratch = Scratch::new("executor-final", 8192);
-    let path = scratch.0.clone();
+    let path = scratch.path.clone();
     run(move || async move {
         let file = DirectFile::open(&path, 0).await.unwrap();
         let write = || file.write_at(Rc::new(DiskBuffer::take(8192)), 0);
@@ -128,7 +130,7 @@ fn a_real_failure_is_not_tried_again() {
 #[test]
 fn calls_that_hang_keep_their_memory_and_hold_up_neither_sockets_nor_reads() {
     let scratches = [Scratch::new("executor-hang", 4096), Scratch::new("executor-fifo", 0)];
-    let [path, fifo] = scratches.each_ref().map(|scratch| scratch.0.clone());
+    let [path, fifo] = scratches.each_ref().map(|scratch| scratch.path.clone());
     std::fs::remove_file(&fifo).unwrap();
     nix::unistd::mkfifo(&fifo, Mode::S_IRWXU).unwrap();
     run_on(Io::Epoll, move || async move {
