@@ -7,22 +7,20 @@
 pub(super) mod faults;
 
 use std::cell::Cell;
-use std::ffi::CString;
-use std::fs::File;
 use std::io;
 use std::ops::Range;
-use std::os::fd::{AsRawFd, FromRawFd, RawFd};
-use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use nix::libc;
-
 use super::disk_memory::DiskBuffer;
-use super::executor::{DiskRequest, begin, sleep};
+#[cfg(not(test))]
+use super::executor::DiskFile;
+use super::executor::sleep;
 use super::retry::{Pauses, is_transient};
+#[cfg(test)]
+use faults::FaultyFile as DiskFile;
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 
 /// A write is given up when the disk has taken less than a block this many times in a row.
@@ -35,7 +33,7 @@ const NAME_CHECK_INTERVAL: Duration = Duration::from_millis(1);
 
 /// A file that is open for direct I/O.
 pub struct DirectFile {
-    file: File,
+    file: DiskFile,
     /// Until this time, [`DirectFile::has_lost_its_name`] makes no system call.
     next_name_check: Cell<Option<Instant>>,
 }
@@ -47,12 +45,7 @@ impl DirectFile {
     /// # Errors
     /// The system's error.
     pub async fn open(path: &Path, flags: i32) -> io::Result<Rc<DirectFile>> {
-        let name = CString::new(path.as_os_str().as_bytes())?;
-        let flags = libc::O_RDWR | libc::O_CLOEXEC | flags;
-        let file = match open(name.clone(), flags | libc::O_DIRECT).await {
-            Err(error) if error.raw_os_error() == Some(libc::EINVAL) => open(name, flags).await?,
-            opened => opened?,
-        };
+        let file = repeat(|| DiskFile::open(path, flags)).await?;
         Ok(Rc::new(DirectFile { file, next_name_check: Cell::new(None) }))
     }
 
@@ -67,16 +60,8 @@ impl DirectFile {
         let mut stalls = 0;
         let mut pauses = Pauses::default();
         while stalls < STALLS_MAX {
-            let rest = &buffer.bytes()[done..];
-            let request = DiskRequest::Write {
-                fd: self.fd(),
-                from: rest.as_ptr(),
-                bytes: rest.len() as u32,
-                at: at + done as u64,
-            };
-            // SAFETY: the operation holds the buffer, whose memory never moves, and the open file.
-            let (written, _) = unsafe { perform(request, (buffer.clone(), self.clone())) }.await;
-            match written? as usize {
+            let rest = done..buffer.bytes().len();
+            match repeat(|| self.file.write(&buffer, rest.clone(), at + done as u64)).await? {
                 written if written == rest.len() => return Ok(done + written),
                 ..ENTRY_ALIGN_BYTES => {
                     stalls += 1;
@@ -109,13 +94,15 @@ impl DirectFile {
         mut part: Range<usize>,
         mut at: u64,
     ) -> io::Result<(DiskBuffer, usize)> {
+        let mut pauses = Pauses::default();
         loop {
-            let into = buffer.bytes_mut()[part.clone()].as_mut_ptr();
-            let request = DiskRequest::Read { fd: self.fd(), into, bytes: part.len() as u32, at };
-            // SAFETY: the operation owns the buffer, whose memory never moves, and holds the file.
-            let (read, (filled, _)) = unsafe { perform(request, (buffer, self.clone())) }.await;
-            let read = read? as usize;
-            buffer = filled;
+            let (result, returned) = self.file.read(buffer, part.clone(), at).await;
+            buffer = returned;
+            if result.as_ref().is_err_and(is_transient) {
+                sleep(pauses.longer()).await;
+                continue;
+            }
+            let read = result?;
             part.start += read;
             at += read as u64;
             // Only the end of the file makes a read stop within a block.
@@ -131,10 +118,7 @@ impl DirectFile {
     /// # Errors
     /// The system's error. Data that wasn't on disk before may then be lost for good.
     pub async fn fdatasync(self: &Rc<Self>) -> io::Result<()> {
-        let request = DiskRequest::Fdatasync { fd: self.fd() };
-        // SAFETY: the request points to no memory, and the operation holds the open file.
-        let (synced, _) = unsafe { perform(request, self.clone()) }.await;
-        synced.map(|_| ())
+        repeat(|| self.file.fdatasync()).await
     }
 
     /// Whether the file was deleted or replaced, so that its bytes will vanish with this process.
@@ -154,40 +138,18 @@ impl DirectFile {
             Err(error) => error.kind() == io::ErrorKind::NotFound,
         }
     }
-
-    fn fd(&self) -> RawFd {
-        self.file.as_raw_fd()
-    }
 }
 
-/// Carries out a disk request, and repeats it after a pause as long as it gets EINTR or EAGAIN.
-///
-/// # Safety
-/// The memory and the descriptor of `request` must be valid as long as `held` lives.
-async unsafe fn perform<T: Unpin + 'static>(
-    request: DiskRequest,
-    mut held: T,
-) -> (io::Result<u32>, T) {
+/// Makes a disk request, and repeats it after a pause as long as it gets EINTR or EAGAIN.
+async fn repeat<T, F>(mut request: impl FnMut() -> F) -> io::Result<T>
+where
+    F: Future<Output = io::Result<T>>,
+{
     let mut pauses = Pauses::default();
     loop {
-        #[cfg(test)]
-        let (request, planned) = faults::apply(request);
-        // SAFETY: the caller promises that `held` keeps the request's memory and descriptor valid.
-        let (result, returned) = unsafe { begin(request, held) }.await;
-        #[cfg(test)]
-        let result = planned.unwrap_or(result);
-        if !result.as_ref().is_err_and(is_transient) {
-            return (result, returned);
+        match request().await {
+            Err(error) if is_transient(&error) => sleep(pauses.longer()).await,
+            result => return result,
         }
-        held = returned;
-        sleep(pauses.longer()).await;
     }
-}
-
-async fn open(name: CString, flags: i32) -> io::Result<File> {
-    let request = DiskRequest::Open { path: name.as_ptr(), flags };
-    // SAFETY: the operation holds the name, whose memory never moves.
-    let (opened, _) = unsafe { perform(request, name) }.await;
-    // SAFETY: the kernel has just given us this descriptor.
-    opened.map(|fd| unsafe { File::from_raw_fd(fd as i32) })
 }

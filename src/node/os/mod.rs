@@ -2,6 +2,8 @@
 //!
 //! - `executor/`: runs the tasks of a shard, on io_uring or else on epoll
 //! - `socket`, `direct_file`: sockets and files for tasks
+//! - `io_choice`: the choice between io_uring and epoll, and the reason if io_uring is refused
+//! - `threads`: starts the thread of an executor, and threads for work that blocks
 //! - `aligned`: aligned memory and files for ordinary threads
 //! - `channel`: queues without locks between shards and helper threads, which sleep on an eventfd
 //! - `clock`: the only code that reads clocks
@@ -19,6 +21,7 @@ pub mod direct_file;
 pub mod executor;
 pub mod file_system;
 pub mod host;
+mod io_choice;
 mod log_queue;
 pub mod logging;
 pub mod process;
@@ -27,5 +30,8 @@ pub(crate) mod retry;
 pub mod socket;
 pub mod static_libc;
 pub mod systemd;
+#[cfg(test)]
+mod tests;
+mod threads;
 
 pub use hutong_memory::disk_memory;

@@ -2,9 +2,14 @@
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
+use std::fs::Metadata;
 use std::io;
+use std::ops::Range;
+use std::path::Path;
+use std::rc::Rc;
 
-use crate::os::executor::DiskRequest;
+use crate::os::disk_memory::DiskBuffer;
+use crate::os::executor::DiskFile;
 
 #[derive(Clone, Copy)]
 pub enum Fault {
@@ -23,16 +28,65 @@ pub fn plan(faults: &[Fault]) {
     assert!(PLANNED.replace(faults.iter().copied().collect()).is_empty());
 }
 
-/// Applies the next planned fault. Returns the changed request, and the result to report for it.
-pub(super) fn apply(mut request: DiskRequest) -> (DiskRequest, Option<io::Result<u32>>) {
-    let (moved, result) = match PLANNED.with_borrow_mut(VecDeque::pop_front) {
-        None => return (request, None),
-        Some(Fault::Error(number)) => (0, Err(io::Error::from_raw_os_error(number))),
-        Some(Fault::Short(bytes)) => (bytes - bytes % 4096, Ok(bytes)),
-    };
-    match &mut request {
-        DiskRequest::Read { bytes, .. } | DiskRequest::Write { bytes, .. } => *bytes = moved,
-        _ => request = DiskRequest::Fdatasync { fd: -1 },
+/// The runtime's file, with the planned faults applied to its requests.
+pub(super) struct FaultyFile {
+    file: DiskFile,
+}
+
+impl FaultyFile {
+    pub async fn open(path: &Path, flags: i32) -> io::Result<FaultyFile> {
+        take_fault()?;
+        Ok(FaultyFile { file: DiskFile::open(path, flags).await? })
     }
-    (request, Some(result))
+
+    pub async fn write(
+        &self,
+        buffer: &Rc<DiskBuffer>,
+        part: Range<usize>,
+        at: u64,
+    ) -> io::Result<usize> {
+        let short = take_fault()?;
+        let written = self.file.write(buffer, shorten(part, short), at).await?;
+        Ok(short.unwrap_or(written))
+    }
+
+    pub async fn read(
+        &self,
+        buffer: DiskBuffer,
+        part: Range<usize>,
+        at: u64,
+    ) -> (io::Result<usize>, DiskBuffer) {
+        let short = match take_fault() {
+            Ok(short) => short,
+            Err(error) => return (Err(error), buffer),
+        };
+        let (read, buffer) = self.file.read(buffer, shorten(part, short), at).await;
+        (read.map(|read| short.unwrap_or(read)), buffer)
+    }
+
+    pub async fn fdatasync(&self) -> io::Result<()> {
+        take_fault()?;
+        self.file.fdatasync().await
+    }
+
+    pub fn metadata(&self) -> io::Result<Metadata> {
+        self.file.metadata()
+    }
+}
+
+/// Takes the next planned fault, if there is one: an error, or the bytes of a short result.
+fn take_fault() -> io::Result<Option<usize>> {
+    match PLANNED.with_borrow_mut(VecDeque::pop_front) {
+        None => Ok(None),
+        Some(Fault::Error(number)) => Err(io::Error::from_raw_os_error(number)),
+        Some(Fault::Short(bytes)) => Ok(Some(bytes as usize)),
+    }
+}
+
+/// The part of a buffer that a request moves if its result is short.
+fn shorten(part: Range<usize>, short: Option<usize>) -> Range<usize> {
+    match short {
+        Some(bytes) => part.start..part.start + bytes - bytes % 4096,
+        None => part,
+    }
 }

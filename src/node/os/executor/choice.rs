@@ -1,10 +1,8 @@
-//! Chooses between io_uring and epoll, and explains why io_uring is refused.
+//! Chooses between io_uring and epoll.
 
-use std::sync::{Once, OnceLock};
-use std::{fs, io};
+use std::sync::Once;
 
-use anyhow::{Context, Result, anyhow, bail};
-use nix::libc;
+use anyhow::{Context, Result, anyhow};
 use nix::sched::CpuSet;
 
 use super::backend::Backend;
@@ -12,41 +10,19 @@ use super::disk_threads::DiskThreads;
 use super::poller::Poller;
 use super::ring::Ring;
 use crate::config::Io;
-use crate::os::host::status_field;
-
-/// The part of a warning that describes a node without io_uring, and the cost of that.
-pub const ON_EPOLL: &str = "runs on epoll and disk threads, which is as durable but costs more \
-                            CPU and latency for each disk write";
-
-static CHOSEN: OnceLock<Io> = OnceLock::new();
+use crate::os::io_choice::{ON_EPOLL, Refusal, remember};
 
 /// Chooses io_uring or epoll for all executors of this process. Without it, `HUTONG_IO` decides.
 ///
 /// # Errors
 /// A message that says what to allow, if io_uring is demanded and refused.
 pub fn choose_io(io: Io) -> Result<()> {
-    match CHOSEN.get_or_init(|| io) {
+    match remember(io) {
         Io::Auto => {}
-        Io::IoUring => try_io_uring().map_err(Refusal::of_demand)?,
+        Io::IoUring => try_io_uring().map_err(unmet_demand)?,
         Io::Epoll => tracing::info!("runs on epoll and disk threads, as asked"),
     }
     Ok(())
-}
-
-/// The choice between io_uring and epoll for this process. Tools and tests only have `HUTONG_IO`.
-///
-/// # Errors
-/// A message, if the variable has an unknown value.
-pub fn chosen_io() -> Result<Io> {
-    if let Some(io) = CHOSEN.get() {
-        return Ok(*io);
-    }
-    match &*std::env::var_os("HUTONG_IO").unwrap_or_default().to_string_lossy() {
-        "" | "auto" => Ok(Io::Auto),
-        "io-uring" | "io_uring" => Ok(Io::IoUring),
-        "epoll" => Ok(Io::Epoll),
-        other => bail!("HUTONG_IO is {other:?}: set it to auto, io-uring or epoll"),
-    }
 }
 
 /// Makes the backend for the calling thread. Each executor tries for a ring by itself, since locked
@@ -56,7 +32,7 @@ pub(super) fn make_backend(io: Io, disk_cpus: Option<CpuSet>) -> Result<Backend>
     if io != Io::Epoll {
         match Ring::new().map_err(|error| Refusal::explain(&error)) {
             Ok(ring) => return Ok(Backend::Ring(Box::new(ring))),
-            Err(refusal) if io == Io::IoUring => return Err(refusal.of_demand()),
+            Err(refusal) if io == Io::IoUring => return Err(unmet_demand(refusal)),
             Err(Refusal { cause, cure, .. }) => WARNING.call_once(|| {
                 tracing::warn!("{cause}, so the node {ON_EPOLL}; for io_uring, {cure}");
             }),
@@ -76,81 +52,6 @@ pub fn try_io_uring() -> Result<(), Refusal> {
     Ring::probe().map_err(|error| Refusal::explain(&error))
 }
 
-/// The reason for which this process can't use io_uring.
-#[derive(Debug)]
-pub struct Refusal {
-    /// The system's error number, if it gave one.
-    pub errno: Option<i32>,
-    /// The setting or limit that forbids io_uring.
-    pub cause: String,
-    /// The change that would allow io_uring.
-    pub cure: &'static str,
-}
-
-impl Refusal {
-    fn explain(error: &io::Error) -> Refusal {
-        let sysctl = fs::read_to_string("/proc/sys/kernel/io_uring_disabled").unwrap_or_default();
-        let is_filtered = status_field("Seccomp").is_some_and(|mode| mode == "2");
-        Refusal::judge(error, sysctl.trim(), is_filtered)
-    }
-
-    fn judge(error: &io::Error, sysctl: &str, is_filtered: bool) -> Refusal {
-        let errno = error.raw_os_error();
-        let other = format!("io_uring can't be set up: {error}");
-        let (cause, cure) = match errno {
-            Some(libc::EPERM) if sysctl == "2" => (
-                "io_uring is switched off on this machine",
-                "run 'sysctl kernel.io_uring_disabled=0' as root",
-            ),
-            Some(libc::EPERM) if sysctl == "1" => (
-                "io_uring is reserved for one group on this machine",
-                "join the group in kernel.io_uring_group, or run 'sysctl \
-                 kernel.io_uring_disabled=0' as root",
-            ),
-            Some(libc::EPERM | libc::ENOSYS) if is_filtered => (
-                "a seccomp filter refuses io_uring",
-                "allow io_uring_setup and io_uring_enter in the container's profile, or run it \
-                 with --security-opt seccomp=unconfined",
-            ),
-            Some(libc::ENOSYS | libc::EINVAL) | None => (
-                "this kernel has no io_uring, or too old a one",
-                "use Linux 5.11 or later with CONFIG_IO_URING",
-            ),
-            Some(libc::ENOMEM) => (
-                "the kernel has no locked memory left for io_uring",
-                "raise the limit (ulimit -l, or LimitMEMLOCK=infinity in a systemd unit)",
-            ),
-            Some(libc::EMFILE | libc::ENFILE) => {
-                (other.as_str(), "raise the limit of open files (ulimit -n)")
-            }
-            Some(_) => (other.as_str(), "allow it in this host's security policy"),
-        };
-        Refusal { errno, cause: cause.to_owned(), cure }
-    }
-
-    fn of_demand(self) -> anyhow::Error {
-        anyhow!("{}: {}; --io auto (HUTONG_IO) runs without it", self.cause, self.cure)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_causes_of_a_refusal_are_told_apart() {
-        for (errno, sysctl, is_filtered, part) in [
-            (libc::EPERM, "2", true, "io_uring_disabled"),
-            (libc::EPERM, "1", true, "io_uring_group"),
-            (libc::EPERM, "0", true, "seccomp"),
-            (libc::ENOSYS, "", true, "seccomp"),
-            (libc::ENOSYS, "", false, "CONFIG_IO_URING"),
-            (libc::EINVAL, "", true, "5.11"),
-            (libc::ENOMEM, "0", true, "ulimit -l"),
-            (libc::EACCES, "0", false, "policy"),
-        ] {
-            let refusal = Refusal::judge(&io::Error::from_raw_os_error(errno), sysctl, is_filtered);
-            assert!(refusal.cure.contains(part), "{refusal:?}");
-        }
-    }
+fn unmet_demand(refusal: Refusal) -> anyhow::Error {
+    anyhow!("{}: {}; --io auto (HUTONG_IO) runs without it", refusal.cause, refusal.cure)
 }

@@ -7,6 +7,7 @@
 
 mod backend;
 mod choice;
+mod disk_file;
 mod disk_threads;
 mod operations;
 mod poller;
@@ -26,23 +27,33 @@ use std::task::{Poll, Waker};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result};
 use async_task::{Runnable, Task};
 use nix::sched::sched_getaffinity;
 use nix::unistd::Pid;
 use slab::Slab;
 
 use super::host::pin_thread_if_permitted;
+use super::threads::start_thread;
 use crate::config::Io;
 use operations::Operations;
 use remote::Remote;
 use timers::Timers;
 
+pub use super::io_choice::{ON_EPOLL, Refusal, chosen_io};
+pub(crate) use super::threads::spawn_blocking;
 pub use backend::DiskRequest;
-pub use choice::{ON_EPOLL, Refusal, choose_io, chosen_io, try_io_uring};
+pub use choice::{choose_io, try_io_uring};
+pub(super) use disk_file::DiskFile;
 pub use operations::{Op, begin, ready};
 pub use ring::RING_BYTES;
 pub use timers::{Timer, sleep};
+
+/// The name of this runtime, for the log and `hutong doctor`.
+pub const RUNTIME: &str = "Hutong's own executor";
+/// The choices of I/O on which the tests of a runtime run.
+#[cfg(test)]
+pub(super) const BACKENDS: &[Io] = &[Io::IoUring, Io::Epoll];
 
 /// How long tasks may keep waking each other before the kernel is checked.
 const CHECK_PERIOD: Duration = Duration::from_micros(20);
@@ -93,32 +104,19 @@ where
     start_on(chosen_io()?, name, cpu, main)
 }
 
-fn start_on<M, F>(io: Io, name: &str, cpu: Option<usize>, main: M) -> Result<JoinHandle<F::Output>>
+/// Like [`start_executor`], but on the backend that `io` names.
+pub(super) fn start_on<M, F>(
+    io: Io,
+    name: &str,
+    cpu: Option<usize>,
+    main: M,
+) -> Result<JoinHandle<F::Output>>
 where
     M: FnOnce() -> F + Send + 'static,
     F: Future + 'static,
     F::Output: Send + 'static,
 {
-    let (begun, beginning) = flume::bounded(1);
-    let handle = std::thread::Builder::new()
-        .name(name.to_string())
-        .spawn(move || {
-            let running = match begin_on_this_thread(io, cpu) {
-                Ok(running) => running,
-                Err(error) => {
-                    let _ = begun.send(Err(error));
-                    // The caller then ends the process, or continues without this thread.
-                    loop {
-                        std::thread::park();
-                    }
-                }
-            };
-            let _ = begun.send(Ok(()));
-            running.run(main())
-        })
-        .context("the system refuses a thread")?;
-    beginning.recv().map_err(|_| anyhow!("its thread ended before it began"))??;
-    Ok(handle)
+    start_thread(name, move || begin_on_this_thread(io, cpu), move |running| running.run(main()))
 }
 
 fn begin_on_this_thread(io: Io, cpu: Option<usize>) -> Result<Running> {
@@ -285,19 +283,4 @@ pub async fn let_io_in() {
         })
     })
     .await;
-}
-
-/// Runs something that may take long on a thread of its own.
-///
-/// # Errors
-/// If the system refuses a thread.
-pub(crate) async fn spawn_blocking<T: Send + 'static>(
-    name: &str,
-    act: impl FnOnce() -> T + Send + 'static,
-) -> std::io::Result<T> {
-    let (tell, told) = flume::bounded(1);
-    std::thread::Builder::new().name(name.to_string()).spawn(move || {
-        let _ = tell.send(act());
-    })?;
-    told.recv_async().await.map_err(|_| std::io::Error::other("its thread has panicked"))
 }
