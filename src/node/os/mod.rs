@@ -2,6 +2,7 @@
 //!
 //! - `executor/`: runs the tasks of a shard, on io_uring or else on epoll
 //! - `socket`, `direct_file`: sockets and files for tasks
+//! - `glommio/`: takes the place of `executor` and `socket` in a build with `--features glommio`
 //! - `io_choice`: the choice between io_uring and epoll, and the reason if io_uring is refused
 //! - `threads`: starts the thread of an executor, and threads for work that blocks
 //! - `aligned`: aligned memory and files for ordinary threads
@@ -18,7 +19,6 @@ pub mod aligned;
 pub mod channel;
 pub mod clock;
 pub mod direct_file;
-pub mod executor;
 pub mod file_system;
 pub mod host;
 mod io_choice;
@@ -27,11 +27,20 @@ pub mod logging;
 pub mod process;
 pub mod program;
 pub(crate) mod retry;
-pub mod socket;
 pub mod static_libc;
 pub mod systemd;
 #[cfg(test)]
 mod tests;
 mod threads;
+
+// The choice of the runtime. No other code depends on the feature.
+#[cfg(not(feature = "glommio"))]
+pub mod executor;
+#[cfg(feature = "glommio")]
+mod glommio;
+#[cfg(not(feature = "glommio"))]
+pub mod socket;
+#[cfg(feature = "glommio")]
+pub use glommio::{executor, socket};
 
 pub use hutong_memory::disk_memory;

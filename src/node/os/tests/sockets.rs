@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::os::unix::net::UnixStream;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -132,4 +133,26 @@ fn an_accepted_socket_moves_to_another_executor_with_its_unread_bytes() {
         });
         assert_eq!(client.read(&mut [0]).unwrap(), 0);
     }
+}
+
+#[test]
+fn hundreds_of_waiting_sockets_that_are_dropped_at_once_are_all_closed() {
+    run(|| async {
+        let mut streams = Vec::new();
+        let mut peers = Vec::new();
+        for _ in 0..300 {
+            let (socket, peer) = UnixStream::pair().unwrap();
+            socket.set_nonblocking(true).unwrap();
+            peer.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+            let mut stream = Stream::new(socket.into());
+            let read = poll_fn(|context| stream.poll_read(context, &mut [0]));
+            assert!(poll_once(read).await.is_none());
+            streams.push(stream);
+            peers.push(peer);
+        }
+        let_io_in().await;
+        drop(streams);
+        let are_closed = move || peers.iter().all(|mut peer| peer.read(&mut [0]).unwrap() == 0);
+        assert!(spawn_blocking("peers", are_closed).await.unwrap());
+    });
 }
