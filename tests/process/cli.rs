@@ -221,6 +221,7 @@ fn the_doctor_speaks_json_and_leaves_nothing_behind() {
     let find = |name: &str| checks.iter().find(|check| check["name"] == name);
     for name in [
         "kernel.version",
+        "program.runtime",
         "kernel.io_uring",
         "limit.memlock",
         "limit.memory",

@@ -28,7 +28,7 @@ use hutong_client::command_line::UsageError;
 use hutong_node::bucket::link::PROBE_TIMEOUT;
 use hutong_node::config::{ByteSize, Config, ContainerLimits, Io};
 use hutong_node::data_dir::read_facts;
-use hutong_node::os::executor::choose_io;
+use hutong_node::os::executor::{RUNTIME, choose_io, chosen_io};
 use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, ENTRY_BYTES_TARGET};
 use hutong_protocol::model::units::seconds;
 use paced::Pace;
@@ -87,8 +87,10 @@ pub struct DoctorArgs {
 /// Checks everything and prints the results. Fails if a result is bad.
 pub fn run(args: &DoctorArgs) -> anyhow::Result<()> {
     let Place { directory, there } = place(args.directory.as_deref())?;
-    // A refusal is reported by the checks.
-    let _ = choose_io(args.io);
+    let runtime = match choose_io(args.io) {
+        Ok(()) => Check::ok("program.runtime", RUNTIME),
+        Err(refusal) => Check::bad("program.runtime", RUNTIME, refusal.to_string()),
+    };
     let checks = match (args.pace()?, &args.bucket) {
         (_, Some(address)) => vec![match args.store.open(address)?.probe(PROBE_TIMEOUT) {
             Ok(()) => Check::ok("bucket.requests", "PUT, GET, LIST and DELETE work"),
@@ -96,7 +98,7 @@ pub fn run(args: &DoctorArgs) -> anyhow::Result<()> {
         }],
         (Some(pace), None) => disk::paced_checks(&there, cpu::allowed().first().copied(), pace),
         (None, None) => {
-            examine(&there, args.io)?.into_iter().chain(security::checks(&directory)).collect()
+            examine(&there, runtime)?.into_iter().chain(security::checks(&directory)).collect()
         }
     };
     let json = || report::to_json(&directory, &checks);
@@ -154,10 +156,11 @@ fn place(named: Option<&Path>) -> anyhow::Result<Place> {
     }
 }
 
-fn examine(directory: &Path, io: Io) -> anyhow::Result<Vec<Check>> {
+fn examine(directory: &Path, runtime: Check) -> anyhow::Result<Vec<Check>> {
+    let io = chosen_io()?;
     let cpus = cpu::allowed();
     let (shards, segment_bytes) = Config::defaults_for(cpus.len(), ContainerLimits::of_process())?;
-    let mut checks = vec![kernel::version()];
+    let mut checks = vec![kernel::version(), runtime];
     checks.push(kernel::io_uring(io));
     checks.push(kernel::memlock(shards.into(), io));
     checks.push(kernel::memory());
@@ -168,7 +171,8 @@ fn examine(directory: &Path, io: Io) -> anyhow::Result<Vec<Check>> {
         _ => storage::checks(directory, shards, segment_bytes),
     });
     // The measurement needs these, too. Without them it would fail for the same reason.
-    let needed = ["kernel.io_uring", "limit.memlock", "disk.direct_io", "disk.fallocate"];
+    let needed =
+        ["program.runtime", "kernel.io_uring", "limit.memlock", "disk.direct_io", "disk.fallocate"];
     let missing = |check: &Check| check.level == Level::Bad && needed.contains(&&*check.name);
     if !checks.iter().any(missing) {
         checks.extend(disk::checks(directory, cpus.first().copied()));

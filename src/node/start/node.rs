@@ -36,7 +36,7 @@ use crate::metrics::{self, NodeFacts};
 use crate::net::listener::{BoundSockets, accept_clients, bind_all};
 use crate::net::shared_port::SharedPort;
 use crate::os::clock::Clock;
-use crate::os::executor::{choose_io, spawn_local, start_executor};
+use crate::os::executor::{RUNTIME, choose_io, spawn_local, start_executor};
 use crate::os::systemd::tell_started;
 use crate::os::{channel, host, logging, program};
 use hutong_core::journal::source::GroupFiles;
@@ -134,7 +134,7 @@ pub fn run(asked: &Config, beside: impl FnOnce(Started)) -> Result<()> {
     // process.
     let opened = DataDir::open(config, ask)?;
     let dir: &DataDir = Box::leak(Box::new(opened));
-    tracing::info!("release {}", program::name());
+    tracing::info!("release {}, on {RUNTIME}", program::name());
     if dir.known_nodes().is_none() && dir.facts().is_alone(None) {
         // The others wait to be added.
         asked.peers.retain(|peer| peer.node == config.node_id);
