@@ -3,8 +3,8 @@
 //! glommio runs no task while a completion waits in its ring for urgent events. If that happens at
 //! the start of a round, glommio concludes that no task is ready, and sleeps until the next event
 //! (`kernel-notes/002-*`). Only the completion of a timer has this effect, since glommio stays
-//! awake after the other urgent events. `PREEMPTION_PERIOD` and `limit_sleeps` cover its
-//! two timers.
+//! awake after the other urgent events. `PREEMPTION_PERIOD` and `limit_sleeps` cover its two
+//! timers.
 
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -36,13 +36,13 @@ pub(in crate::os) const BACKENDS: &[Io] = &[Io::IoUring];
 /// How many operations one system call can submit to each of glommio's three rings.
 const RING_DEPTH: usize = 512;
 const _: () = assert!(4 * CLOSES_IN_A_ROUND <= RING_DEPTH);
-/// The bytes of disk buffers that glommio registers with each ring, which is the least that it
-/// takes. Its default of 10 MiB exceeds the usual limit of locked memory. Buffers that don't fit
-/// here come from the allocator.
-const REGISTERED_BYTES: usize = 64 << 10;
-/// How much locked memory an executor takes. Each of its three rings has 100 bytes for a submission
-/// and its two completions, two more pages, and the registered buffers.
-pub const RING_BYTES: u64 = 3 * (RING_DEPTH * 100 + 2 * 4096 + REGISTERED_BYTES) as u64;
+/// The size of glommio's pool of disk buffers for each executor. Buffers that don't fit come from
+/// the allocator, whose heap is fragmented by aligned blocks. glommio pins the whole pool if the
+/// limit of locked memory allows that, so its default of 10 MiB would make an idle node large.
+const BUFFER_POOL_BYTES: usize = 4 << 20;
+/// How much locked memory an executor needs. Each of its three rings has 100 bytes for a submission
+/// and its two completions, and two more pages.
+pub const RING_BYTES: u64 = 3 * (RING_DEPTH * 100 + 2 * 4096) as u64;
 
 /// The period of glommio's preemption timer: ten years, so that it never expires while the thread
 /// is held up. Busy tasks yield without that timer (`tasks`).
@@ -96,7 +96,7 @@ where
 fn make_executor(cpu: Option<usize>) -> Result<LocalExecutor> {
     let builder = LocalExecutorBuilder::new(placement(cpu)?)
         .ring_depth(RING_DEPTH)
-        .io_memory(REGISTERED_BYTES)
+        .io_memory(BUFFER_POOL_BYTES)
         .preempt_timer(PREEMPTION_PERIOD);
     tasks::prepare_thread().context("there is no descriptor to wake it by")?;
     builder.make().map_err(|error| unavailable(&Refusal::explain(&system_error(error))))
