@@ -39,6 +39,8 @@ pub struct Broker {
     dir: Scratch,
     /// The timeouts and intervals that are shortened, as `src/node/config/timings.rs` reads them.
     timings: &'static str,
+    /// Another build of `hutong` than the one under test.
+    pub program: Option<PathBuf>,
     child: Option<Server>,
     log: Log,
 }
@@ -132,7 +134,19 @@ impl Broker {
         let (host, port) = (listen.ip(), listen.port());
         let (namespace, cgroup, child, log) = (None, None, None, Log::default());
         let timings = "retention=1000";
-        Broker { host, port, namespace, cgroup, shards: 1, flags, dir, timings, child, log }
+        Broker {
+            host,
+            port,
+            namespace,
+            cgroup,
+            shards: 1,
+            flags,
+            dir,
+            timings,
+            program: None,
+            child,
+            log,
+        }
     }
 
     /// A node of a cluster, not started yet. The node at index `number` listens on the port at that
@@ -210,6 +224,11 @@ impl Broker {
         let listen = SocketAddr::new(self.host, self.port);
         let listen = (!self.flags.iter().any(|flag| flag == "--listeners")).then_some(listen);
         let mut command = serve_at(&self.data_dir(), listen, self.shards);
+        if let Some(program) = &self.program {
+            let mut other = Command::new(program);
+            other.args(command.get_args());
+            command = other;
+        }
         if !is_quiet() {
             command.env("HUTONG_TEST_TIMINGS", self.timings);
         }

@@ -15,9 +15,10 @@ use crate::waiting::{PATIENCE, wait_until};
 use hutong::config::allowed_cpus;
 
 const ENOSYS: u32 = libc::SECCOMP_RET_ERRNO | libc::ENOSYS as u32;
-const EPERM: u32 = libc::SECCOMP_RET_ERRNO | libc::EPERM as u32;
+pub const EPERM: u32 = libc::SECCOMP_RET_ERRNO | libc::EPERM as u32;
 
 #[test]
+#[cfg_attr(feature = "glommio", ignore = "glommio doesn't run without io_uring")]
 fn without_io_uring_a_node_says_so_once_and_keeps_its_records_through_kills() {
     under_filter(SYS_io_uring_setup, ENOSYS, || {
         let flags = ["--io", "auto", "--segment-bytes", "32MiB", "--journal-sync", "dsync"];
@@ -48,6 +49,7 @@ fn without_io_uring_a_node_says_so_once_and_keeps_its_records_through_kills() {
 }
 
 #[test]
+#[cfg_attr(feature = "glommio", ignore = "glommio doesn't run without io_uring")]
 fn a_node_serves_where_it_may_neither_enter_a_ring_nor_pin_a_shard() {
     under_filter(SYS_io_uring_enter, EPERM, || {
         under_filter(SYS_sched_setaffinity, EPERM, || {
@@ -58,6 +60,7 @@ fn a_node_serves_where_it_may_neither_enter_a_ring_nor_pin_a_shard() {
 }
 
 #[test]
+#[cfg_attr(feature = "glommio", ignore = "glommio can't use epoll")]
 fn asked_for_epoll_a_node_tries_no_ring_and_leaves_its_disk_threads_unpinned() {
     under_filter(SYS_io_uring_setup, libc::SECCOMP_RET_KILL_PROCESS, || {
         let broker = serve_pinned("epoll");
@@ -70,6 +73,7 @@ fn asked_for_epoll_a_node_tries_no_ring_and_leaves_its_disk_threads_unpinned() {
 }
 
 #[test]
+#[cfg_attr(feature = "glommio", ignore = "the cure is the default build, and not --io auto")]
 fn a_node_that_must_use_io_uring_says_what_to_allow_and_makes_no_directory() {
     under_filter(SYS_io_uring_setup, ENOSYS, || {
         let scratch = Scratch::new();
@@ -81,7 +85,8 @@ fn a_node_that_must_use_io_uring_says_what_to_allow_and_makes_no_directory() {
 }
 
 #[test]
-#[ignore = "keeps the disk busy for six seconds: tests/full runs it"]
+#[cfg_attr(not(feature = "glommio"), ignore = "takes six seconds of the disk: tests/full runs it")]
+#[cfg_attr(feature = "glommio", ignore = "glommio doesn't run without io_uring")]
 fn without_io_uring_the_doctor_warns_and_still_measures() {
     under_filter(SYS_io_uring_setup, EPERM, || {
         let scratch = Scratch::new();
@@ -98,7 +103,7 @@ fn without_io_uring_the_doctor_warns_and_still_measures() {
 }
 
 /// Starts a broker with one pinned shard, and has it store a record.
-fn serve_pinned(io: &str) -> Broker {
+pub fn serve_pinned(io: &str) -> Broker {
     let cpu = allowed_cpus().unwrap()[0].to_string();
     let flags = ["--io", io, "--cpus", &cpu, "--segment-bytes", "32MiB", "--groups", "1"];
     let broker = Broker::start_placed(1, &flags);
@@ -118,7 +123,7 @@ fn disk_threads(broker: &Broker) -> Vec<Pid> {
 
 /// Runs a test on a thread for which seccomp gives this answer to a system call. The processes that
 /// the thread starts inherit the filter, and other tests don't.
-fn under_filter(call: libc::c_long, answer: u32, test: impl FnOnce() + Send + 'static) {
+pub fn under_filter(call: libc::c_long, answer: u32, test: impl FnOnce() + Send + 'static) {
     const LOAD_NUMBER: u16 = (libc::BPF_LD | libc::BPF_W | libc::BPF_ABS) as u16;
     const JUMP_IF_EQUAL: u16 = (libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K) as u16;
     const RETURN: u16 = (libc::BPF_RET | libc::BPF_K) as u16;

@@ -14,6 +14,8 @@ use crate::waiting::{PATIENCE, wait_until};
 const MB: u64 = 1_000_000;
 /// The memory that is allowed for the code of a release build. A debug build has much more.
 const CODE_MB: u64 = 16;
+/// The memory that a busy shard on glommio takes for its copies of disk reads and writes.
+const COPIES_MB: u64 = if cfg!(feature = "glommio") { 10 } else { 0 };
 
 /// The space that a directory takes, as `du` counts it.
 fn disk_bytes(dir: &Path) -> u64 {
@@ -77,7 +79,7 @@ fn dev_stays_small_when_it_is_used() {
     for partition in 0..100 {
         assert_eq!(client.fetch("t", partition, 0).3.len(), batch.len());
     }
-    assert_below(&broker, 128, 64);
+    assert_below(&broker, 128, 64 + COPIES_MB);
 }
 
 #[test]

@@ -42,6 +42,8 @@ mod file_systems;
 mod footprint;
 mod founding;
 mod full_disk;
+#[cfg(feature = "glommio")]
+mod glommio;
 mod journal;
 mod kills;
 mod logins;
