@@ -23,6 +23,9 @@ $(call step,build-benches,build-tests,$(test) --bench "*")
 # Its features make Cargo build the core and the node again, which needn't be fast for that.
 glommio := -p hutong-meet --features glommio $(foreach it,core node,--config profile.dev.package.hutong-$(it).opt-level=0)
 $(call step,build-glommio,,cargo clippy $(glommio) --all-targets -- -D warnings && cargo test $(glommio))
+# The broker on glommio is built in a folder of its own, so that it doesn't replace the program of the other steps.
+test-glommio := cargo test -p hutong -p hutong-node --features glommio --target-dir target/glommio
+$(call step,build-glommio-broker,,$(test-glommio) --lib --test process --no-run)
 
 $(call step,instructions,build-core,"$(CURDIR)/dist/hutong-instructions")
 $(call step,audit,,.ci/audit)
@@ -77,6 +80,11 @@ $(call step,chaos-queue,$(both),tests/transactions_under_faults --queue)
 $(call step,chaos-ordered-queue,$(both),tests/transactions_under_faults --ordered)
 $(call step,soak,$(both),tests/soak)
 $(call step,epoll,$(both),HUTONG_IO=epoll $(test) --lib --test process)
+# A test that can't apply to glommio is ignored with its reason, which the step's log shows.
+on-glommio := HUTONG_DEFAULT_BIN="$(HUTONG_BIN)" HUTONG_BIN= $(test-glommio)
+$(call step,glommio,build-program build-glommio-broker,$(on-glommio) --lib --test process)
+$(call step,glommio-kills,build-glommio-broker,HUTONG_CHAOS_SECONDS=300 HUTONG_SETTLE_KILLS=50 $(on-glommio) \
+    --test process -- --include-ignored whatever_happens_to_one_node kills_of_one_node_of_three)
 
 # --- $(call seeds,NAME,HUNDREDS,OPTIONS,[BASE]) adds a step for each hundred seeds.
 hundred = $(shell first=$$(($(FIRST_SEED) + $(or $2,0) + 100 * ($1 - 1))); echo $$first..$$((first + 100)))

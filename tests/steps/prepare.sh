@@ -10,7 +10,7 @@ PATH=$PATH:/usr/sbin
 unset CARGO_TARGET_DIR HUTONG_BIN HUTONG_LOAD_BIN
 
 # The first five are for small disks that fill up, and networks that can be cut.
-need btrfs-progs e2fsprogs xfsprogs iproute2 mount make rsync valgrind
+need btrfs-progs e2fsprogs xfsprogs iproute2 mount make rsync strace valgrind
 command -v javac >/dev/null || need default-jdk-headless
 command -v mvn >/dev/null || need maven
 # Debian's Go is too old for the client.
