@@ -1,8 +1,8 @@
 //! `hutong-bench`: measurements of Hutong, one for each subcommand.
 //!
 //! `rig` runs nodes and loads, `disks` makes and limits disks, and `table` shows the figures. The
-//! benches are in `rates`, `costs`, `cluster`, `tls`, `turns`, `settling`, `bucket` and `queues`.
-//! The last one also starts Kafka and `rabbitmq`, and has more parts in `jobs`.
+//! benches are in `rates`, `runtimes`, `costs`, `cluster`, `tls`, `turns`, `settling`, `bucket` and
+//! `queues`. The last one also starts Kafka and `rabbitmq`, and has more parts in `jobs`.
 
 mod bucket;
 mod cluster;
@@ -13,6 +13,7 @@ mod queues;
 mod rabbitmq;
 mod rates;
 mod rig;
+mod runtimes;
 mod settling;
 mod table;
 mod tls;
@@ -39,6 +40,7 @@ enum Bench {
     Beside(rates::Beside),
     /// Shows the loads of `beside` on io_uring and on epoll. A pair takes a minute
     Epoll(rates::Pairs),
+    Runtimes(runtimes::Runtimes),
     Quotas(rates::Quotas),
     Tail(rates::Tail),
     /// Shows how soon a node is ready, and how much disk and memory it takes. Takes 15 seconds
@@ -63,6 +65,7 @@ pub fn main() -> ExitCode {
         Bench::Reach(it) => rig::within(|| it.run()),
         Bench::Beside(it) => rig::within(|| it.run()),
         Bench::Epoll(it) => rig::within(|| it.epoll()),
+        Bench::Runtimes(bench) => rig::within(|| bench.run()),
         Bench::Quotas(it) => rig::within(|| it.run()),
         Bench::Tail(it) => rig::within(|| it.run()),
         Bench::Footprint => rig::within(costs::footprint),
