@@ -7,10 +7,11 @@ export HUTONG_BIN := $(ROOT)/target/debug/hutong
 $(call step,format,,cargo fmt --all --check && .ci/features)
 $(call step,lint,,.ci/lint)
 $(call step,chart,,tests/kubernetes/render)
-# These three take Cargo's lock on the same folder, one after the other.
+# These four take Cargo's lock on the same folder, one after the other.
 $(call step,clippy,format,cargo clippy --workspace --all-targets --test kernel_notes --features hutong-fuzz/libfuzzer \
     -- -D warnings)
-$(call step,rustdoc,clippy,RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps)
+$(call step,clippy-glommio,clippy,cargo clippy -p hutong -p hutong-node --features glommio --lib --tests -- -D warnings)
+$(call step,rustdoc,clippy-glommio,RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps)
 $(call step,build,rustdoc lint,cargo test --workspace --no-run)
 $(call step,tests,build,cargo test --workspace)
 
