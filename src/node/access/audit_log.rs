@@ -17,7 +17,7 @@ use time::OffsetDateTime;
 
 use crate::config::security::AuditTarget;
 use crate::os::clock::Clock;
-use crate::os::logging::Complaints;
+use crate::os::logging::WarningLimiter;
 use crate::os::retry::Patient;
 use hutong_protocol::limits::AUDIT_EVENTS_MAX;
 use hutong_protocol::model::ids::NodeId;
@@ -60,7 +60,7 @@ impl AuditLog {
         let (sender, jobs) = flume::bounded(AUDIT_EVENTS_MAX);
         let (shared, clock) = (Arc::<Shared>::default(), Clock::start());
         let log = AuditLog { jobs: sender, shared: shared.clone() };
-        let complaints = Complaints::new(clock);
+        let complaints = WarningLimiter::new(clock);
         Ok((
             log,
             Writer {
@@ -111,7 +111,7 @@ struct Writer {
     file: File,
     node: NodeId,
     clock: Clock,
-    complaints: Complaints,
+    complaints: WarningLimiter,
     /// How many of the lost lines the audit log has told of.
     told_lost: u64,
     /// Whether a failed write may have left half a line.

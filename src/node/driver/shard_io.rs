@@ -29,7 +29,7 @@ use crate::os::clock::Clock;
 use crate::os::disk_memory::release_idle_memory;
 use crate::os::executor::sleep;
 use crate::os::host;
-use crate::os::logging::Complaints;
+use crate::os::logging::WarningLimiter;
 use hutong_core::shard::Shard;
 use hutong_protocol::limits::{HANDSHAKE_STEPS_MAX, MemorySizes};
 use hutong_protocol::model::ids::{ConnectionId, ShardId};
@@ -61,7 +61,7 @@ pub struct ShardIo {
     pub timings: Cell<Timings>,
     pub inbox: Inbox,
     pub counters: Counters,
-    pub complaints: Complaints,
+    pub complaints: WarningLimiter,
     /// The memory for incomplete frames.
     pub budgets: Budgets,
     /// Only a node that is short of memory has one.
@@ -115,7 +115,7 @@ impl ShardIo {
             timings: Cell::new(Timings::DEFAULT),
             inbox: Inbox::default(),
             counters: Counters::default(),
-            complaints: Complaints::new(clock),
+            complaints: WarningLimiter::new(clock),
             budgets: Budgets::new(memory),
             read_gate: ReadGate::of(memory),
             reads: DiskUser::ALL.map(|(user, _)| ReadQueue::new(&helper.budget, user)),

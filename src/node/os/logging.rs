@@ -158,16 +158,16 @@ pub(crate) fn core_line(
 
 /// Limits the warnings that clients can cause to one a second. Each logged warning says how many
 /// were omitted before it.
-pub struct Complaints {
+pub struct WarningLimiter {
     clock: Clock,
     next: Cell<Time>,
     left_out: Cell<u64>,
 }
 
-impl Complaints {
+impl WarningLimiter {
     /// Makes a limiter that lets the first warning pass at once.
-    pub fn new(clock: Clock) -> Complaints {
-        Complaints { clock, next: Cell::new(Time(0)), left_out: Cell::new(0) }
+    pub fn new(clock: Clock) -> WarningLimiter {
+        WarningLimiter { clock, next: Cell::new(Time(0)), left_out: Cell::new(0) }
     }
 
     /// Logs a warning, unless another one was logged within the last second.
