@@ -36,7 +36,7 @@ use crate::metrics::{self, NodeFacts};
 use crate::net::listener::{BoundSockets, accept_clients, bind_all};
 use crate::net::shared_port::SharedPort;
 use crate::os::clock::Clock;
-use crate::os::executor::{choose_io, spawn_local, start_executor};
+use crate::os::executor::{RUNTIME, choose_io, spawn_local, start_executor};
 use crate::os::systemd::tell_started;
 use crate::os::{channel, host, logging, program};
 use hutong_core::journal::source::GroupFiles;
@@ -137,7 +137,7 @@ pub fn run(asked: &Config, beside: impl FnOnce(Started)) -> Result<()> {
     // The data directory is never dropped. Its lock must outlive every thread that writes, and
     // those threads end with the process.
     let dir: &DataDir = Box::leak(Box::new(opened));
-    tracing::info!("release {}", program::name());
+    tracing::info!("release {}, on {RUNTIME}", program::name());
     if dir.known_nodes().is_none() && dir.facts().is_alone(None) {
         // This node is a cluster of its own. The other nodes in `--peers` are ignored until an
         // operator adds them.

@@ -7,6 +7,7 @@
 
 mod backend;
 mod choice;
+mod disk_file;
 mod disk_threads;
 mod operations;
 mod poller;
@@ -26,26 +27,36 @@ use std::task::{Poll, Waker};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result};
 use async_task::{Runnable, Task};
 use nix::sched::sched_getaffinity;
 use nix::unistd::Pid;
 use slab::Slab;
 
 use super::host::pin_thread_if_permitted;
+use super::threads::start_thread;
 use crate::config::Io;
 use operations::Operations;
 use remote::Remote;
 use timers::Timers;
 
+pub use super::io_choice::{ON_EPOLL, Refusal, chosen_io};
+pub(crate) use super::threads::spawn_blocking;
 pub use backend::DiskRequest;
-pub use choice::{ON_EPOLL, Refusal, choose_io, chosen_io, try_io_uring};
+pub use choice::{choose_io, try_io_uring};
+pub(super) use disk_file::DiskFile;
 pub use operations::{Op, begin, ready};
 pub use ring::RING_BYTES;
 pub use timers::{Timer, sleep};
 
+/// The name of this runtime, for the log and `hutong doctor`.
+pub const RUNTIME: &str = "Hutong's own executor";
+/// The choices of I/O on which the tests of a runtime run.
+#[cfg(test)]
+pub(super) const BACKENDS: &[Io] = &[Io::IoUring, Io::Epoll];
+
 /// How long tasks may keep waking each other before the kernel is checked.
-const LOOK_PERIOD: Duration = Duration::from_micros(20);
+const CHECK_PERIOD: Duration = Duration::from_micros(20);
 /// The longest sleep.
 const SLEEP_MAX: Duration = Duration::from_secs(3600);
 
@@ -59,8 +70,9 @@ struct Executor {
     /// A waker for each unfinished task.
     tasks: RefCell<Slab<Waker>>,
     /// Tasks that wait until the kernel was checked.
-    lookers: RefCell<Vec<Waker>>,
-    looks: Cell<u64>,
+    awaiting_check: RefCell<Vec<Waker>>,
+    /// How often the kernel was checked for completed operations.
+    checks: Cell<u64>,
     operations: Operations,
     timers: Timers,
     remote: Arc<Remote>,
@@ -92,32 +104,19 @@ where
     start_on(chosen_io()?, name, cpu, main)
 }
 
-fn start_on<M, F>(io: Io, name: &str, cpu: Option<usize>, main: M) -> Result<JoinHandle<F::Output>>
+/// Like [`start_executor`], but on the backend that `io` names.
+pub(super) fn start_on<M, F>(
+    io: Io,
+    name: &str,
+    cpu: Option<usize>,
+    main: M,
+) -> Result<JoinHandle<F::Output>>
 where
     M: FnOnce() -> F + Send + 'static,
     F: Future + 'static,
     F::Output: Send + 'static,
 {
-    let (begun, beginning) = flume::bounded(1);
-    let handle = std::thread::Builder::new()
-        .name(name.to_string())
-        .spawn(move || {
-            let running = match begin_on_this_thread(io, cpu) {
-                Ok(running) => running,
-                Err(error) => {
-                    let _ = begun.send(Err(error));
-                    // The caller then ends the process, or continues without this thread.
-                    loop {
-                        std::thread::park();
-                    }
-                }
-            };
-            let _ = begun.send(Ok(()));
-            running.run(main())
-        })
-        .context("the system refuses a thread")?;
-    beginning.recv().map_err(|_| anyhow!("its thread ended before it began"))??;
-    Ok(handle)
+    start_thread(name, move || begin_on_this_thread(io, cpu), move |running| running.run(main()))
 }
 
 fn begin_on_this_thread(io: Io, cpu: Option<usize>) -> Result<Running> {
@@ -130,8 +129,8 @@ fn begin_on_this_thread(io: Io, cpu: Option<usize>) -> Result<Running> {
     let executor = Rc::new(Executor {
         ready: RefCell::default(),
         tasks: RefCell::default(),
-        lookers: RefCell::default(),
-        looks: Cell::new(0),
+        awaiting_check: RefCell::default(),
+        checks: Cell::new(0),
         operations,
         timers: Timers::default(),
         remote: Arc::new(remote),
@@ -152,15 +151,15 @@ impl Running {
         let remote = self.0.remote.clone();
         spawn_local(async move { remote.answer_bell().await }).detach();
         let main = spawn_local(main);
-        let mut looked = Instant::now();
+        let mut checked = Instant::now();
         while !main.is_finished() {
             self.0.take_arrivals();
             let now = Instant::now();
             self.0.timers.wake_due(now);
             let sleeps = self.0.ready.borrow().is_empty();
-            if sleeps || now.duration_since(looked) >= LOOK_PERIOD {
-                self.0.look(sleeps, now);
-                looked = Instant::now();
+            if sleeps || now.duration_since(checked) >= CHECK_PERIOD {
+                self.0.check_kernel(sleeps, now);
+                checked = Instant::now();
             }
             self.0.run_ready();
         }
@@ -201,8 +200,8 @@ impl Executor {
     }
 
     /// Checks the kernel. If nothing is ready, sleeps until there is something to do.
-    fn look(&self, sleeps: bool, now: Instant) {
-        if sleeps && self.lookers.borrow().is_empty() {
+    fn check_kernel(&self, sleeps: bool, now: Instant) {
+        if sleeps && self.awaiting_check.borrow().is_empty() {
             self.remote.falls_asleep();
             self.take_arrivals();
             if self.ready.borrow().is_empty() {
@@ -214,9 +213,9 @@ impl Executor {
             self.operations.enter(None);
         }
         self.operations.wake_done();
-        self.looks.set(self.looks.get() + 1);
-        let lookers = self.lookers.take();
-        lookers.into_iter().for_each(Waker::wake);
+        self.checks.set(self.checks.get() + 1);
+        let awaiting_check = self.awaiting_check.take();
+        awaiting_check.into_iter().for_each(Waker::wake);
     }
 }
 
@@ -273,30 +272,15 @@ impl Drop for Listed {
 
 /// Waits until all ready tasks have run and the kernel was checked.
 pub async fn let_io_in() {
-    let before = with_executor(|on| on.looks.get());
+    let before = with_executor(|on| on.checks.get());
     poll_fn(|context| {
         with_executor(|on| {
-            if on.looks.get() > before {
+            if on.checks.get() > before {
                 return Poll::Ready(());
             }
-            on.lookers.borrow_mut().push(context.waker().clone());
+            on.awaiting_check.borrow_mut().push(context.waker().clone());
             Poll::Pending
         })
     })
     .await;
-}
-
-/// Runs something that may take long on a thread of its own.
-///
-/// # Errors
-/// If the system refuses a thread.
-pub(crate) async fn spawn_blocking<T: Send + 'static>(
-    name: &str,
-    act: impl FnOnce() -> T + Send + 'static,
-) -> std::io::Result<T> {
-    let (tell, told) = flume::bounded(1);
-    std::thread::Builder::new().name(name.to_string()).spawn(move || {
-        let _ = tell.send(act());
-    })?;
-    told.recv_async().await.map_err(|_| std::io::Error::other("its thread has panicked"))
 }
