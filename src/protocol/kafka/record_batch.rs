@@ -146,19 +146,25 @@ impl BatchHeader {
     }
 }
 
+/// The bytes of the header's field that begins at `at`.
+#[inline]
+fn field_at<const BYTES: usize>(header: &[u8; BATCH_HEADER_BYTES], at: usize) -> [u8; BYTES] {
+    *header[at..].first_chunk().expect("the field lies within the header")
+}
+
 #[inline]
 fn i16_at(header: &[u8; BATCH_HEADER_BYTES], at: usize) -> i16 {
-    i16::from_be_bytes(std::array::from_fn(|i| header[at + i]))
+    i16::from_be_bytes(field_at(header, at))
 }
 
 #[inline]
 fn i32_at(header: &[u8; BATCH_HEADER_BYTES], at: usize) -> i32 {
-    i32::from_be_bytes(std::array::from_fn(|i| header[at + i]))
+    i32::from_be_bytes(field_at(header, at))
 }
 
 #[inline]
 fn i64_at(header: &[u8; BATCH_HEADER_BYTES], at: usize) -> i64 {
-    i64::from_be_bytes(std::array::from_fn(|i| header[at + i]))
+    i64::from_be_bytes(field_at(header, at))
 }
 
 /// Why a producer's records are refused.
