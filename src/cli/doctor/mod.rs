@@ -176,7 +176,8 @@ fn examine(directory: &Path, runtime: Check) -> anyhow::Result<Vec<Check>> {
     });
     // The disk measurement is skipped if a check that it depends on has failed, since it would fail
     // for the same reason.
-    let needed = ["program.runtime", "kernel.io_uring", "limit.memlock", "disk.direct_io", "disk.fallocate"];
+    let needed =
+        ["program.runtime", "kernel.io_uring", "limit.memlock", "disk.direct_io", "disk.fallocate"];
     let missing = |check: &Check| check.level == Level::Bad && needed.contains(&&*check.name);
     if !checks.iter().any(missing) {
         checks.extend(disk::checks(directory, cpus.first().copied()));

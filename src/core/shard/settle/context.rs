@@ -146,13 +146,12 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// Offsets of a partition in words, for the log.
-    pub(super) fn describe(&self, key: PartitionKey, offsets: &Range<Offset>) -> String {
-        let partition = match self.catalog.partition(key) {
+    /// A partition in words, for the log.
+    pub(super) fn describe(&self, key: PartitionKey) -> String {
+        match self.catalog.partition(key) {
             Some((topic, number)) => format!("partition {number} of topic {}", topic.name),
             None => format!("partition key {key}"),
-        };
-        format!("offsets {} to {} of {partition}", offsets.start, offsets.end.0 - 1)
+        }
     }
 
     /// Logs a line about the group.

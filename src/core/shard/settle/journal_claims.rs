@@ -49,10 +49,10 @@ pub(super) fn release(
     partition.release(next);
     for gap in &gaps {
         context.group.log.settled.may_lack = true;
+        let (first, last, partition) = (gap.start, gap.end.0 - 1, context.describe(key));
         let line = format!(
-            "{} were in a damaged entry, and the journal goes on without them. Move their \
-             consumers past them, or restore a backup",
-            context.describe(key, gap)
+            "offsets {first} to {last} of {partition} were in a damaged entry, and the journal \
+             goes on without them. Move their consumers past them, or restore a backup"
         );
         context.log(LogLevel::Error, &line);
     }

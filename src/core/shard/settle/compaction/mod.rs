@@ -56,7 +56,7 @@ pub(super) struct Findings {
     pub waits: Vec<(PartitionKey, Waits)>,
     /// Whether `max.compaction.lag.ms` has passed for records that are still in the journal, and so
     /// must be settled before they can be compacted.
-    pub awaits_pass: bool,
+    pub needs_pass: bool,
 }
 
 /// Sorts the late rounds to the front, and then those of the dirtiest partitions.
@@ -86,7 +86,7 @@ impl Compactor {
                 let first_dirty = cleaned.max(partition.log_start());
                 let age = self.dirty.of(partition, first_dirty, manifest, context.now.wallclock);
                 is_late = age >= Some(rules.max_lag_ms);
-                findings.awaits_pass |= is_late && first_dirty >= partition.journal_from();
+                findings.needs_pass |= is_late && first_dirty >= partition.journal_from();
             }
             let Some(evidence) = context.evidence else {
                 findings.waits.push((key, Waits::Members));

@@ -19,8 +19,11 @@ pub(crate) fn on_rotten(context: &mut Context<'_>, key: PartitionKey, block: &Bl
     // The log gets one line for a file, however many of its blocks are damaged.
     if settled.manifest.files()[&block.file].flaws.len() == 1 {
         let (file, at) = (block.file, block.first_byte());
-        let offsets = context.describe(key, &(block.first..block.next));
-        let line = format!("damaged block in dense file {file} at byte {at}, with {offsets}");
+        let (first, last, partition) = (block.first, block.next.0 - 1, context.describe(key));
+        let line = format!(
+            "damaged block in dense file {file} at byte {at}, with offsets {first} to {last} of \
+             {partition}"
+        );
         context.log(LogLevel::Error, &line);
     }
 }

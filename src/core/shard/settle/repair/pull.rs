@@ -360,8 +360,11 @@ fn log_loss(context: &mut Context<'_>, (key, offsets): &Wanted) {
     } else {
         (LogLevel::Error, "The other nodes are asked for them")
     };
-    let first = context.describe(*key, offsets);
-    context.log(level, &format!("settled records are missing, first {first}. {then}"));
+    let (first, last, partition) = (offsets.start, offsets.end.0 - 1, context.describe(*key));
+    let line = format!(
+        "settled records are missing, first offsets {first} to {last} of {partition}. {then}"
+    );
+    context.log(level, &line);
 }
 
 /// The state of a partition's compaction once it has these parcels. `None` if it was never

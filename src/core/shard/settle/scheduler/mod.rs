@@ -227,7 +227,7 @@ impl Scheduler {
         slots: impl IntoIterator<Item = usize>,
     ) -> Findings {
         let findings = self.compactor.check(context, &self.lanes, slots);
-        if findings.awaits_pass {
+        if findings.needs_pass {
             self.lanes.hurry(context, Lane::Settle);
         }
         findings

@@ -130,7 +130,9 @@ fn found_on_disk(context: &Context<'_>, lost: &[Wanted]) -> PackBlocks {
 }
 
 fn log_lost_records(context: &mut Context<'_>, lost: &[Wanted]) {
-    let named = lost.iter().take(NAMED_MAX).map(|(key, offsets)| context.describe(*key, offsets));
+    let named = lost.iter().take(NAMED_MAX).map(|(key, offsets)| {
+        format!("offsets {} to {} of {}", offsets.start, offsets.end.0 - 1, context.describe(*key))
+    });
     let more = (lost.len() > NAMED_MAX).then(|| format!("{} ranges in all", lost.len()));
     let line = format!(
         "no node that answers has these records of lost objects: {}. Their consumers get \
