@@ -19,7 +19,8 @@ pub enum Relation {
     /// The group has come further at the target, although the source's position may have changed
     /// too.
     Ahead,
-    /// The target's position is out of date, and the source's must be copied.
+    /// The consumer group's offset or queue on the target is out of date, and the source's must be
+    /// copied.
     Outdated,
     /// The target's position is out of date, but can't be replaced while the group has members
     /// there.

@@ -59,7 +59,7 @@ fn folders(root: &Path) -> Vec<PathBuf> {
 struct Mount<'a> {
     /// The control group at the top of this mount.
     top: String,
-    /// The folder at which the hierarchy is mounted.
+    /// The folder at which this hierarchy of cgroups is mounted.
     at: String,
     /// The mount's controllers, among its other options. A mount of cgroups version 2 names none.
     controllers: &'a str,

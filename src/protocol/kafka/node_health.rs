@@ -51,7 +51,8 @@ impl NodeHealth {
         directory.with_unknown_tagged_field(TAG, out.into())
     }
 
-    /// Reads a node's problems from a directory's description. `None` if the broker has added none.
+    /// Reads a node's problems from the tagged field that Hutong adds to a DescribeLogDirs result.
+    /// `None` if the result has no such field.
     pub fn of(directory: &DescribeLogDirsResult) -> Option<NodeHealth> {
         let (flags, rest) = directory.unknown_tagged_fields.get(&TAG)?.split_first_chunk()?;
         let [disk_hangs, is_out_of_date, lacks_evidence] = flags.map(|flag| flag != 0);

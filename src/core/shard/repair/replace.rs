@@ -48,7 +48,8 @@ impl Repairs {
                 return false;
             }
             if damage.previous_crc.is_none() && previous_crc.is_some() {
-                // Now that the previous entry's checksum is known, another node may find the entry.
+                // Other nodes identify a damaged entry by the checksum of the entry before it. That
+                // checksum is known now, so a repair that has failed may succeed.
                 damage.previous_crc = previous_crc;
                 if matches!(damage.state, State::Hopeless { until } if until < Time::NEVER) {
                     *damage = Damage::new(previous_crc, State::New);

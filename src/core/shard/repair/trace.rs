@@ -83,7 +83,7 @@ struct Search {
     /// `until`.
     asked: Vec<NodeId>,
     until: Time,
-    /// The checksums of the entries that the asked nodes have in the candidate's place.
+    /// The checksums of the entries that other nodes have at the position of the doubted entry.
     answers: Vec<u32>,
 }
 

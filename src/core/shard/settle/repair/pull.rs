@@ -114,7 +114,8 @@ impl Pull {
         }
     }
 
-    /// Begins a visit if records are missing, and ends one whose answer is overdue.
+    /// Begins to ask another member if this node lacks settled records. Stops waiting for a member
+    /// whose answer is overdue.
     pub fn propose(&mut self, context: &mut Context<'_>, lanes: &Lanes) -> Option<Proposal> {
         if let Some(visit) = self.visit.take_if(|visit| context.has_come(visit.deadline)) {
             self.doublings = DOUBLINGS_MAX.min(self.doublings + 1);
