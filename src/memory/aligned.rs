@@ -26,27 +26,42 @@ unsafe impl Sync for AlignedMemory {}
 impl AlignedMemory {
     /// Maps `bytes` zero bytes of memory. The number must be a multiple of O_DIRECT's alignment.
     pub fn zeroed(bytes: usize) -> AlignedMemory {
-        AlignedMemory::map(bytes, ENTRY_ALIGN_BYTES)
+        AlignedMemory::map(bytes, ENTRY_ALIGN_BYTES).expect("the system has no memory")
     }
 
     /// Maps zeroed memory in huge pages, if the system has them. It takes at least 2 MiB once it is
     /// used, but a disk may move it several times as fast (`kernel-notes/011-*`).
     pub fn huge(bytes: usize) -> AlignedMemory {
-        let memory = AlignedMemory::map(bytes, HUGE_PAGE_BYTES);
-        // SAFETY: the advice changes no content. A system without huge pages refuses it.
-        let _ = unsafe { madvise(memory.mapping, memory.mapped.get(), MmapAdvise::MADV_HUGEPAGE) };
-        memory
+        AlignedMemory::try_huge(bytes).expect("the system has no memory")
     }
 
-    fn map(bytes: usize, page: usize) -> AlignedMemory {
+    /// Like [`AlignedMemory::huge`], but returns `None` if the system refuses the memory.
+    pub(crate) fn try_huge(bytes: usize) -> Option<AlignedMemory> {
+        let memory = AlignedMemory::map(bytes, HUGE_PAGE_BYTES)?;
+        // SAFETY: the advice changes no content. A system without huge pages refuses it.
+        let _ = unsafe { madvise(memory.mapping, memory.mapped.get(), MmapAdvise::MADV_HUGEPAGE) };
+        Some(memory)
+    }
+
+    fn map(bytes: usize, page: usize) -> Option<AlignedMemory> {
         assert!(bytes.is_multiple_of(ENTRY_ALIGN_BYTES), "O_DIRECT moves whole blocks");
         let mapped = NonZero::new(bytes.next_multiple_of(page) + page).expect("a page has bytes");
         let (access, flags) = (ProtFlags::PROT_READ | ProtFlags::PROT_WRITE, MapFlags::MAP_PRIVATE);
         // SAFETY: a new mapping at an address of the kernel's choice touches nothing that is there.
-        let mapping = unsafe { mmap_anonymous(None, mapped, access, flags) };
-        let mapping = mapping.expect("the system has no memory");
+        let mapping = unsafe { mmap_anonymous(None, mapped, access, flags) }.ok()?;
         let start = mapping.as_ptr().cast::<u8>().map_addr(|at| at.next_multiple_of(page));
-        AlignedMemory { mapping, mapped, start, bytes }
+        Some(AlignedMemory { mapping, mapped, start, bytes })
+    }
+
+    /// Makes the kernel provide all pages now, so that the first use of the memory doesn't wait.
+    ///
+    /// Each page is written. A single system call for all of them would hold the lock of the
+    /// process's address space, and other threads could wait for that.
+    pub(crate) fn touch(&mut self) {
+        for byte in self.bytes_mut().iter_mut().step_by(ENTRY_ALIGN_BYTES) {
+            // SAFETY: a reference is valid for a write.
+            unsafe { std::ptr::write_volatile(byte, 0) };
+        }
     }
 
     /// A pointer to the memory's first byte, for an owner that hands out parts of the memory and

@@ -1,153 +1,191 @@
 //! The memory for disk reads and writes. It is aligned and recycled, and lies in huge pages if the
 //! system has them.
 //!
-//! Each thread has its own. Blocks have sizes of 4 KiB times a power of two. A block is split off a
-//! larger one, and merged with its neighbour when both are free (a buddy allocator). A buffer only
-//! keeps the part of its block that it needs. When all memory is in use, another region is added.
-//! One small buffer can keep a region, so its idle pages go back to the system one by one.
+//! Each thread has its own pool of *regions*. A buffer takes units of 4 KiB from the first region
+//! that has room, so the last regions drain when less memory is needed. When all memory is in use,
+//! another region is added. One small buffer can keep a region, so its idle pages go back to the
+//! system one by one.
 //!
 //! Huge pages matter, because the kernel finds and holds each page of a buffer for each write. They
 //! gain more than buffers that are registered with io_uring, and don't count as locked memory
 //! (`kernel-notes/004-locked-memory.md`).
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use crate::aligned::{AlignedMemory, HUGE_PAGE_BYTES};
+use crate::units::Units;
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 
-/// The size of the smallest block.
+/// The size of a region. A larger buffer gets a mapping of its own.
+pub const REGION_BYTES: usize = 32 << 20;
+/// A buffer takes a multiple of this many bytes.
 const UNIT_BYTES: usize = ENTRY_ALIGN_BYTES;
-/// How often the smallest size can be doubled: up to 32 MiB. A larger buffer gets a region of its
-/// own.
-const ORDER_MAX: usize = 13;
-const BLOCK_UNITS_MAX: usize = 1 << ORDER_MAX;
-const BLOCK_BYTES_MAX: usize = UNIT_BYTES * BLOCK_UNITS_MAX;
-/// The size of a huge page as an order of the buddy allocator: 4 KiB times two to this power.
-/// `PAGES` is the number of huge pages in one of the allocator's regions.
-const PAGE_ORDER: usize = (HUGE_PAGE_BYTES / UNIT_BYTES).ilog2() as usize;
-const PAGES: usize = BLOCK_BYTES_MAX / HUGE_PAGE_BYTES;
+const UNITS_PER_PAGE: usize = HUGE_PAGE_BYTES / UNIT_BYTES;
+/// The number of huge pages in a region.
+const PAGES: usize = REGION_BYTES / HUGE_PAGE_BYTES;
 /// After how many calls of [`release_idle_memory`] an unused page goes back to the system.
 const IDLE_LOOKS: u8 = 10;
 /// How many idle huge pages one call of `release_idle_memory` gives back to the system, at most.
 /// The shard does nothing else during that call.
 const RELEASED_PAGES_MAX: usize = 8;
+/// How many huge pages one call of [`release_surplus`] gives back, at most. That takes some
+/// milliseconds.
+const SURPLUS_PAGES_MAX: usize = 128;
 
 thread_local! {
-    /// The regions of this thread.
-    static REGIONS: RefCell<Vec<Rc<Region>>> = const { RefCell::new(Vec::new()) };
+    static POOL: RefCell<Pool> = const { RefCell::new(Pool { regions: Vec::new(), reserved: 0 }) };
 }
 
-/// The free blocks of a region by size. Each block is listed by its first unit.
-struct Blocks {
-    free: [BTreeSet<u32>; ORDER_MAX + 1],
-    /// How many units belong to buffers.
-    in_use: u32,
+/// The regions of one thread.
+struct Pool {
+    regions: Vec<Rc<Region>>,
+    /// How many regions the thread expects to need for its journal cache.
+    reserved: usize,
+}
+
+impl Pool {
+    /// The pool keeps this many regions, even if they are unused for a moment. The other buffers
+    /// need some, too.
+    fn regions_kept(&self) -> usize {
+        if self.reserved == 0 { 0 } else { self.reserved + 2 }
+    }
+
+    /// Removes the last unused region, unless it is the only unused one or the pool expects to need
+    /// it. Returns whether one was removed.
+    fn remove_unused(&mut self) -> bool {
+        if self.regions.len() <= self.regions_kept() {
+            return false;
+        }
+        let mut unused = (0..self.regions.len()).rev().filter(|at| self.regions[*at].is_unused());
+        let (Some(last), Some(_)) = (unused.next(), unused.next()) else { return false };
+        self.regions.remove(last);
+        true
+    }
+}
+
+/// A range of memory that is divided into units.
+struct Region {
+    memory: AlignedMemory,
+    state: RefCell<RegionState>,
+}
+
+struct RegionState {
+    units: Units,
     /// For each huge page, how many more calls of `release_idle_memory` must find it unused before
     /// it goes back to the system. At 0 the page takes no memory.
     looks_left: [u8; PAGES],
 }
 
-impl Blocks {
-    fn new(units: usize) -> Blocks {
-        let mut blocks = Blocks { free: Default::default(), in_use: 0, looks_left: [0; PAGES] };
-        let mut at = 0;
-        for order in (0..=ORDER_MAX).rev() {
-            while at + (1 << order) <= units {
-                blocks.free[order].insert(at as u32);
-                at += 1 << order;
-            }
-        }
-        blocks
-    }
-
-    /// Takes this many units in a row.
-    fn take(&mut self, units: u32) -> Option<u32> {
-        let order = units.next_power_of_two().trailing_zeros() as usize;
-        let from = (order..=ORDER_MAX).find(|order| !self.free[*order].is_empty())?;
-        let at = self.free[from].pop_first()?;
-        // Each time a block is split, its second half becomes free.
-        for half in order..from {
-            self.free[half].insert(at + (1 << half));
-        }
-        self.in_use += 1 << order;
-        self.give_back(at + units, (1 << order) - units);
-        Some(at)
-    }
-
-    fn give_back(&mut self, mut at: u32, mut units: u32) {
-        self.in_use -= units;
-        while units > 0 {
-            // The largest block that begins here.
-            let order = at.trailing_zeros().min(units.ilog2());
-            self.add_free(at, order as usize);
-            at += 1 << order;
-            units -= 1 << order;
-        }
-    }
-
-    /// Notes that `units` times 4 KiB, from the unit `at` on, are in use. Their huge pages then
-    /// begin a new wait before they may go back to the system.
-    fn touch(&mut self, at: u32, units: u32) {
-        let (first, last) = (at >> PAGE_ORDER, (at + units - 1) >> PAGE_ORDER);
-        self.looks_left[first as usize..=last as usize].fill(IDLE_LOOKS);
-    }
-
+impl RegionState {
     /// Whether no buffer has a part of this huge page.
     fn is_free(&self, page: usize) -> bool {
-        let at = (page << PAGE_ORDER) as u32;
-        (PAGE_ORDER..=ORDER_MAX).any(|order| self.free[order].contains(&(at >> order << order)))
+        self.units.are_free(page * UNITS_PER_PAGE..(page + 1) * UNITS_PER_PAGE)
     }
-
-    fn add_free(&mut self, mut at: u32, mut order: usize) {
-        while order < ORDER_MAX && self.free[order].remove(&(at ^ (1 << order))) {
-            at &= !(1 << order);
-            order += 1;
-        }
-        self.free[order].insert(at);
-    }
-}
-
-/// A range of memory that is divided into blocks.
-struct Region {
-    memory: AlignedMemory,
-    blocks: RefCell<Blocks>,
 }
 
 impl Region {
-    fn new(bytes: usize) -> Rc<Region> {
-        let units = bytes.div_ceil(UNIT_BYTES);
-        let memory = AlignedMemory::huge(units * UNIT_BYTES);
-        Rc::new(Region { memory, blocks: RefCell::new(Blocks::new(units)) })
+    fn new(memory: AlignedMemory, looks_left: u8) -> Rc<Region> {
+        let units = Units::new(REGION_BYTES / UNIT_BYTES);
+        let state = RefCell::new(RegionState { units, looks_left: [looks_left; PAGES] });
+        Rc::new(Region { memory, state })
     }
 
-    fn take(self: &Rc<Self>, units: u32, len: usize) -> Option<DiskBuffer> {
-        let mut blocks = self.blocks.borrow_mut();
-        let at = blocks.take(units)?;
-        blocks.touch(at, units);
-        Some(DiskBuffer { region: self.clone(), at, units, len })
+    fn is_unused(&self) -> bool {
+        self.state.borrow().units.is_unused()
     }
+
+    #[inline]
+    fn take(self: &Rc<Self>, units: usize, len: usize) -> Option<DiskBuffer> {
+        let mut state = self.state.borrow_mut();
+        let at = state.units.take(units)?;
+        state.looks_left[at / UNITS_PER_PAGE..=(at + units - 1) / UNITS_PER_PAGE].fill(IDLE_LOOKS);
+        Some(DiskBuffer { region: self.clone(), at: at as u32, units: units as u32, len })
+    }
+
+    /// Gives a huge page back to the system, if no buffer has a part of it. Returns whether that
+    /// has freed memory.
+    fn release(&self, state: &mut RegionState, page: usize) -> bool {
+        let frees = state.looks_left[page] > 0 && state.is_free(page);
+        if frees {
+            // SAFETY: the page is free, so no buffer and no operation has a part of it.
+            unsafe { self.memory.release_huge_page(page) };
+            state.looks_left[page] = 0;
+        }
+        frees
+    }
+}
+
+/// A region whose pages the kernel has already provided. One thread makes it for the pool of
+/// another, since the first use of a page can take a millisecond.
+pub struct ReadyRegion(AlignedMemory);
+
+impl std::fmt::Debug for ReadyRegion {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.write_str("ReadyRegion")
+    }
+}
+
+impl ReadyRegion {
+    /// Takes [`REGION_BYTES`] from the system. `None` if the system refuses them.
+    pub fn new() -> Option<ReadyRegion> {
+        let mut memory = AlignedMemory::try_huge(REGION_BYTES)?;
+        memory.touch();
+        Some(ReadyRegion(memory))
+    }
+
+    /// Adds the region to this thread's pool.
+    pub fn add_to_pool(self) {
+        POOL.with_borrow_mut(|pool| pool.regions.push(Region::new(self.0, IDLE_LOOKS)));
+    }
+}
+
+/// Says how many regions this thread expects to need for its journal cache. They stay in the pool
+/// while old entries are freed and new ones take their place.
+pub fn reserve_regions(count: usize) {
+    POOL.with_borrow_mut(|pool| pool.reserved = count);
+}
+
+/// Gives some of the free memory beyond the [reserved](reserve_regions) regions back to the system,
+/// without a wait. Returns whether more may be left.
+pub fn release_surplus() -> bool {
+    POOL.with_borrow_mut(|pool| {
+        let mut released = 0;
+        while released < SURPLUS_PAGES_MAX && pool.remove_unused() {
+            released += PAGES;
+        }
+        let resident = |region: &Rc<Region>| {
+            region.state.borrow().looks_left.iter().filter(|looks| **looks > 0).count()
+        };
+        let mut pages: usize = pool.regions.iter().map(resident).sum();
+        let pages_kept = (pool.reserved + 2) * PAGES;
+        for region in pool.regions.iter().rev() {
+            let state = &mut *region.state.borrow_mut();
+            for page in 0..PAGES {
+                if pages > pages_kept && released < SURPLUS_PAGES_MAX && region.release(state, page)
+                {
+                    (pages, released) = (pages - 1, released + 1);
+                }
+            }
+        }
+        released >= SURPLUS_PAGES_MAX
+    })
 }
 
 /// Gives the pages of this thread that have long been unused back to the system. It is called once
 /// a second. Without it, a shard would keep the most memory that it has ever needed.
 pub fn release_idle_memory() {
     let mut released = 0;
-    REGIONS.with_borrow(|regions| {
-        for region in regions {
-            let blocks = &mut *region.blocks.borrow_mut();
+    POOL.with_borrow(|pool| {
+        for region in &pool.regions {
+            let state = &mut *region.state.borrow_mut();
             for page in 0..PAGES {
-                match blocks.looks_left[page] {
+                match state.looks_left[page] {
                     0 => {}
-                    _ if !blocks.is_free(page) => blocks.looks_left[page] = IDLE_LOOKS,
+                    _ if !state.is_free(page) => state.looks_left[page] = IDLE_LOOKS,
                     1 if released == RELEASED_PAGES_MAX => {}
-                    1 => {
-                        // SAFETY: the page is free, so no buffer and no operation has a part of it.
-                        unsafe { region.memory.release_huge_page(page) };
-                        (blocks.looks_left[page], released) = (0, released + 1);
-                    }
-                    _ => blocks.looks_left[page] -= 1,
+                    1 => released += usize::from(region.release(state, page)),
+                    _ => state.looks_left[page] -= 1,
                 }
             }
         }
@@ -174,37 +212,37 @@ impl DiskBuffer {
     /// # Panics
     /// If the system has no memory.
     pub fn take(bytes: usize) -> DiskBuffer {
-        if bytes > BLOCK_BYTES_MAX {
+        if bytes > REGION_BYTES {
             return DiskBuffer::of_its_own(bytes);
         }
-        let units = bytes.div_ceil(UNIT_BYTES).max(1) as u32;
-        REGIONS.with_borrow_mut(|regions| {
+        let units = bytes.div_ceil(UNIT_BYTES).max(1);
+        POOL.with_borrow_mut(|Pool { regions, .. }| {
             if let Some(buffer) = regions.iter().find_map(|region| region.take(units, bytes)) {
                 return buffer;
             }
-            let region = Region::new(BLOCK_BYTES_MAX);
+            let region = Region::new(AlignedMemory::huge(REGION_BYTES), 0);
             regions.push(region.clone());
-            region.take(units, bytes).expect("a new region holds one block of any size")
+            region.take(units, bytes).expect("a new region holds one buffer of any size")
         })
     }
 
-    /// A buffer that is larger than any block.
+    /// A buffer that is larger than a region.
     fn of_its_own(bytes: usize) -> DiskBuffer {
-        let region = Region::new(bytes);
+        let region = Region::new(AlignedMemory::huge(bytes.next_multiple_of(UNIT_BYTES)), 0);
         // The region is used only for this buffer, and is dropped with it.
         DiskBuffer { region, at: 0, units: 0, len: bytes }
     }
 
     #[inline]
     fn start(&self) -> *mut u8 {
-        // SAFETY: the block is within the region.
+        // SAFETY: the buffer's units are within the region.
         unsafe { self.region.memory.as_ptr().add(self.at as usize * UNIT_BYTES) }
     }
 
     /// The content.
     #[inline]
     pub fn bytes(&self) -> &[u8] {
-        // SAFETY: the block is this buffer's alone, and anonymous memory begins as zeros.
+        // SAFETY: the units are this buffer's alone, and anonymous memory begins as zeros.
         unsafe { std::slice::from_raw_parts(self.start(), self.len) }
     }
 
@@ -226,70 +264,85 @@ impl Drop for DiskBuffer {
         if self.units == 0 {
             return;
         }
-        let mut blocks = self.region.blocks.borrow_mut();
-        blocks.give_back(self.at, self.units);
-        if blocks.in_use > 0 {
-            return;
+        let at = self.at as usize;
+        self.region.state.borrow_mut().units.give_back(at..at + self.units as usize);
+        if self.region.is_unused() {
+            let _ =
+                POOL.try_with(|pool| pool.try_borrow_mut().map(|mut pool| pool.remove_unused()));
         }
-        drop(blocks);
-        // An unused region is removed, unless it is the only unused one.
-        let _ = REGIONS.try_with(|regions| {
-            let Ok(mut regions) = regions.try_borrow_mut() else { return };
-            let unused = |region: &Rc<Region>| region.blocks.borrow().in_use == 0;
-            if regions.iter().filter(|region| unused(region)).count() > 1 {
-                regions.retain(|region| !Rc::ptr_eq(region, &self.region));
-            }
-        });
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use proptest::prelude::*;
 
     fn own_thread<T: Send + 'static>(test: impl FnOnce() -> T + Send + 'static) -> T {
         std::thread::spawn(test).join().unwrap()
     }
 
-    proptest! {
-        #[test]
-        fn no_block_is_given_out_twice_and_all_come_back(
-            units in 1..20_000usize,
-            steps in prop::collection::vec(
-                (1..600u32, any::<prop::sample::Index>(), any::<bool>()), 1..200),
-        ) {
-            let mut blocks = Blocks::new(units);
-            let whole = blocks.free.clone();
-            let mut taken: Vec<(u32, u32)> = Vec::new();
-            for (wanted, which, gives_back) in steps {
-                if gives_back && !taken.is_empty() {
-                    let (at, count) = taken.swap_remove(which.index(taken.len()));
-                    blocks.give_back(at, count);
-                } else if let Some(at) = blocks.take(wanted) {
-                    prop_assert!((at + wanted) as usize <= units);
-                    for (other, count) in &taken {
-                        prop_assert!(at + wanted <= *other || other + count <= at);
+    fn regions() -> usize {
+        POOL.with_borrow(|pool| pool.regions.len())
+    }
+
+    /// How many bytes of the pool take memory.
+    fn resident_bytes() -> usize {
+        let pages = POOL.with_borrow(|pool| {
+            let looks = pool.regions.iter().flat_map(|region| region.state.borrow().looks_left);
+            looks.filter(|looks| *looks > 0).count()
+        });
+        pages * HUGE_PAGE_BYTES
+    }
+
+    #[test]
+    fn a_cache_of_any_sizes_wastes_little_and_gives_its_memory_back_when_it_shrinks() {
+        const CACHE_BYTES: usize = 1 << 30;
+        for (least, spread) in [(300 << 10, 1), (33 << 10, 64 << 10), (4 << 10, 4 << 20)] {
+            own_thread(move || {
+                reserve_regions(CACHE_BYTES / REGION_BYTES);
+                let (mut cache, mut bytes) = (std::collections::VecDeque::new(), 0);
+                let mut write = |limit: usize, total: usize| {
+                    let sizes = (1_usize..).map(|nth| least + nth * 2_654_435_761 % spread);
+                    for size in sizes.take(total / (least + spread / 2)) {
+                        cache.push_back(DiskBuffer::take(size));
+                        bytes += size.next_multiple_of(UNIT_BYTES);
+                        while bytes > limit {
+                            bytes -= cache.pop_front().unwrap().units as usize * UNIT_BYTES;
+                        }
                     }
-                    taken.push((at, wanted));
-                }
-                prop_assert_eq!(blocks.in_use, taken.iter().map(|(_, count)| count).sum::<u32>());
-            }
-            for (at, count) in taken {
-                blocks.give_back(at, count);
-            }
-            prop_assert_eq!(blocks.in_use, 0);
-            prop_assert_eq!(blocks.free, whole);
+                };
+                write(CACHE_BYTES, 4 * CACHE_BYTES);
+                assert!(resident_bytes() < CACHE_BYTES / 8 * 9, "{}", resident_bytes());
+                reserve_regions(CACHE_BYTES / 4 / REGION_BYTES);
+                write(CACHE_BYTES / 4, 16 << 20);
+                while release_surplus() {}
+                assert!(resident_bytes() < CACHE_BYTES / 2, "{}", resident_bytes());
+            });
         }
+    }
+
+    #[test]
+    fn a_region_from_another_thread_is_used_and_stays_while_it_is_reserved() {
+        let ready = [(); 3].map(|()| ReadyRegion::new().unwrap());
+        own_thread(|| {
+            reserve_regions(3);
+            ready.into_iter().for_each(ReadyRegion::add_to_pool);
+            drop([(); 3].map(|()| DiskBuffer::take(REGION_BYTES)));
+            assert!(!release_surplus());
+            assert_eq!((regions(), resident_bytes()), (3, 3 * REGION_BYTES));
+            reserve_regions(0);
+            assert!(!release_surplus());
+            assert_eq!(regions(), 1);
+        });
     }
 
     #[test]
     fn regions_are_added_and_removed_as_they_are_needed() {
         own_thread(|| {
             let buffers: Vec<DiskBuffer> = (0..9).map(|_| DiskBuffer::take(8 << 20)).collect();
-            assert_eq!(REGIONS.with_borrow(Vec::len), 3);
+            assert_eq!(regions(), 3);
             drop(buffers);
-            assert_eq!(REGIONS.with_borrow(Vec::len), 1, "one is kept");
+            assert_eq!(regions(), 1, "one is kept");
         });
     }
 
