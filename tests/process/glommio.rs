@@ -5,7 +5,9 @@ use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Command;
 
-use nix::libc::{SYS_io_uring_enter, SYS_io_uring_setup, SYS_sched_setaffinity};
+use nix::libc::{
+    SYS_io_uring_enter, SYS_io_uring_register, SYS_io_uring_setup, SYS_sched_setaffinity,
+};
 use nix::sched::sched_getaffinity;
 use nix::sys::resource::{Resource, setrlimit};
 use nix::unistd::Pid;
@@ -45,7 +47,7 @@ fn assert_refused(words: &str, change: impl FnOnce(&mut Command) -> &mut Command
 
 #[test]
 fn where_io_uring_is_refused_a_node_names_the_default_build() {
-    for call in [SYS_io_uring_setup, SYS_io_uring_enter] {
+    for call in [SYS_io_uring_setup, SYS_io_uring_enter, SYS_io_uring_register] {
         under_filter(call, EPERM, || assert_refused("a seccomp filter", |command| command));
     }
 }

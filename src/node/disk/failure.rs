@@ -11,6 +11,14 @@ use hutong_core::shard::input::IoFailure;
 pub fn failure(did: &str, path: &Path, error: &io::Error) -> IoFailure {
     match is_full(error) {
         true => IoFailure::NoSpace,
+        // No operation on a file is ever cancelled, except by io_uring when it gets no thread.
+        false if error.raw_os_error() == Some(Errno::ECANCELED as i32) => {
+            IoFailure::Failed(format!(
+                "can't {did} {}, since the kernel may start no thread for that: raise the limit of \
+             processes (ulimit -u, or pids.max)",
+                path.display()
+            ))
+        }
         false => IoFailure::Failed(format!("can't {did} {}: {error}", path.display())),
     }
 }

@@ -70,8 +70,8 @@ impl Refusal {
             ),
             Some(libc::EPERM | libc::ENOSYS) if is_filtered => (
                 "a seccomp filter refuses io_uring",
-                "allow io_uring_setup and io_uring_enter in the container's profile, or run it \
-                 with --security-opt seccomp=unconfined",
+                "allow io_uring_setup, io_uring_enter and io_uring_register in the container's \
+                 profile, or run it with --security-opt seccomp=unconfined",
             ),
             Some(libc::ENOSYS | libc::EINVAL) | None => (
                 "this kernel has no io_uring, or too old a one",

@@ -114,7 +114,8 @@ impl Ring {
         match entered.map_err(|error| Errno::from_raw(error.raw_os_error().unwrap_or(0))) {
             // The next round tries again after these errors. The time was up, a signal arrived, the
             // kernel was short of memory, or it has completions that must be taken first.
-            Ok(_) | Err(Errno::ETIME | Errno::EINTR | Errno::EAGAIN | Errno::EBUSY) => {}
+            Ok(_)
+            | Err(Errno::ETIME | Errno::EINTR | Errno::EAGAIN | Errno::ENOMEM | Errno::EBUSY) => {}
             Err(error) => panic!("io_uring_enter: {error}"),
         }
     }

@@ -99,7 +99,15 @@ fn make_executor(cpu: Option<usize>) -> Result<LocalExecutor> {
         .io_memory(BUFFER_POOL_BYTES)
         .preempt_timer(PREEMPTION_PERIOD);
     tasks::prepare_thread().context("there is no descriptor to wake it by")?;
-    builder.make().map_err(|error| unavailable(&Refusal::explain(&system_error(error))))
+    // glommio starts a thread for blocking calls, and panics if the system refuses that.
+    let trial = std::thread::Builder::new().spawn(|| ()).context("the system refuses a thread")?;
+    let _ = trial.join();
+    builder.make().map_err(|error| {
+        let error = system_error(error);
+        // Where glommio has dropped the system's error, a ring of our own shows the cause.
+        let refusal = try_io_uring().err().filter(|_| error.raw_os_error().is_none());
+        unavailable(&refusal.unwrap_or_else(|| Refusal::explain(&error)))
+    })
 }
 
 /// Chooses how glommio pins the calling thread. glommio panics if it may not pin a thread, or can't

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Result, anyhow, bail, ensure};
-use io_uring::IoUring;
+use io_uring::{IoUring, Probe};
 use nix::sys::resource::{Resource, getrlimit};
 
 use super::disk_file::OWN_DESCRIPTORS;
@@ -33,13 +33,17 @@ pub fn chosen_io() -> Result<Io> {
     })
 }
 
-/// Tests whether io_uring works here. glommio would panic where it can make a ring but not use it.
+/// Tests whether io_uring works here. glommio would panic where it can make a ring but not use it,
+/// and would blame the kernel where it may not ask which operations a ring has.
 ///
 /// # Errors
 /// The reason for which io_uring is refused, and the cure.
 pub fn try_io_uring() -> Result<(), Refusal> {
-    let entered = IoUring::new(2).and_then(|ring| ring.submit());
-    entered.map(drop).map_err(|error| Refusal::explain(&error))
+    let entered = IoUring::new(2).and_then(|ring| {
+        ring.submit()?;
+        ring.submitter().register_probe(&mut Probe::new())
+    });
+    entered.map_err(|error| Refusal::explain(&error))
 }
 
 /// Checks that glommio can run in this process, with this choice of I/O.
