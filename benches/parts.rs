@@ -133,8 +133,7 @@ impl Writer {
         };
         self.journal.append(stamp, runs, |into| into.copy_from_slice(data));
         self.carry_out();
-        let evicted = &mut self.evicted;
-        self.journal.evict(Position(u64::MAX), |_| *evicted += 1);
+        self.evicted += self.journal.evict_recent(Position(u64::MAX), false, Time(0)).unwrap_or(0);
     }
 
     fn carry_out(&mut self) {

@@ -8,6 +8,7 @@
 //! - `driver/`: carries events to the core, and carries out the core's actions
 //! - `net/`: accepts and dials connections, and moves their frames
 //! - `disk/`: makes, reads and removes segments and dense files
+//! - `cache/`: gives the shards memory for their journal caches, and takes it back
 //! - `data_dir/`: which files the data directory has, and which process owns it
 //! - `os/`: the executor, and all else that hides the kernel
 //! - `mail`: the mailbox through which other threads reach a shard, and its limits
@@ -22,6 +23,7 @@
 pub mod access;
 pub mod backup;
 pub mod bucket;
+pub mod cache;
 pub mod config;
 pub mod counters;
 pub mod data_dir;

@@ -3,13 +3,14 @@
 //!
 //! A sender never waits, so two shards with full mailboxes can't block each other. Instead, each
 //! shard counts its own unread bytes in each mailbox ([`Post`]). All other mail needs no count: it
-//! completes work that the shard has begun itself, or comes from the metrics, which don't ask a
-//! shard that has much mail.
+//! completes work that the shard has begun itself, follows the memory that the shard has asked for,
+//! or comes from the metrics, which don't ask a shard that has much mail.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use crate::cache::Grant;
 use crate::counters::Counters;
 use crate::os::channel;
 use hutong_core::dense::Report;
@@ -72,6 +73,8 @@ pub enum ShardMail {
     },
     JobDone(Box<Report>),
     Bucket(Box<BucketEvent>),
+    /// The shard gets more or less memory for its journal cache.
+    Cache(Box<Grant>),
     /// Answer a question between two turns.
     Ask(Question),
     /// Stop: accept no more clients, and finish what is under way.

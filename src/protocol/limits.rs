@@ -195,8 +195,11 @@ pub const SHARD_UNSENT_BYTES_MAX: usize = 64 << 20;
 /// The largest Fetch response while too many bytes are unread.
 pub const FETCH_RESPONSE_BYTES_SHORT: usize = 64 << 10;
 
-/// The size of a shard's journal cache.
+/// The size of the recent entries in a shard's journal cache. Older entries come on top.
 pub const JOURNAL_CACHE_BYTES_DEFAULT: usize = 48 << 20;
+/// How long older entries stay in the journal cache, unless an option gives the cache a size. That
+/// covers a deployment of consumers, or the restart of a node.
+pub const JOURNAL_CACHE_AGE: Duration = Duration::from_secs(300);
 
 /// How much of the journal is read at a time for a consumer that lags behind.
 pub const READ_CHUNK_BYTES: usize = 1 << 20;

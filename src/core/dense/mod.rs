@@ -15,6 +15,7 @@
 //! - `manifest`: the files of a group, and which block has an offset
 //! - `storage`: the trait by which jobs reach files
 //! - `reader`, `writer`: read and write blocks for jobs
+//! - `cached`: the entries and blocks that a job takes from the journal cache
 //! - `outline`: the runs of each segment, noted while its entries are applied
 //! - `gather`: reads and checks scattered blocks
 //! - `repair`: puts a damaged block together from the intact batches of two nodes
@@ -28,6 +29,7 @@
 //! - `jobs/copy`, `jobs/check`: copy blocks between nodes, and search a file for damage
 
 pub mod block;
+pub(crate) mod cached;
 pub mod cleaned;
 pub mod format;
 pub mod gather;

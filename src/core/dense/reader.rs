@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::dense::cached::{BlockName, CachedBlocks};
 use crate::dense::gather::Gather;
 use crate::dense::jobs::Stop;
 use crate::dense::storage::read_around_bad_sectors;
@@ -37,6 +38,10 @@ pub(crate) struct BlockReader {
     gathered: BTreeMap<(DenseId, u64), Option<Vec<u8>>>,
     /// Whether a bad sector was skipped while the runs of scattered blocks were read.
     pub met_bad_sector: bool,
+    /// The blocks that needn't be read from the disk.
+    pub cached: Option<CachedBlocks>,
+    /// The block that was taken from the journal cache last, with its live batches.
+    from_cache: Option<(BlockName, Vec<u8>)>,
 }
 
 impl BlockReader {
@@ -54,7 +59,18 @@ impl BlockReader {
         next: impl Iterator<Item = (PartitionKey, Block)>,
     ) -> Option<usize> {
         let mut next = next.peekable();
-        let (_, first) = *next.peek().filter(|(_, block)| block.is_scattered())?;
+        let (key, first) = *next.peek()?;
+        let name = BlockName::of(key, &first);
+        if self.is_from_cache(name) {
+            return None;
+        }
+        if let Some(batches) = self.cached.as_mut().and_then(|cached| cached.take(key, &first)) {
+            self.from_cache = Some((name, batches));
+            return Some(first.bytes as usize);
+        }
+        if !first.is_scattered() {
+            return None;
+        }
         let mut sweep = match self.sweep.take() {
             Some(sweep) => sweep,
             None if self.gathered.contains_key(&first.place()) => return None,
@@ -79,6 +95,10 @@ impl BlockReader {
         Some(read.bytes)
     }
 
+    fn is_from_cache(&self, name: BlockName) -> bool {
+        self.from_cache.as_ref().is_some_and(|(taken, _)| *taken == name)
+    }
+
     /// Begins to gather scattered blocks: reads the lists of runs of as many blocks as fit into
     /// memory.
     fn begin(
@@ -90,6 +110,9 @@ impl BlockReader {
         self.gathered.clear();
         let (mut sweep, mut bytes) = (Gather::default(), 0);
         for (key, block) in blocks {
+            if self.cached.as_ref().is_some_and(|cached| cached.has(key, &block)) {
+                continue;
+            }
             bytes += block.bytes as usize;
             if bytes > self.memory_bytes && !self.gathered.is_empty() {
                 break;
@@ -112,6 +135,9 @@ impl BlockReader {
         key: PartitionKey,
         block: Block,
     ) -> Result<&[u8], Stop> {
+        if self.is_from_cache(BlockName::of(key, &block)) {
+            return Ok(self.from_cache.as_ref().map_or(&[], |(_, batches)| batches));
+        }
         let bytes = match block.bytes {
             0 => return Ok(&[]),
             _ if block.is_scattered() => self.gathered[&block.place()].as_deref(),
@@ -129,6 +155,10 @@ impl BlockReader {
         key: PartitionKey,
         block: Block,
     ) -> Result<Vec<u8>, Stop> {
+        let name = BlockName::of(key, &block);
+        if let Some((_, batches)) = self.from_cache.take_if(|(taken, _)| *taken == name) {
+            return Ok(batches);
+        }
         let Some(gathered) = self.gathered.remove(&block.place()) else {
             return self.read(storage, group, key, block).map(<[u8]>::to_vec);
         };

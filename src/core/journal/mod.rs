@@ -7,13 +7,14 @@
 //! Read the files in this order:
 //!
 //! - `format`: the bytes on disk
-//! - `page`, `cache`: entries in memory
+//! - `page`, `recent`, `older`: entries in memory
 //! - `segments`: which segment files exist, and where the next entry goes
 //! - `flush`: up to where everything is certainly on disk
 //! - `entry_starts`: where some of the entries begin, so that a reader can request several chunks
 //!   at once
 //! - `mod`: the writer, which combines all of these
 //! - `writes`: which entries go to disk in one write, and when
+//! - `cache`, `lent`: how others read the entries in memory
 //! - `reader`: finds the entries in a page or in the files, for all who read a journal from disk
 //! - `recovery`: how much of a journal to believe after a crash
 //! - `tail`: tells damage in the last entries from an unfinished write
@@ -25,23 +26,28 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use crate::journal::cache::{Cache, CachedEntry};
+use crate::journal::cache::Lending;
 use crate::journal::entry_starts::EntryStarts;
 use crate::journal::flush::Flush;
 use crate::journal::format::{EntryHead, EntryHeader, Run, SegmentHeader, entry_bytes};
+use crate::journal::older::OlderEntries;
 use crate::journal::page::Page;
+use crate::journal::recent::{RecentEntries, RecentEntry};
 use crate::journal::segments::Segments;
 use hutong_protocol::limits::{JOURNAL_UNWRITTEN_BYTES_MAX, JOURNAL_WRITES_IN_FLIGHT_MAX};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, SegmentId, WriteFor, WriteId};
 use hutong_protocol::model::position::{LogIndex, Position, Term};
-use hutong_protocol::model::time::Wallclock;
+use hutong_protocol::model::time::{Time, Wallclock};
 
 pub mod cache;
 pub mod entry_starts;
 pub mod flush;
 pub mod format;
+pub(crate) mod lent;
+mod older;
 pub mod page;
 pub mod reader;
+pub mod recent;
 pub mod recovery;
 pub mod salvage;
 pub mod segments;
@@ -54,7 +60,11 @@ pub struct Journal {
     group: RaftGroupId,
     node: NodeId,
     segments: Segments,
-    cache: Cache,
+    recent: RecentEntries,
+    older: OlderEntries,
+    /// When the newest entry that has left the cache had come into it.
+    cached_since: Option<Time>,
+    lendings: Vec<Lending>,
     entry_starts: EntryStarts,
     flush: Flush,
     /// The position at which the next entry begins, if it fits into the current segment.
@@ -154,13 +164,16 @@ impl Journal {
         node: NodeId,
         segments: Segments,
         tail: JournalTail,
-        cache_bytes_max: usize,
+        recent_bytes_max: usize,
     ) -> Journal {
         Journal {
             group,
             node,
             segments,
-            cache: Cache::new(cache_bytes_max),
+            recent: RecentEntries::new(recent_bytes_max),
+            older: OlderEntries::default(),
+            cached_since: None,
+            lendings: Vec::new(),
             entry_starts: EntryStarts::default(),
             flush: Flush::new(tail.append),
             append: tail.append,
@@ -307,7 +320,7 @@ impl Journal {
                 head.header.index, head.header.leader, head.header.previous_crc, self.last_crc
             ));
         }
-        let page = Page::build(bytes.len(), |into| into.copy_from_slice(bytes));
+        let page = Page::copy_of(bytes);
         Ok(self.push(position, head.header.index, head.crc, page))
     }
 
@@ -352,7 +365,7 @@ impl Journal {
         self.reopen_segment();
         self.written = self.append;
         self.last_crc = last_crc;
-        self.cache.truncate(Position(0));
+        self.clear_cache();
         self.entry_starts = EntryStarts::default();
         self.flush = Flush::new(self.append);
         self.after_cut = None;
@@ -365,7 +378,7 @@ impl Journal {
     /// called.
     pub fn truncate(&mut self, cut: Position, last_crc: u32) {
         assert!(cut <= self.append, "a cut shortens the journal");
-        self.cache.truncate(cut);
+        self.recent.truncate(cut);
         self.entry_starts.truncate(cut);
         self.after_cut = Some(self.flush.truncate(cut));
         self.writes_held = true;
@@ -382,7 +395,7 @@ impl Journal {
 
     fn push(&mut self, position: Position, index: LogIndex, crc: u32, page: Page) -> Appended {
         let end = Position(position.0 + page.bytes().len() as u64);
-        self.cache.push(CachedEntry { position, end, index, page });
+        self.recent.push(RecentEntry { position, end, index, page, time: Time(0) });
         self.entry_starts.note(position);
         self.append = end;
         self.last_crc = crc;
@@ -470,12 +483,6 @@ impl Journal {
         count
     }
 
-    /// Evicts the oldest entries until the cache is within its limit, and hands each to `evicted`.
-    /// Entries that end after `keep_from` stay.
-    pub fn evict(&mut self, keep_from: Position, evicted: impl FnMut(CachedEntry)) {
-        self.cache.evict(keep_from.min(self.flush.flushed()), evicted);
-    }
-
     /// The next thing that the shard must do for this journal.
     pub fn poll_output(&mut self) -> Option<JournalOutput> {
         if let Some(first) = self.after_cut
@@ -491,29 +498,29 @@ impl Journal {
         self.outputs.pop_front()
     }
 
-    /// The cached entry that begins exactly at this position.
-    pub(crate) fn cached(&self, position: Position) -> Option<&CachedEntry> {
-        self.cache.get(position)
+    /// The recent entry that begins exactly at this position.
+    pub(crate) fn recent(&self, position: Position) -> Option<&RecentEntry> {
+        self.recent.get(position)
     }
 
-    /// The first cached entry from this position on.
-    pub(crate) fn cached_from(&self, position: Position) -> Option<&CachedEntry> {
-        self.cache.from(position).next()
+    /// The first recent entry from this position on.
+    pub(crate) fn recent_from(&self, position: Position) -> Option<&RecentEntry> {
+        self.recent.from(position).next()
     }
 
-    /// The oldest entry in the cache.
-    pub(crate) fn first_cached(&self) -> Option<&CachedEntry> {
-        self.cache.first()
+    /// The oldest of the recent entries.
+    pub(crate) fn first_recent(&self) -> Option<&RecentEntry> {
+        self.recent.first()
     }
 
-    /// The size in bytes that the journal's cache was made for.
-    pub(crate) fn cache_bytes_max(&self) -> usize {
-        self.cache.bytes_max()
+    /// The limit in bytes for the recent entries.
+    pub(crate) fn recent_bytes_max(&self) -> usize {
+        self.recent.bytes_max()
     }
 
-    /// The beginning of the cache. Everything behind it is in memory.
-    pub fn cache_start(&self) -> Position {
-        self.cache.start().unwrap_or(self.append)
+    /// Where the recent entries begin.
+    pub fn recent_start(&self) -> Position {
+        self.recent.start().unwrap_or(self.append)
     }
 
     /// The first position of the oldest segment.

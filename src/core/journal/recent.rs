@@ -1,58 +1,78 @@
-//! Recent entries in memory. They include all that aren't both on disk and committed, and as many
-//! older ones as the limit allows. Consumers at the tail and followers that lag a little are served
-//! from here.
+//! The *recent* entries of the journal cache. They include all that aren't both on disk and
+//! committed, and as many earlier ones as their limit allows. Consumers at the tail and Raft's own
+//! messages are served from here. `older` takes the entries that leave.
 
 use std::collections::VecDeque;
 
 use crate::journal::page::Page;
 use hutong_protocol::model::position::{LogIndex, Position};
+use hutong_protocol::model::time::Time;
 
-/// How many of the newest entries are tried before the whole cache is searched. Writes, commits and
+/// How many of the newest entries are tried before all are searched. Writes, commits and
 /// consumers at the tail want one of those.
 const NEWEST: usize = 4;
 
 /// An entry with its page.
 #[derive(Clone, Debug)]
-pub struct CachedEntry {
+pub struct RecentEntry {
     pub position: Position,
     /// The journal position right after the entry's last byte.
     pub end: Position,
     pub index: LogIndex,
     pub page: Page,
+    /// When the entry came into the cache, as of the first call of `date` after that.
+    pub time: Time,
 }
 
 /// Entries in the order of their positions. Gaps exist only at the ends of segments.
 #[derive(Debug)]
-pub struct Cache {
-    entries: VecDeque<CachedEntry>,
+pub struct RecentEntries {
+    entries: VecDeque<RecentEntry>,
     bytes: usize,
     bytes_max: usize,
+    /// How many of the newest entries have no time yet.
+    undated: usize,
+    /// The size of all entries that were ever added.
+    pub added_bytes: u64,
 }
 
-impl Cache {
-    /// An empty cache for about `bytes_max` bytes. It grows beyond that if entries can't be
-    /// evicted.
-    pub fn new(bytes_max: usize) -> Cache {
-        Cache { entries: VecDeque::new(), bytes: 0, bytes_max }
+impl RecentEntries {
+    /// An empty list for about `bytes_max` bytes. It grows beyond that if entries can't be evicted.
+    pub fn new(bytes_max: usize) -> RecentEntries {
+        RecentEntries { entries: VecDeque::new(), bytes: 0, bytes_max, undated: 0, added_bytes: 0 }
     }
 
-    /// The size in bytes that the cache was made for.
+    /// The size in bytes of the entries.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// The size in bytes that the list was made for.
     pub fn bytes_max(&self) -> usize {
         self.bytes_max
     }
 
     /// Adds the newest entry.
-    pub fn push(&mut self, entry: CachedEntry) {
+    pub fn push(&mut self, entry: RecentEntry) {
         if let Some(last) = self.entries.back() {
             assert!(last.end <= entry.position, "entries are appended in position order");
         }
         self.bytes += entry.page.bytes().len();
+        self.added_bytes += entry.page.bytes().len() as u64;
         self.entries.push_back(entry);
+        self.undated += 1;
     }
 
-    /// Evicts the oldest entries while the cache is too large. Entries that end after `keep_from`
-    /// stay.
-    pub fn evict(&mut self, keep_from: Position, mut evicted: impl FnMut(CachedEntry)) {
+    /// Gives the new entries their time.
+    #[inline]
+    pub fn date(&mut self, now: Time) {
+        let undated = std::mem::take(&mut self.undated);
+        self.entries.iter_mut().rev().take(undated).for_each(|entry| entry.time = now);
+    }
+
+    /// Evicts the oldest entries while there are too many bytes. Entries that end after
+    /// `keep_from` stay.
+    pub fn evict(&mut self, keep_from: Position, mut evicted: impl FnMut(RecentEntry)) {
         while self.bytes > self.bytes_max {
             match self.entries.front() {
                 Some(entry) if entry.end <= keep_from => {}
@@ -69,26 +89,32 @@ impl Cache {
         while self.entries.back().is_some_and(|entry| entry.position >= cut) {
             let entry = self.entries.pop_back().expect("it was just seen");
             self.bytes -= entry.page.bytes().len();
+            self.undated = self.undated.saturating_sub(1);
         }
     }
 
     /// The oldest entry.
-    pub fn first(&self) -> Option<&CachedEntry> {
+    pub fn first(&self) -> Option<&RecentEntry> {
         self.entries.front()
     }
 
     /// The entry that begins exactly at this position.
-    pub fn get(&self, position: Position) -> Option<&CachedEntry> {
+    pub fn get(&self, position: Position) -> Option<&RecentEntry> {
         self.entries.get(self.count_before(position)).filter(|entry| entry.position == position)
     }
 
     /// The entries that begin at `position` or behind it.
-    pub fn from(&self, position: Position) -> impl Iterator<Item = &CachedEntry> {
+    pub fn from(&self, position: Position) -> impl Iterator<Item = &RecentEntry> {
         self.entries.range(self.count_before(position)..)
     }
 
+    /// The entries that end behind `position`.
+    pub fn ending_behind(&self, position: Position) -> impl Iterator<Item = &RecentEntry> {
+        self.entries.range(self.entries.partition_point(|entry| entry.end <= position)..)
+    }
+
     fn count_before(&self, position: Position) -> usize {
-        let is_before = |entry: &CachedEntry| entry.position < position;
+        let is_before = |entry: &RecentEntry| entry.position < position;
         match self.entries.iter().rev().take(NEWEST).position(is_before) {
             Some(later) => self.entries.len() - later,
             None => self.entries.partition_point(is_before),

@@ -43,7 +43,7 @@ impl Journal {
     }
 
     fn joint_page(&self, joint: &Joint) -> Page {
-        let entries = self.cache.from(joint.position).take(joint.entries);
+        let entries = self.recent.from(joint.position).take(joint.entries);
         Page::build((joint.end.0 - joint.position.0) as usize, |mut into| {
             for entry in entries {
                 let (this, rest) = into.split_at_mut(entry.page.bytes().len());
@@ -75,7 +75,7 @@ impl Journal {
     }
 
     fn next_joint(&self) -> Option<Joint> {
-        let mut waiting = self.cache.from(self.written);
+        let mut waiting = self.recent.from(self.written);
         let first = waiting.next()?;
         let (position, end) = (first.position, first.end);
         let mut joint = Joint { position, page: first.page.clone(), end, entries: 1, grows: true };

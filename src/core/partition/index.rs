@@ -1,13 +1,15 @@
 //! Finds the place of an offset in the journal.
 //!
-//! Runs in the journal cache are all listed, so that a consumer at the tail gets slices of pages
-//! without a search. For runs that are only on disk, a few landmarks suffice. So memory grows with
-//! the bytes of a partition and not with the number of its batches. Settled records aren't in the
-//! index: `dense` finds them.
+//! Runs in the recent entries of the journal cache are all listed, so that a consumer at the tail
+//! gets slices of pages without a search. For earlier runs, a few landmarks suffice. So memory grows
+//! with the bytes of a partition and not with the number of its batches. Settled records aren't in
+//! the index: `dense` finds them. `older_runs` lists the earlier runs that are still in the cache,
+//! settled or not.
 
 use std::collections::{VecDeque, vec_deque};
 use std::ops::Range;
 
+use crate::partition::older_runs::{CachedRun, OlderRuns};
 use hutong_protocol::model::position::{Offset, Position};
 
 /// A partition's index adds a landmark, which maps an offset to a journal position, after this many
@@ -37,6 +39,13 @@ pub struct RunPlace {
     pub max_timestamp: i64,
 }
 
+impl RunPlace {
+    fn cached(&self) -> CachedRun {
+        let position = Position(self.entry.0 + u64::from(self.at));
+        CachedRun { last_offset: self.last_offset, position, bytes: self.bytes }
+    }
+}
+
 /// A place in the journal from which a reader finds all later records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Landmark {
@@ -64,7 +73,7 @@ impl Landmark {
 /// Where a reader must begin in order to find an offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadStart {
-    /// In the cache, at the run with this index in `recent`.
+    /// In a recent entry, at the run with this index in `recent`.
     Recent(usize),
     /// The offset is on disk, in the entry at this position or behind it.
     Journal(Position),
@@ -74,7 +83,9 @@ pub enum ReadStart {
 #[derive(Clone, Debug, Default)]
 pub struct Index {
     landmarks: VecDeque<Landmark>,
-    /// The runs in the cache, oldest first. Some that have just left the cache may precede them.
+    /// The runs before `recent` that are still in the cache.
+    older: OlderRuns,
+    /// The runs in recent entries, oldest first. Some that have just left those may precede them.
     recent: VecDeque<RunPlace>,
     /// The bytes of all runs ever appended, including trimmed ones.
     bytes_appended: u64,
@@ -102,11 +113,20 @@ impl Index {
         self.recent.push_back(run);
     }
 
-    /// The cache now begins at `start`. Runs before it are found by landmarks from now on. This
-    /// call may come late, since `locate` is told where the cache begins.
+    /// The cache now begins at `start`, and has only recent entries.
     pub fn evict_before(&mut self, start: Position) {
-        while self.recent.front().is_some_and(|run| run.entry < start) {
+        self.follow_cache(start, start);
+    }
+
+    /// The cache now begins at `cache_start`, and its recent entries at `recent_start`. Runs before
+    /// the latter get landmarks. This call may come late, since readers know where the cache begins.
+    pub(crate) fn follow_cache(&mut self, cache_start: Position, recent_start: Position) {
+        self.older.evict_before(cache_start);
+        while self.recent.front().is_some_and(|run| run.entry < recent_start) {
             let run = self.recent.pop_front().expect("it was just seen");
+            if run.entry >= cache_start {
+                self.older.push(run.base_offset, run.cached());
+            }
             let bytes_before = self.bytes_appended - self.recent_bytes;
             self.recent_bytes -= u64::from(run.bytes);
             let landmark = Landmark::at(&run, bytes_before, self.evicted_max_timestamp);
@@ -167,9 +187,10 @@ impl Index {
         })
     }
 
-    /// Forgets the runs before `next`, which are settled. The log ends at `end`.
-    pub(super) fn release(&mut self, mut next: Landmark, end: Offset) {
-        self.evict_before(next.entry);
+    /// Forgets the runs before `next`, which are settled, except for those in the cache from
+    /// `cache_start` on. The log ends at `end`.
+    pub(super) fn release(&mut self, mut next: Landmark, end: Offset, cache_start: Position) {
+        self.follow_cache(cache_start, next.entry);
         let settled = self.landmarks.partition_point(|landmark| landmark.entry < next.entry);
         if let Some(last) = self.landmarks.drain(..settled).next_back() {
             next.max_timestamp_before = next.max_timestamp_before.max(last.max_timestamp_before);
@@ -190,8 +211,8 @@ impl Index {
     }
 
     /// The place of the batch with this offset, which must be below the log end. `None` if the
-    /// offset is older than all that is known. `cached_from` is the beginning of the cache.
-    pub fn locate(&self, offset: Offset, cached_from: Position) -> Option<ReadStart> {
+    /// offset is older than all that is known. The recent entries begin at `recent_start`.
+    pub fn locate(&self, offset: Offset, recent_start: Position) -> Option<ReadStart> {
         if self.recent.front().is_some_and(|run| run.base_offset <= offset) {
             // Most consumers want one of the newest runs. A search of all would miss the CPU's
             // cache at each step.
@@ -201,8 +222,8 @@ impl Index {
                 None => self.recent.partition_point(is_before),
             };
             let entry = self.recent.get(at)?.entry;
-            let cached = entry >= cached_from;
-            return Some(if cached { ReadStart::Recent(at) } else { ReadStart::Journal(entry) });
+            let is_recent = entry >= recent_start;
+            return Some(if is_recent { ReadStart::Recent(at) } else { ReadStart::Journal(entry) });
         }
         let after = self.landmarks.partition_point(|landmark| landmark.offset <= offset);
         let landmark = self.landmarks.get(after.checked_sub(1)?)?;
@@ -215,6 +236,22 @@ impl Index {
             ReadStart::Recent(at) => Some(self.recent[at].entry),
             ReadStart::Journal(position) => Some(position),
         }
+    }
+
+    /// Whether the run with this offset is known to lie in a recent entry, which begin at
+    /// `recent_start`.
+    #[inline]
+    pub(crate) fn is_recent(&self, offset: Offset, recent_start: Position) -> bool {
+        matches!(self.locate(offset, recent_start), Some(ReadStart::Recent(_)))
+    }
+
+    /// All runs with records from this offset on, if they are listed. The first ones may have left
+    /// the cache meanwhile.
+    pub(crate) fn cached_runs(&self, offset: Offset) -> Option<impl Iterator<Item = CachedRun>> {
+        let first = self.older.first().or(self.recent.front().map(|run| run.base_offset));
+        first.filter(|first| *first <= offset)?;
+        let recent = self.recent_from(self.recent.partition_point(|run| run.last_offset < offset));
+        Some(self.older.from(offset).chain(recent.map(RunPlace::cached)))
     }
 
     /// The recent runs from index `at` on.
@@ -239,7 +276,7 @@ impl Index {
         self.recent.iter().find(|run| run.max_timestamp >= timestamp).map(|run| run.base_offset)
     }
 
-    /// The largest timestamp among the cached runs with records between `log_start` and `end`, and
+    /// The largest timestamp among the recent runs with records between `log_start` and `end`, and
     /// the first offset of its run. If `log_start` divides a run, the record with the largest
     /// timestamp may already be deleted. So such a run counts only if there is no other.
     pub(crate) fn largest_recent_timestamp(
@@ -309,7 +346,7 @@ impl Index {
     }
 
     /// How many bytes the partition has at most from `offset` on. The count stops at `enough`,
-    /// which is also the result if the offset has left the cache.
+    /// which is also the result if the offset's run isn't recent.
     pub(crate) fn bytes_at_most(&self, offset: Offset, enough: u64) -> u64 {
         let Some(ReadStart::Recent(at)) = self.locate(offset, Position(0)) else { return enough };
         let sum = self

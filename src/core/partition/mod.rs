@@ -3,10 +3,10 @@
 //! A partition owns no bytes. It is an index over its group's journal, so ten thousand partitions
 //! cost as much as ten. It doesn't know that Kafka exists.
 //!
-//! `index` finds the place of an offset in the journal. `producers` has the state of idempotent
-//! producers, and `silence` finds those that have expired. `checkpoint` encodes a partition for a
-//! checkpoint. `transactions` has its open transactions and its stable offset, and `aborted` the
-//! packed list of aborted ones.
+//! `index` finds the place of an offset in the journal, and `older_runs` in the older entries of
+//! the journal cache. `producers` has the state of idempotent producers, and `silence` finds those
+//! that have expired. `checkpoint` encodes a partition for a checkpoint. `transactions` has its
+//! open transactions and its stable offset, and `aborted` the packed list of aborted ones.
 
 use crate::partition::index::{Index, Landmark, RunPlace};
 use crate::partition::producers::Producers;
@@ -18,6 +18,7 @@ use hutong_protocol::model::position::{Offset, Position, Term};
 mod aborted;
 mod checkpoint;
 pub mod index;
+pub(crate) mod older_runs;
 pub mod producers;
 mod silence;
 pub mod transactions;
@@ -165,9 +166,10 @@ impl Partition {
         if from < self.log_end { self.index.bytes_from(from) } else { 0 }
     }
 
-    /// The records before this place are settled, so the journal needn't keep them.
-    pub fn release(&mut self, next: Landmark) {
-        self.index.release(next, self.log_end);
+    /// The records before this place are settled, so the journal needn't keep them. Those from
+    /// `older_start` on stay in the journal cache.
+    pub fn release(&mut self, next: Landmark, older_start: Option<Position>) {
+        self.index.release(next, self.log_end, older_start.unwrap_or(next.entry));
     }
 
     /// The largest timestamp, and the offset from which to search for its record. `None` if the

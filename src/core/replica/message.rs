@@ -12,7 +12,7 @@ use crate::replica::wire::{self, WireError};
 use crate::replica::{ASIDE_TICKS, Replica, TermAndIndex, node_of, raft_id};
 use hutong_protocol::limits::RAFT_NUMBER_MAX;
 use hutong_protocol::model::ids::NodeId;
-use hutong_protocol::model::position::{Chain, LogIndex, Term};
+use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
 
 /// A member that lacks no more entries than this will have them in a moment.
 const NEARLY_ALL: u64 = 64;
@@ -223,6 +223,13 @@ impl Replica {
         }
         let progress = self.raw.raft.prs().get(raft_id(member));
         LogIndex(progress.map_or(0, |progress| progress.matched))
+    }
+
+    /// Where the last entry ends that a member is known to have, if this replica leads and Raft's
+    /// log in memory reaches back to that entry.
+    pub(crate) fn matched_end(&self, member: NodeId) -> Option<Position> {
+        let (matched, store) = (self.matched(member), self.raw.store());
+        (matched.0 > 0 && store.term_at(matched).is_some()).then(|| store.end_of(matched))
     }
 
     /// An append message for a member that has all entries up to `previous`, with `entries` that

@@ -39,6 +39,7 @@ use crate::shard::repair::Repairs;
 use crate::shard::replication::groups::{GroupIndex, RaftGroups};
 use crate::shard::start::open;
 use crate::shard::turn::access::AccessUpkeep;
+use crate::shard::turn::cache::CacheUpkeep;
 use crate::shard::turn::layout::Holdings;
 use crate::shard::turn::leaders::Leadership;
 use crate::shard::turn::level::{LevelChanges, level_on_disk};
@@ -86,6 +87,7 @@ pub struct Shard {
     transactions: Transactions,
     shares: Shares,
     upkeep: Upkeep,
+    cache: CacheUpkeep,
     gate: Gate,
     clocks: Clocks,
     /// Only shard 0 uses `confirmations`, `catalog_lag` and `links`.
@@ -171,6 +173,7 @@ impl Shard {
             transactions: Transactions::default(),
             shares: Shares::new(),
             upkeep: Upkeep::new(now.time, config.retention_interval),
+            cache: CacheUpkeep::new(now.time),
             gate: Gate::default(),
             clocks: Clocks::default(),
             confirmations: Confirmations::default(),

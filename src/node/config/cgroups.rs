@@ -34,6 +34,13 @@ impl ContainerLimits {
     }
 }
 
+/// The folders of those of the process's control groups that limit its memory.
+pub(crate) fn with_memory_limit() -> Vec<PathBuf> {
+    let mut folders = folders(Path::new("/"));
+    folders.retain(|folder| memory(folder).is_some());
+    folders
+}
+
 /// The folders of the process's control groups, and of all above them that are visible.
 fn folders(root: &Path) -> Vec<PathBuf> {
     let (groups, mounts) = (read(root, "proc/self/cgroup"), read(root, "proc/self/mountinfo"));
@@ -93,7 +100,8 @@ impl<'a> Mount<'a> {
     }
 }
 
-fn memory(folder: &Path) -> Option<u64> {
+/// The memory limit of the control group in this folder.
+pub(crate) fn memory(folder: &Path) -> Option<u64> {
     let own = ["memory.max", "memory.high", "memory.limit_in_bytes"].map(|name| read(folder, name));
     // In cgroups version 1, `memory.stat` also has the limit of parent groups that aren't visible.
     let stat = read(folder, "memory.stat");

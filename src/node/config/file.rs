@@ -55,7 +55,7 @@ impl RawConfig {
     }
 
     /// Reads the settings in a text. An error has the place in the text and the reason.
-    pub(super) fn from_text(text: &str) -> Result<RawConfig, (usize, String)> {
+    pub(crate) fn from_text(text: &str) -> Result<RawConfig, (usize, String)> {
         let invalid = |error: toml::de::Error| {
             let at = error.span().map_or(0, |span| span.start);
             let why = format!("this is not valid TOML: {}", one_line(error.message()));

@@ -10,7 +10,9 @@ use super::byte_size::ByteSize;
 use super::memory::{Demand, MIB};
 use super::options::RawConfig;
 use super::{Config, ContainerLimits, CpuPlacement};
-use hutong_protocol::limits::{ALLOCATOR_KEPT_BYTES_MAX, COMPACTION_KEY_BYTES};
+use hutong_protocol::limits::{
+    ALLOCATOR_KEPT_BYTES_MAX, COMPACTION_KEY_BYTES, JOURNAL_CACHE_BYTES_DEFAULT,
+};
 use hutong_protocol::model::release::FeatureLevel;
 
 /// By default, a new data directory gets at most this many shards. So many already write more than
@@ -98,6 +100,16 @@ impl Config {
         config
     }
 
+    /// Whether an option has set the size of the journal cache.
+    pub(crate) fn is_journal_cache_given(&self) -> bool {
+        self.given.journal_cache.is_some()
+    }
+
+    /// The size of the recent entries in a shard's journal cache.
+    pub(crate) fn recent_cache_bytes(&self) -> usize {
+        self.journal_cache_bytes.min(JOURNAL_CACHE_BYTES_DEFAULT)
+    }
+
     /// Sizes the caches, queues and jobs of a node that holds this many Raft groups. Returns a line
     /// for the log if a container's limits apply.
     ///
@@ -129,6 +141,7 @@ impl Config {
         };
         let shares = demand.within(limit as usize);
         self.journal_cache_bytes = shares.journal_cache;
+        self.spare_memory = Some(demand.spare(&shares, limit as usize));
         self.settling.compaction_keys = shares.compaction / COMPACTION_KEY_BYTES;
         self.memory = shares.sizes;
         // The kernel's limit is a number of pages, which needn't be round.

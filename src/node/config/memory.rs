@@ -4,6 +4,9 @@
 //! of their usual sizes, until they fit into three quarters of the limit together. The last quarter
 //! is for the things that grow with use: partitions, connections, the kernel's socket buffers, and
 //! gaps in the heap. The limits that only unusual load reaches are each set to that quarter.
+//!
+//! If the usual sizes leave some of the limit, the journal cache takes most of that for its older
+//! entries (`cache/bounds`).
 
 use hutong_protocol::limits::{
     COMPACTION_KEY_BYTES, COMPACTION_KEYS_DEFAULT, FETCHED_PARTITION_BYTES,
@@ -69,6 +72,12 @@ impl Demand {
         shares
     }
 
+    /// How much of a limit is left when the node has these sizes. Nothing is left if they had to
+    /// shrink.
+    pub fn spare(&self, shares: &Shares, limit: usize) -> usize {
+        if shares.percent < 100 { 0 } else { limit - self.limit_for(shares) }
+    }
+
     /// The smallest limit into which the node fits.
     pub(crate) fn least_limit(&self) -> usize {
         self.limit_for(&self.shares(0)).next_multiple_of(MIB)
@@ -121,7 +130,7 @@ impl Demand {
         let chunks = shares.journal_cache.min(READ_CHUNKS_KEPT * READ_CHUNK_BYTES);
         let for_consumers = shares.journal_cache + chunks + 2 * sizes.dense_cache + sizes.unsent;
         let frames = sizes.small_frames + sizes.large_frames + sizes.spare_buffers;
-        let outlines = shares.journal_cache / 4;
+        let outlines = shares.journal_cache.min(JOURNAL_CACHE_BYTES_DEFAULT) / 4;
         let mut of_shard = SHARD_BYTES + outlines + for_consumers + frames + sizes.request_queue;
         let mut of_group = sizes.unwritten;
         if !self.is_alone {

@@ -44,7 +44,7 @@ use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::security::secret::Secret;
 
 mod byte_size;
-mod cgroups;
+pub(crate) mod cgroups;
 mod checks;
 mod cpus;
 mod disk_limits;
@@ -119,7 +119,10 @@ pub struct Config {
     pub segment_bytes: Option<u64>,
     pub settling: Settling,
     pub bucket: Option<hutong_bucket::Address>,
+    /// The size of a shard's journal cache if an option gives one, or else of its recent entries.
     pub journal_cache_bytes: usize,
+    /// What a memory limit leaves beside all that the node needs under load. `None` without a limit.
+    pub spare_memory: Option<usize>,
     pub memory: MemorySizes,
     /// The limits of the node's container. `Config::with_shards` and `Config::fit_memory` apply
     /// them.
@@ -218,6 +221,7 @@ impl Config {
             settling,
             disk_limits,
             journal_cache_bytes: journal_cache_bytes(raw.journal_cache)?,
+            spare_memory: None,
             memory: MemorySizes::DEFAULT,
             limits: ContainerLimits::default(),
             given,

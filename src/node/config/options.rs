@@ -160,8 +160,9 @@ pub struct RawConfig {
     #[arg(long, value_name = "SIZE")]
     pub compaction_memory: Option<ByteSize>,
 
-    /// Memory of each shard for the newest part of its journals, from which consumers that keep
-    /// up are served [default: 48MiB, or less under a memory limit]
+    /// Memory of each shard for the newest part of its journals, from which consumers and
+    /// followers are served [default: the last 5 minutes, in up to a quarter of the machine's
+    /// memory for all shards together, or in what a memory limit leaves]
     #[arg(long, value_name = "SIZE")]
     pub journal_cache: Option<ByteSize>,
 

@@ -196,6 +196,7 @@ impl Queue {
     /// The user of the disk to which this lane's next step is charged.
     fn user(&self) -> DiskUser {
         match self.jobs.front().map(|queued| &queued.job.task) {
+            _ if self.jobs.iter().any(|queued| queued.job.outranks_producers) => DiskUser::Repairs,
             Some(Task::Give(_) | Task::Store(_)) => DiskUser::Replicas,
             _ if self.jobs.iter().any(|queued| queued.job.is_urgent) => DiskUser::Urgent,
             Some(Task::Pack(_)) => DiskUser::Bucket,

@@ -74,6 +74,7 @@ pub(crate) async fn receive_mail(io: Rc<ShardIo>, mut mail: channel::Receiver<Sh
             }
             ShardMail::JobDone(report) => Input::JobDone(report),
             ShardMail::Bucket(event) => Input::Bucket(event),
+            ShardMail::Cache(grant) => Input::CacheLimit(io.cache.borrow_mut().accept(*grant)),
             ShardMail::Shutdown => {
                 io.stop_accepting();
                 Input::Shutdown

@@ -15,6 +15,7 @@ use super::flush_task::SyncQueue;
 use super::inbox::Inbox;
 use super::read_task::ReadGate;
 use crate::access::AccessHelpers;
+use crate::cache::ShardCache;
 use crate::config::Timings;
 use crate::counters::Counters;
 use crate::disk::budget::{Control, DiskUser, ReadQueue};
@@ -82,6 +83,7 @@ pub struct ShardIo {
     /// Bounds the steps of TLS handshakes that this shard has handed to other threads.
     pub handshakes: Rc<Budget>,
     pub access: RefCell<AccessHelpers>,
+    pub cache: RefCell<ShardCache>,
     pub files: JournalFiles,
     pub syncs: SyncQueue,
     pub helper: FileHelper,
@@ -128,6 +130,7 @@ impl ShardIo {
             tls: RefCell::default(),
             handshakes: Budget::new(HANDSHAKE_STEPS_MAX),
             access: RefCell::default(),
+            cache: RefCell::default(),
             files,
             syncs: SyncQueue::default(),
             helper,
@@ -218,6 +221,7 @@ impl ShardIo {
         // Inputs that were added without waking the driver wait at most until this wake-up, which
         // comes ten times a second.
         self.inbox.wake_driver();
+        self.cache.borrow_mut().tick();
         let now = self.clock.time();
         if now < self.next_sweep.get() {
             return;

@@ -250,6 +250,7 @@ impl Core for EchoCore {
             | Input::FromShard { .. }
             | Input::DirectoryMarked { .. }
             | Input::DiskMeasured { .. }
+            | Input::CacheLimit(_)
             | Input::Bucket(_)
             | Input::FilesRead { .. } => {}
         }

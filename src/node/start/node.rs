@@ -19,6 +19,7 @@ use crate::access::{self, NodeSecurity, exposure};
 use crate::backup::first_start::check_first_start;
 use crate::bucket::link::NodeBucket;
 use crate::bucket::upkeep;
+use crate::cache::{self, CacheBounds, ShardCache};
 use crate::config::listeners::Listener;
 use crate::config::peers::Peer;
 use crate::config::{ByteSize, Config, CpuPlacement, Timings};
@@ -80,6 +81,7 @@ struct ShardStart {
     mail: channel::Receiver<ShardMail>,
     mailboxes: Vec<Mailbox>,
     helper: FileHelper,
+    cache: ShardCache,
     bucket: Option<NodeBucket>,
     security: NodeSecurity,
     news: flume::Sender<News>,
@@ -299,6 +301,12 @@ fn start_shards(
     let clock = Clock::start();
     let (mailboxes, mails): (Vec<_>, Vec<_>) =
         (0..config.shards).map(|_| channel::unbounded()).unzip();
+    let bounds = CacheBounds::of(config);
+    if let Some(line) = bounds.describe(config) {
+        tracing::info!("{line}");
+    }
+    let caches = cache::start(bounds, &mailboxes);
+    let mut caches = caches.context("can't start the threads for the journal cache")?.into_iter();
     let endpoints = endpoints(config, &bound_sockets);
     let mut sockets: Vec<_> =
         bound_sockets.into_iter().map(|bound_sockets| bound_sockets.sockets.into_iter()).collect();
@@ -320,6 +328,7 @@ fn start_shards(
             mail,
             mailboxes: mailboxes.clone(),
             helper: helper.clone(),
+            cache: caches.next().unwrap_or_default(),
             bucket: bucket.clone(),
             security: security.clone(),
             news: news.clone(),
@@ -372,6 +381,7 @@ async fn run_shard(mut start: ShardStart) {
     );
     io.timings.set(start.timings);
     io.bucket.replace(start.bucket);
+    io.cache.replace(start.cache);
     io.secure(start.security.tls, start.security.helpers);
     spawn_local(receive_mail(io.clone(), start.mail)).detach();
     // Connections are accepted before the shard can serve, because the shard may need other nodes
@@ -433,7 +443,7 @@ fn shard_config(
         origin: dir.facts().origin.unwrap_or(0),
         data_directory: config.data_dir.display().to_string(),
         segment_bytes: dir.facts().segment_bytes,
-        journal_cache_bytes: config.journal_cache_bytes,
+        journal_cache_bytes: config.recent_cache_bytes(),
         memory: config.memory,
         journal_bytes: config.settling.journal_bytes / u64::from(config.shards),
         first_settings: match shard {

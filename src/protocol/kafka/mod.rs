@@ -17,7 +17,8 @@
 //! - `control_batch`: the marker that ends a transaction
 //! - `mirror`: batches that keep the offsets of another cluster
 //! - `mirror_fields`: the tagged fields by which a mirror copies offsets, queues and ACLs
-//! - `snapshot_progress`: the tagged field in which DescribeQuorum says how far a snapshot is
+//! - `snapshot_progress`, `replica_lag`: the tagged fields in which DescribeQuorum says how far a
+//!   snapshot is, and how far a replica is behind
 //! - `bucket_fields`: the tagged fields in which DescribeLogDirs tells of the bucket
 //! - `node_health`: the tagged field that tells of a hung disk, a failed link or an old catalog
 //! - `admin_fields`: the tagged fields by which commands get current data, and prepare ACLs
@@ -59,6 +60,7 @@ mod record_check;
 mod record_search;
 mod records;
 pub mod records_end;
+pub mod replica_lag;
 mod request_schemas;
 pub mod response_errors;
 pub mod share;

@@ -210,3 +210,16 @@ fn a_node_without_the_bucket_has_a_problem_until_the_cluster_has_given_its_bucke
     rest(cluster);
     assert_eq!(problems(cluster, 0), "");
 }
+
+#[test]
+fn uploads_and_consumers_take_their_records_from_the_journal_cache() {
+    let cluster = &mut tiered(1, &[]);
+    cluster.limit_caches(1 << 30, None);
+    fill(cluster, T, 0..200);
+    rest(cluster);
+    assert!(local_start(cluster) > 150);
+    assert_has(cluster, T, 0..200);
+    assert_eq!((cluster.take_job_bytes(0).0, cluster.read_bytes(0)), (0, 0));
+    cluster.limit_caches(0, None);
+    assert_has(cluster, T, 0..200);
+}

@@ -99,6 +99,11 @@ impl Give {
         Give { parcels: parcels.into_iter(), given: Given::default() }
     }
 
+    /// The blocks that are still to be read.
+    pub(super) fn blocks(&self) -> impl Iterator<Item = (PartitionKey, Block)> {
+        self.parcels.as_slice().iter().filter_map(|(parcel, block)| Some((parcel.key, (*block)?)))
+    }
+
     pub(super) fn advance(&mut self, files: &mut JobFiles, storage: &mut dyn Storage) -> Progress {
         let next = self
             .parcels

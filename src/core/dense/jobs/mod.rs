@@ -13,13 +13,17 @@ pub mod settler;
 mod walk;
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
+use crate::dense::cached::{CachedBlocks, WithCache};
 use crate::dense::reader::BlockReader;
 use crate::dense::writer::Writer;
 use crate::dense::{Block, Class, Cleaned, Directory, Storage};
+use crate::journal::lent::LentEntries;
 use hutong_protocol::limits::READ_CHUNK_BYTES;
 use hutong_protocol::model::failure::IoFailure;
 use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId};
+use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::Wallclock;
 
 /// A dense file that a job writes.
@@ -49,8 +53,13 @@ pub struct Job {
     pub group: RaftGroupId,
     /// Whether the job gets a large share of the disk, even if that slows producers down.
     pub is_urgent: bool,
+    /// Whether the job reads for a member that has long lost ground, so that the disk's budget must
+    /// not hold it back.
+    pub outranks_producers: bool,
     pub task: Task,
     job_files: JobFiles,
+    /// The entries of the journal that needn't be read from the disk.
+    cached_entries: Option<LentEntries>,
 }
 
 /// The kinds of jobs.
@@ -64,6 +73,32 @@ pub enum Task {
     Give(copy::Give),
     Store(copy::Store),
     Pack(pack::Pack),
+}
+
+impl Task {
+    /// The part of the journal that the task reads, if any.
+    pub(crate) fn journal_read(&self) -> Option<Range<Position>> {
+        let (from, stretch) = match self {
+            Task::Settle(task) => (task.stretch.from, task.stretch),
+            Task::Keep(task) if !task.is_brief() => {
+                (Position(task.stretch.until.0 - task.stretch.segment_bytes), task.stretch)
+            }
+            _ => return None,
+        };
+        // A pass reads on until it has met a genuine entry behind its end.
+        Some(from..stretch.limit.min(Position(stretch.until.0 + 2 * READ_CHUNK_BYTES as u64)))
+    }
+
+    /// The blocks whose batches the task passes on as they are. Tasks that look for damage have
+    /// none, since they must read the disk.
+    pub(crate) fn blocks_copied(&self) -> Vec<(PartitionKey, Block)> {
+        match self {
+            Task::Rewrite(task) => task.merged_blocks(),
+            Task::Give(task) => task.blocks().collect(),
+            Task::Pack(task) => task.local_blocks(),
+            _ => Vec::new(),
+        }
+    }
 }
 
 /// The result of a job, or of one file of a compaction that writes several.
@@ -146,9 +181,21 @@ impl Job {
         Job {
             group,
             is_urgent,
+            outranks_producers: false,
             task,
+            cached_entries: None,
             job_files: JobFiles { group, reader, writer: None, files: Vec::new() },
         }
+    }
+
+    /// Lets the job read these entries in place of the journal's files.
+    pub(crate) fn borrow_entries(&mut self, entries: Option<LentEntries>) {
+        self.cached_entries = entries;
+    }
+
+    /// Lets the job take these blocks from the journal cache in place of their dense files.
+    pub(crate) fn borrow_blocks(&mut self, blocks: Option<CachedBlocks>) {
+        self.job_files.reader.cached = blocks;
     }
 
     /// The lane in which the job runs. Jobs of one lane run one after the other.
@@ -163,6 +210,13 @@ impl Job {
 
     /// Reads or writes about a megabyte. Returns a report once the job or a piece of it is over.
     pub fn step(&mut self, storage: &mut dyn Storage, now: Wallclock) -> Option<Report> {
+        let Some(mut entries) = self.cached_entries.take() else { return self.work(storage, now) };
+        let report = self.work(&mut WithCache { entries: &mut entries, storage }, now);
+        self.cached_entries = Some(entries);
+        report
+    }
+
+    fn work(&mut self, storage: &mut dyn Storage, now: Wallclock) -> Option<Report> {
         let (job_files, mut bytes) = (&mut self.job_files, 0);
         let outcome = loop {
             storage.give_way();
@@ -194,8 +248,8 @@ impl Job {
 }
 
 impl JobFiles {
-    /// Does one read towards the `next` blocks, if the first of them is scattered and must be
-    /// gathered. Returns `None` once that block is ready.
+    /// Does one read towards the `next` blocks, if the first of them is in the journal cache, or is
+    /// scattered and must be gathered. Returns `None` once that block is ready.
     fn prepare(
         &mut self,
         storage: &mut dyn Storage,

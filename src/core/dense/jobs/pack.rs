@@ -59,6 +59,11 @@ impl Pack {
         }
     }
 
+    /// The blocks that are read from this node's disk.
+    pub(super) fn local_blocks(&self) -> Vec<(PartitionKey, Block)> {
+        self.unread.iter().copied().filter(|_| self.old.is_none()).collect()
+    }
+
     pub(super) fn advance(
         &mut self,
         files: &mut JobFiles,

@@ -168,6 +168,12 @@ impl Rewrite {
         Ok(Progress::Bytes(block.read_bytes()))
     }
 
+    /// The blocks of the partitions that are merged, and not compacted.
+    pub(super) fn merged_blocks(&self) -> Vec<(PartitionKey, Block)> {
+        let merged = self.sources.iter().filter(|source| source.round.is_none());
+        merged.flat_map(|source| source.blocks.iter().map(|block| (source.key, *block))).collect()
+    }
+
     /// The blocks that are read next, in their order.
     fn next_blocks(&self) -> impl Iterator<Item = (PartitionKey, Block)> {
         self.sources[self.source..].iter().enumerate().flat_map(|(nth, source)| {

@@ -286,7 +286,7 @@ fn a_missing_segment_is_named() {
 fn every_flipped_byte_of_an_entry_is_seen() {
     let mut rig = Rig::new();
     let position = rig.append_flushed(300);
-    let bytes = rig.journal.cached(position).unwrap().page.bytes().to_vec();
+    let bytes = rig.journal.recent(position).unwrap().page.bytes().to_vec();
     let end = 80 + 40 + 300;
     for at in 0..end {
         let mut flipped = bytes.clone();
@@ -325,7 +325,7 @@ fn a_copy_of_another_journal_takes_the_place_of_what_was_there() {
     }
     assert_eq!(ours.journal.append_position(), theirs.journal.append_position());
     assert_eq!(ours.journal.flush_position(), theirs.journal.flush_position());
-    assert!(ours.journal.first_cached().is_none());
+    assert!(ours.journal.first_recent().is_none());
     // The next entry follows in the same way on both.
     let run = |rig: &mut Rig| {
         rig.index = 10;
@@ -333,6 +333,6 @@ fn a_copy_of_another_journal_takes_the_place_of_what_was_there() {
     };
     let (here, there) = (run(&mut ours), run(&mut theirs));
     assert_eq!(here, there);
-    let entry = |rig: &Rig| rig.journal.cached(here).expect("it is new").page.bytes().to_vec();
+    let entry = |rig: &Rig| rig.journal.recent(here).expect("it is new").page.bytes().to_vec();
     assert_eq!(entry(&ours), entry(&theirs));
 }

@@ -49,7 +49,8 @@ pub struct ShardConfig {
     /// The path of the data directory, for clients that ask for it.
     pub data_directory: String,
     pub segment_bytes: u64,
-    /// The memory for journal caches. The shard's groups share it evenly.
+    /// The memory for the recent entries of the journal cache. The shard's groups share it evenly.
+    /// `Input::CacheLimit` brings the memory for older entries.
     pub journal_cache_bytes: usize,
     /// The sizes of the shard's other caches, and of its queues and jobs.
     pub memory: MemorySizes,

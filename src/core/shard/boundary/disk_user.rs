@@ -5,7 +5,8 @@
 pub enum DiskUser {
     /// The writes that acknowledgements wait for.
     Journals,
-    /// Repairs of damaged entries, and followers without which a group has no majority.
+    /// Repairs of damaged entries, followers without which a group has no majority, and followers
+    /// that have long lost ground.
     Repairs,
     /// Other replicas that catch up.
     Replicas,

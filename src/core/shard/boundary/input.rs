@@ -6,6 +6,7 @@ use crate::dense::Report;
 use crate::journal::page::Page;
 use crate::journal::source::GroupFiles;
 use crate::shard::boundary::bucket::BucketEvent;
+use crate::shard::boundary::cache::CacheLimit;
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::request_ids::ReplyTo;
 pub use hutong_protocol::model::failure::IoFailure;
@@ -73,6 +74,9 @@ pub enum Input {
     DiskMeasured { space: Option<DiskSpace> },
     /// `Output::ReadFiles` is done. The result has the answer's bytes, or a sentence.
     FilesRead { reply: ReplyTo, result: Result<Vec<u8>, String> },
+    /// The node gives the shard more or less memory for its journal cache. That may happen at any
+    /// time.
+    CacheLimit(CacheLimit),
     /// The node stops. The shard must finish everything in progress, and then return
     /// `Output::Stopped`.
     Shutdown,

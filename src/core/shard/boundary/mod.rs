@@ -4,6 +4,7 @@
 //! - `output`: every action that a shard can ask for
 //! - `message`: the messages between the shards of a node
 //! - `bucket`: the requests to a bucket, and their results
+//! - `cache`: the memory that a node gives a shard for its journal cache
 //! - `config`: the settings that a shard gets when it is created
 //! - `access`: the settings about security, and the result of a TLS handshake
 //! - `news`: what nodes tell each other about their catalogs, links and replicas
@@ -16,6 +17,7 @@
 
 pub mod access;
 pub mod bucket;
+pub mod cache;
 pub mod config;
 pub mod disk_user;
 pub mod endpoints;

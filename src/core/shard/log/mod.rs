@@ -14,6 +14,7 @@
 //! - `entry`, `outcome`: what an entry does when it is applied, and what happens to a producer's
 //!   batch
 //! - `partitions`: the partitions of a group, by slot and by key
+//! - `cache`: evicts entries of the journal cache, and says which records may be read from it
 //! - `pending_responses`: produce requests that wait until their level is reached
 //! - `checkpoint/`: the checkpoint file, and when the next one is due
 //! - `votes`, `vote_queue`: when the vote file is written, and the writes that wait
@@ -22,15 +23,13 @@
 //! - `retention`: deletes old records, and forgets silent producers
 //! - `settled`: the group's dense files, and what the journal keeps for their sake
 //! - `packed`: the group's records in the bucket, as this member knows them
-//! - `write_throttle`: slows producers while the journal is far beyond its size
+//! - `write_throttle`: slows producers for the sake of settling, or of a member that is behind
 //! - `clocks`: compares this node's clock with those of other nodes. If it may be wrong, no record
 //!   is deleted for its age
 //! - `disk_space`: what a group may still write when the disk is full
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::journal::cache::CachedEntry;
-use crate::journal::format::Entry;
 use crate::journal::{EntryStamp, Journal, JournalOutput};
 use crate::metadata::Command;
 use crate::replica::vote::VoteFile;
@@ -58,6 +57,7 @@ use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::{Now, Time, Wallclock};
 
 pub mod append;
+mod cache;
 pub mod checkpoint;
 pub mod clocks;
 pub mod disk_space;
@@ -465,19 +465,6 @@ impl Log {
             };
             outputs.push_back(output);
         }
-    }
-
-    /// Evicts the oldest entries if the cache exceeds its limit. From then on they are read from
-    /// disk.
-    pub fn evict(&mut self) {
-        let mut runs = 0;
-        self.journal.evict(self.applied.end, |CachedEntry { page, position, .. }| {
-            runs += Entry::of_page(page.bytes(), position).header.run_count as usize;
-        });
-        self.partitions.evict(runs, self.journal.cache_start());
-        // Raft's own messages can only carry entries from the cache.
-        let first = self.journal.first_cached().map(|entry| LogIndex(entry.index.0 - 1));
-        self.replica.compact(first.unwrap_or(self.applied.index));
     }
 
     /// How many bytes of each partition aren't applied yet.

@@ -124,18 +124,18 @@ impl Partitions {
         self.by_key.reserve(more);
     }
 
-    /// Notes that runs have left the cache, which now begins at `cache_start`. The partitions
-    /// update their indexes in turn, only a few at a time. To look up the partition of each run
-    /// would cost more than to append the run, because with ten thousand partitions none is in the
-    /// CPU's cache. Until its turn comes, a partition keeps at most the runs that left during one
-    /// round.
-    pub fn evict(&mut self, runs: usize, cache_start: Position) {
+    /// Notes that runs have left the cache or its recent entries, which now begin at these
+    /// positions. The partitions update their indexes in turn, only a few at a time. To look up the
+    /// partition of each run would cost more than to append the run, because with ten thousand
+    /// partitions none is in the CPU's cache. Until its turn comes, a partition keeps at most the
+    /// runs that left during one round.
+    pub fn evict(&mut self, runs: usize, cache_start: Position, recent_start: Position) {
         self.evicted_runs += runs;
         while self.evicted_runs >= EVICTED_AT_ONCE {
             self.evicted_runs -= EVICTED_AT_ONCE;
             self.next_evicted = (self.next_evicted + 1) % self.slots.len().max(1);
             if let Some(partition) = self.get_mut(PartitionSlot(self.next_evicted as u32)) {
-                partition.index.evict_before(cache_start);
+                partition.index.follow_cache(cache_start, recent_start);
             }
         }
     }

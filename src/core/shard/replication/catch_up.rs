@@ -1,14 +1,15 @@
-//! Brings members up to date that lack entries which the leader's journal cache no longer holds.
+//! Brings members up to date that lack more than the leader's recent entries.
 //!
-//! Raft's own messages take their entries from the cache. For older entries, the leader asks the
-//! member where its journal ends. It reads its own journal from there on, and sends the entries in
-//! messages like Raft's. Once the member reaches the beginning of the cache, Raft's own messages
-//! take over.
+//! Raft's own messages only carry recent entries. For earlier ones, the leader asks the member where
+//! its journal ends. It reads its own journal from there on, from the cache or else from disk, and
+//! sends the entries in messages like Raft's. Once the member reaches the recent entries, Raft's own
+//! messages take over.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use crate::journal::Journal;
 use crate::journal::format::EntryHead;
 use crate::journal::page::Page;
 use crate::replica::{Descriptor, Outgoing, ReadEntry};
@@ -78,6 +79,13 @@ impl CatchUps {
     pub fn forget(&mut self, member: NodeId) {
         self.members.remove(&member);
     }
+
+    /// How far a member has been sent the journal, and whether it waits for a read of it.
+    pub(super) fn feeding(&self, member: NodeId) -> Option<(Position, bool)> {
+        let up = self.members.get(&member)?;
+        let State::Fed(feed) = up.state else { return None };
+        Some((up.sent.end, feed.reading().is_some()))
+    }
 }
 
 /// An action that a group asks of its shard, for members that lag behind.
@@ -91,6 +99,11 @@ pub enum CatchUpWork {
         segment: SegmentId,
         at: u64,
         bytes: usize,
+    },
+    /// A read that the journal cache has served. It is done in the next turn, like any other.
+    Cached {
+        read: ReadId,
+        page: Page,
     },
     Send {
         message: Box<Outgoing>,
@@ -119,6 +132,17 @@ pub enum CatchUpWork {
     Note(LogLevel, String),
 }
 
+impl CatchUpWork {
+    /// Begins the next read for a member, from the journal cache if that reaches back so far.
+    pub(super) fn read(feed: &mut Feed, journal: &Journal, read: ReadId) -> CatchUpWork {
+        let SegmentRange { segment, at, bytes } = feed.read(journal, read);
+        match journal.read_cached(Position(segment.0 * journal.segment_bytes() + at), bytes) {
+            Some(page) => CatchUpWork::Cached { read, page },
+            None => CatchUpWork::Read { read, segment, at, bytes },
+        }
+    }
+}
+
 impl RaftGroup {
     /// Finds members that lag behind, and continues with those that are being brought up to date.
     pub fn catch_up(&mut self, now: Time) -> Vec<CatchUpWork> {
@@ -129,8 +153,8 @@ impl RaftGroup {
             return work;
         }
         self.lead_in_this_term();
-        let cached_from = self.cached_from();
-        let lagging = self.log.replica.lagging(cached_from);
+        let recent_from = self.recent_from();
+        let lagging = self.log.replica.lagging(recent_from);
         for up in self.catch_ups.members.values_mut() {
             // A member doesn't count as silent while its next entries are read from this node's
             // disk, since it has nothing to answer meanwhile.
@@ -147,7 +171,7 @@ impl RaftGroup {
             }
         }
         work.extend(self.probe(now));
-        work.extend(self.read_on(cached_from));
+        work.extend(self.read_on(recent_from));
         for (&node, up) in &self.catch_ups.members {
             match up.state {
                 State::Trimmed => self.snapshots.want(node, up.reach, now),
@@ -169,10 +193,14 @@ impl RaftGroup {
     }
 
     /// The priority on the disk for the reads that bring members up to date. It is higher if the
-    /// voters that are up to date are no majority, since producers then wait for these reads.
+    /// voters that are up to date are no majority, since producers then wait for these reads. It is
+    /// also higher for a member that has long lost ground.
     pub(crate) fn catch_up_user(&self) -> DiskUser {
+        if self.gains.outrank_producers() {
+            return DiskUser::Repairs;
+        }
         let replica = &self.log.replica;
-        let lagging = replica.lagging(self.cached_from());
+        let lagging = replica.lagging(self.recent_from());
         let keeps_up = |node: &&NodeId| {
             let has_all = replica.matched(**node) >= replica.last_index();
             **node == replica.node()
@@ -184,28 +212,27 @@ impl RaftGroup {
         }
     }
 
-    /// The index from which on all entries are in the cache.
-    fn cached_from(&self) -> LogIndex {
-        let first = self.log.journal.first_cached().map(|entry| entry.index);
+    /// The index of the first recent entry.
+    fn recent_from(&self) -> LogIndex {
+        let first = self.log.journal.first_recent().map(|entry| entry.index);
         first.unwrap_or(LogIndex(self.log.replica.last_index().0 + 1))
     }
 
     /// Begins the reads of the journal for those lagging members that have room for more entries.
-    fn read_on(&mut self, cached_from: LogIndex) -> Vec<CatchUpWork> {
+    fn read_on(&mut self, recent_from: LogIndex) -> Vec<CatchUpWork> {
         let mut work = Vec::new();
         let CatchUps { members, next_read, .. } = &mut self.catch_ups;
         for up in members.values_mut() {
             let State::Fed(feed) = &mut up.state else { continue };
             if feed.reading().is_some()
                 || up.in_flight.len() >= IN_FLIGHT_MAX
-                || up.sent.index.0 + 1 >= cached_from.0
+                || up.sent.index.0 + 1 >= recent_from.0
             {
                 continue;
             }
             *next_read += 1;
             let read = ReadId { purpose: ReadFor::CatchUp, number: *next_read };
-            let SegmentRange { segment, at, bytes } = feed.read(&self.log.journal, read);
-            work.push(CatchUpWork::Read { read, segment, at, bytes });
+            work.push(CatchUpWork::read(feed, &self.log.journal, read));
         }
         work
     }
@@ -256,12 +283,12 @@ impl RaftGroup {
         vec![message]
     }
 
-    /// Lets Raft take over a member that has everything before the cache. Raft doesn't know that
-    /// yet, and might need entries that its log in memory no longer has. An append without entries
-    /// makes the member report what it has, and Raft continues from there.
+    /// Lets Raft take over a member that lacks only recent entries. Raft doesn't know that yet,
+    /// and might need entries that its log in memory no longer has. An append without entries makes
+    /// the member report what it has, and Raft continues from there.
     fn hand_to_raft(&mut self, node: NodeId) -> Option<CatchUpWork> {
-        let cached_from = self.cached_from();
-        let reaches = |sent: Chain| sent.index.0 + 1 >= cached_from.0;
+        let recent_from = self.recent_from();
+        let reaches = |sent: Chain| sent.index.0 + 1 >= recent_from.0;
         let up = self.catch_ups.members.get(&node)?;
         if up.state == State::Probe {
             return None;
@@ -278,7 +305,8 @@ impl RaftGroup {
         self.append_nothing(node, sent)
     }
 
-    /// Continues behind the last entry that a member has, if that place is still in the journal.
+    /// Continues behind the last entry that a member has, if the journal or its cache still has
+    /// that place.
     fn begin_behind(&mut self, node: NodeId) {
         let nothing_applied = self.log.applied().index == LogIndex(0);
         let Some(up) = self.catch_ups.members.get_mut(&node) else { return };
@@ -292,7 +320,12 @@ impl RaftGroup {
         // single member, only the checkpoint says so. So a member that has nothing yet gets a
         // snapshot first, unless nothing is committed yet.
         let has_some = up.reach.last.index > LogIndex(0) || nothing_applied;
-        up.state = match has_some && at >= self.log.journal.start() {
+        // Values that have a deadline for their erasure must not return to a disk from the cache.
+        let is_cached = || {
+            !self.log.settled.erasures.forbids_spares
+                && self.log.journal.caches_entry_behind(end, up.sent.crc)
+        };
+        up.state = match has_some && (at >= self.log.journal.start() || is_cached()) {
             true => State::Fed(Feed::new(at)),
             false => State::Trimmed,
         };

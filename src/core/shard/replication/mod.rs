@@ -8,8 +8,8 @@
 //! - `follow`: handles the leader's messages, and carries out what Raft asks for
 //! - `lineage`: tells the entries of the log from stale ones that the disk returns
 //! - `feed`: reads the journal for a member that is behind
-//! - `catch_up`: the leader sends entries to a follower that needs older ones than the journal
-//!   cache has
+//! - `catch_up`: the leader sends entries to a follower that needs more than the recent ones
+//! - `gains`: how far each follower is behind, and what the leader does if one loses ground
 //! - `snapshot_transfer/`: the leader sends a snapshot to a follower that needs trimmed entries.
 //!   `send` is the leader's side and `transfers` its state, `fill` is the follower's side,
 //!   and `relief` decides when a snapshot helps a follower with a full disk
@@ -28,6 +28,7 @@ use crate::shard::replication::catch_up::CatchUps;
 use crate::shard::replication::counting::Lag;
 use crate::shard::replication::fitness::Fitness;
 use crate::shard::replication::follow::Following;
+use crate::shard::replication::gains::Gains;
 use crate::shard::replication::lineage::{Judge, Lineage};
 use crate::shard::replication::snapshot_transfer::fill::Filling;
 use crate::shard::replication::snapshot_transfer::transfers::Snapshots;
@@ -40,6 +41,7 @@ pub mod counting;
 mod feed;
 pub mod fitness;
 pub mod follow;
+pub mod gains;
 pub mod groups;
 mod in_sync;
 pub(crate) mod lineage;
@@ -64,6 +66,7 @@ pub struct RaftGroup {
     pub log: Log,
     pub following: Following,
     pub catch_ups: CatchUps,
+    pub(crate) gains: Gains,
     /// The old entries that are proven to belong to the log by the chain of checksums.
     pub(crate) lineage: Lineage,
     pub snapshots: Snapshots,
@@ -87,6 +90,7 @@ impl RaftGroup {
             log: Log::new(parts),
             following: Following::default(),
             catch_ups: CatchUps::default(),
+            gains: Gains::default(),
             lineage: Lineage::default(),
             snapshots: Snapshots::default(),
             fitness: Fitness::default(),

@@ -46,7 +46,7 @@ pub(super) fn release(
         return false;
     }
     log.settled.released(key, oldest, partition.journal_from());
-    partition.release(next);
+    partition.release(next, log.journal.older_start());
     for gap in &gaps {
         context.group.log.settled.may_lack = true;
         let (first, last, partition) = (gap.start, gap.end.0 - 1, context.describe(key));

@@ -8,6 +8,7 @@ use crate::dense::{Job, Lane};
 use crate::shard::boundary::output::Output;
 use crate::shard::peers::settled_wire::Wanted;
 use crate::shard::settle::context::Context;
+use crate::shard::settle::lending::lend_cache;
 use crate::shard::settle::pauses::PAUSE;
 use hutong_protocol::model::failure::IoFailure;
 use hutong_protocol::model::ids::DenseId;
@@ -95,7 +96,10 @@ impl Lanes {
     pub fn start(&mut self, context: &mut Context<'_>, job: NewJob) {
         let NewJob { task, is_urgent, reads, needs_bytes } = job;
         let memory_bytes = context.config.memory.settle / 4;
-        let job = Box::new(Job::new(context.group.log.id, task, is_urgent, memory_bytes));
+        let mut job = Box::new(Job::new(context.group.log.id, task, is_urgent, memory_bytes));
+        job.outranks_producers =
+            job.lane() == Lane::Answer && context.group.gains.outrank_producers();
+        lend_cache(&mut context.group.log, &mut job);
         let other = self.running.insert(job.lane(), Running { is_urgent, reads });
         assert!(other.is_none(), "a group has one job in each lane");
         self.last_needed_bytes = needs_bytes.unwrap_or(self.last_needed_bytes);

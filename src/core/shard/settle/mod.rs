@@ -16,6 +16,7 @@
 //!
 //! - `context`: the group, and the parts of the shard that the work needs
 //! - `lanes`: proposals, and the jobs that are running
+//! - `lending`: lets a job read from the journal cache
 //! - `pauses`: how long work waits after a failure
 //! - `ages`: how old the records are that wait for `max.compaction.lag.ms`
 //! - `journal_claims`: lets a partition go of the journal once blocks have its records
@@ -31,6 +32,7 @@ mod erasing;
 mod journal_claims;
 mod keeping;
 mod lanes;
+mod lending;
 mod merging;
 mod pauses;
 mod repair;

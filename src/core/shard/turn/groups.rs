@@ -32,7 +32,10 @@ impl Shard {
             self.on_undecodable(index, &entry);
         }
         let group = self.groups.at_mut(index);
-        group.log.evict();
+        let keeps_older = self.cache.limit.bytes > 0;
+        if group.log.evict_recent(keeps_older, now.time) && keeps_older {
+            self.cache.check_now();
+        }
         self.transactions.is_used |= !group.log.stores.transactions.is_empty();
         self.release(index, now);
         self.follow_leader(index);

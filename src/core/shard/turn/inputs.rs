@@ -42,6 +42,10 @@ impl Shard {
                 self.settle(report.group, now, |scheduler, context| {
                     scheduler.on_report(context, *report)
                 });
+                // The job may have borrowed entries, which can now be freed.
+                if self.cache.limit.bytes > 0 {
+                    self.cache.check_now();
+                }
             }
             Input::VoteWritten { group, result } => match result {
                 Ok(()) => self.with(group, |group| group.log.on_vote_written()),
@@ -66,6 +70,10 @@ impl Shard {
             }
             Input::LoginChecked { connection, verdict } => {
                 self.login(now).on_checked(connection, verdict)
+            }
+            Input::CacheLimit(limit) => {
+                self.cache.limit = limit;
+                self.cache.check_now();
             }
             Input::Shutdown => {
                 if self.state != State::Stopped {

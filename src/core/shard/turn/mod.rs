@@ -12,6 +12,7 @@
 //! - `news`: what nodes tell each other about their clocks, catalogs, links and replicas
 //! - `stepping_back`: sends clients away while this node's catalog is out of date
 //! - `groups`: one group's part of the turn: append, commit, answer
+//! - `cache`: keeps the journal cache within its memory
 //! - `applied`: what changes in the shard when entries are applied
 //! - `repairs`, `snapshots`, `settling`, `shares`, `transactions`: the parts of these that need the
 //!   whole shard
@@ -36,6 +37,7 @@ use hutong_protocol::model::time::Now;
 pub mod access;
 mod applied;
 mod bucket;
+pub mod cache;
 mod dispatch;
 mod evidence;
 mod first_settings;
@@ -100,6 +102,10 @@ impl Shard {
         // Records that stay leave the journals for dense files.
         self.plan_settling(now);
         self.load_pack_lists(now);
+        // The oldest entries leave the journal cache.
+        if self.cache.due.is_some_and(|due| due <= now.time) {
+            self.tend_cache(now.time);
+        }
         // Sessions follow changed users and ACLs, and logins that take too long end.
         self.tend_access(now);
         // A new layout may give this node groups. Changes of the catalog go to the node that leads

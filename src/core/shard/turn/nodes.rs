@@ -9,6 +9,7 @@ use crate::journal::page::Page;
 use crate::metadata::Layout;
 use crate::replica::{Incoming, LostEntries, Outgoing};
 use crate::shard::Shard;
+use crate::shard::boundary::input::Input;
 use crate::shard::boundary::message::{Leader, Node, ShardMessage};
 use crate::shard::boundary::output::{LogLevel, Output, ResponseSlice};
 use crate::shard::boundary::request_ids::ReplyTo;
@@ -58,8 +59,10 @@ impl Shard {
             self.groups.indexes().for_each(|index| self.end_listening(index));
             self.groups.iter_mut().for_each(RaftGroup::tick);
             for index in self.groups.indexes() {
-                let work = self.groups.at_mut(index).catch_up(now.time);
-                self.do_catch_up(index, work);
+                let group = self.groups.at_mut(index);
+                let mut work = group.catch_up(now.time);
+                work.extend(group.watch_gains(now.time));
+                self.do_catch_up(index, work, now);
             }
             for group in self.groups.iter_mut() {
                 if let Some(leader) = group.measure_lag(now.time) {
@@ -99,7 +102,7 @@ impl Shard {
         }
     }
 
-    pub(crate) fn do_catch_up(&mut self, index: GroupIndex, work: Vec<CatchUpWork>) {
+    pub(crate) fn do_catch_up(&mut self, index: GroupIndex, work: Vec<CatchUpWork>, now: Now) {
         let group = self.groups.at(index).log.id;
         for work in work {
             match work {
@@ -112,6 +115,11 @@ impl Shard {
                     let user = self.groups.at(index).catch_up_user();
                     let read = Output::ReadJournal { group, read, segment, at, bytes, user };
                     self.outputs.push_back(read);
+                }
+                CatchUpWork::Cached { read, page } => {
+                    self.inputs
+                        .push_back((now, Input::JournalRead { group, read, result: Ok(page) }));
+                    self.again = true;
                 }
                 CatchUpWork::Send { message, entries } => {
                     let to = message.to;
@@ -157,7 +165,7 @@ impl Shard {
             ReadFor::Snapshot => own.on_snapshot_read(read, page, now.time),
             _ => own.on_catch_up_read(read, page, now.time),
         };
-        self.do_catch_up(index, work);
+        self.do_catch_up(index, work, now);
     }
 
     fn on_peer_event(&mut self, event: PeerEvent, now: Now) {
@@ -170,14 +178,14 @@ impl Shard {
                 self.on_raft(from, group, &message, reply);
             }
             PeerEvent::Received { from, group, term, index } => {
-                self.on_received(from, group, term, index, now.time);
+                self.on_received(from, group, term, index, now);
             }
             PeerEvent::Where { group, reply } => {
                 let standing = self.groups.get(group).map(RaftGroup::standing);
                 self.answer_standing(reply, standing.unwrap_or(Standing::Absent));
             }
             PeerEvent::Stands { from, group, standing, unasked } => {
-                self.on_standing(from, group, standing, unasked, now.time);
+                self.on_standing(from, group, standing, unasked, now);
             }
             PeerEvent::Offered { from, group, offer, reply } => {
                 self.fill_by(group, reply, now, |filled| {
@@ -271,15 +279,15 @@ impl Shard {
         group: RaftGroupId,
         term: Term,
         index: LogIndex,
-        now: Time,
+        now: Now,
     ) {
         let Some(at) = self.groups.index(group) else { return };
         let group = self.groups.at_mut(at);
         group.on_answer(from, term);
         group.log.replica.on_received(from, term, index);
-        if group.on_caught_up(from, index, now) {
-            let work = group.catch_up(now);
-            self.do_catch_up(at, work);
+        if group.on_caught_up(from, index, now.time) {
+            let work = group.catch_up(now.time);
+            self.do_catch_up(at, work, now);
         }
     }
 
@@ -449,8 +457,8 @@ impl Shard {
         let group = self.groups.at(index);
         let mut pages = Vec::with_capacity(message.places.len());
         for place in &message.places {
-            // Raft's log begins where the cache does, so a missing entry was just evicted.
-            let Some(entry) = group.log.journal.cached(place.position) else { return };
+            // Raft's log begins where the recent entries do, so a missing entry was just evicted.
+            let Some(entry) = group.log.journal.recent(place.position) else { return };
             let (page, end) = (entry.page.clone(), place.bytes as usize);
             pages.push(ResponseSlice::Page { page, start: 0, end });
         }

@@ -23,13 +23,13 @@ impl Shard {
         group: RaftGroupId,
         standing: Standing,
         unasked: bool,
-        now: Time,
+        now: Now,
     ) {
         if let Some(index) = self.groups.index(group) {
             let own = self.groups.at_mut(index);
             own.on_leaders_standing(from, standing);
-            let work = own.on_standing(from, standing, unasked, now);
-            self.do_catch_up(index, work);
+            let work = own.on_standing(from, standing, unasked, now.time);
+            self.do_catch_up(index, work, now);
         }
     }
 

@@ -18,7 +18,7 @@ impl Shard {
 
     /// The timers that exist once in a shard, and not once for each group.
     #[inline(always)]
-    fn timers(&self) -> [Option<Time>; 16] {
+    fn timers(&self) -> [Option<Time>; 17] {
         [
             // Clients
             self.connections.next_deadline(),
@@ -39,6 +39,7 @@ impl Shard {
             self.repairs.next_deadline(),
             Some(self.upkeep.next()),
             self.steps.deadline(),
+            self.cache.due,
             // The cluster
             match self.cluster.has_others() {
                 true => (self.state != State::Stopped).then(|| {

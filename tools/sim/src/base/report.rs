@@ -94,6 +94,8 @@ counts! {
         acknowledged: "records acknowledged",
         fetched: "fetched",
         journal_reads: "journal reads",
+        /// How often a journal cache had to evict entries because its limit was lowered.
+        shrunk_caches: "shrunk caches",
         checkpoints: "checkpoints",
         /// How many members discarded a group's journal to get a snapshot.
         snapshots: "snapshots",

@@ -16,6 +16,7 @@ use crate::checkers::liveness;
 use crate::clients::Clients;
 use crate::clients::operator::Operator;
 use crate::faults::losses::Losses;
+use crate::faults::memory::Memory;
 use crate::faults::writes::Writes;
 use crate::network::Network;
 use crate::run::processes::RACK_FAULT_EVERY;
@@ -31,6 +32,7 @@ pub struct Run {
     clients: Clients,
     losses: Losses,
     writes: Writes,
+    memory: Memory,
     backup: Option<Backup>,
     seed: u64,
 }
@@ -89,6 +91,8 @@ impl Run {
                     .push(world.random.between(3 * SECOND, 15 * SECOND), Event::Fault(fault));
             }
         }
+        let memory = Memory::new(options.seed, options.lie);
+        memory.begin(&mut world);
         let (network, backup) = (Network::default(), Backup::plan(options, &plan));
         Run {
             world,
@@ -96,6 +100,7 @@ impl Run {
             clients,
             losses,
             writes: Writes::default(),
+            memory,
             backup,
             seed: options.seed,
         }
@@ -189,6 +194,7 @@ impl Run {
             Fault::Links => self.switch_links()?,
             Fault::Clock => self.switch_clock()?,
             Fault::Write => self.writes.strike(world),
+            Fault::Memory => self.memory.change(world),
             Fault::Disconnect => self.clients.disconnect_someone(world),
             Fault::Wipe => {
                 let Some(node) = world.choose_wiped() else { return Ok(()) };

@@ -12,6 +12,7 @@ use crate::requests::{create_topic, delete_topics, describe_quorum, fetch_from, 
 use crate::wire::{decode, frame_of};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::{self, Producer};
+use hutong_protocol::kafka::replica_lag::ReplicaLag;
 use hutong_protocol::kafka::snapshot_progress::SnapshotProgress;
 use hutong_protocol::model::ids::ConnectionId;
 
@@ -97,6 +98,12 @@ impl Cluster {
     pub fn snapshot_progress(&mut self, node: usize) -> Option<SnapshotProgress> {
         let answer = self.call_within(self.leader(), 0, &describe_quorum(&[]), 100);
         SnapshotProgress::of(&answer.topics[0].partitions[0].current_voters[node])
+    }
+
+    /// How far a node is behind in group 0, as the leader tells `hutong cluster status`.
+    pub fn replica_lag(&mut self, node: usize) -> Option<ReplicaLag> {
+        let answer = self.call_within(self.leader(), 0, &describe_quorum(&[]), 100);
+        ReplicaLag::of(&answer.topics[0].partitions[0].current_voters[node])
     }
 
     pub fn create_topic(&mut self, name: &str, partitions: i32) {

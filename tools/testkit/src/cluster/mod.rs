@@ -22,12 +22,14 @@ mod nodes;
 mod upkeep;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 use bytes::Bytes;
 use uuid::Uuid;
 
 use crate::disk::Disk;
 use hutong_core::metadata::Catalog;
+use hutong_core::shard::boundary::cache::{CacheLimit, CacheUse};
 use hutong_core::shard::input::Input;
 use hutong_core::shard::output::Output;
 use hutong_core::shard::report::numbers::ShardNumbers;
@@ -261,6 +263,19 @@ impl Cluster {
     /// Gives a node an input for its next turn.
     pub fn tell(&mut self, node: usize, input: Input) {
         self.nodes[node].inputs.push_back(input);
+    }
+
+    /// Gives each running node this much memory for the older entries of its journal cache.
+    pub fn limit_caches(&mut self, bytes: usize, age: Option<Duration>) {
+        for node in self.nodes.iter_mut().filter(|node| node.shard.is_some()) {
+            node.inputs.push_back(Input::CacheLimit(CacheLimit { bytes, age }));
+        }
+        self.run_ms(5);
+    }
+
+    /// The state of a running node's journal cache.
+    pub fn cache_use(&self, node: usize) -> CacheUse {
+        self.shard(node).expect("it runs").cache_use(self.clocks().time)
     }
 
     /// Stops a node like SIGSTOP does, or lets it continue.

@@ -226,6 +226,9 @@ impl Admin<'_> {
             if let Some(progress) = group.snapshot_progress(member.node) {
                 progress.add_to(&mut state);
             }
+            if let Some(lag) = group.replica_lag(member.node) {
+                lag.add_to(&mut state);
+            }
             let list = match member.votes {
                 true => &mut described.current_voters,
                 false => &mut described.observers,

@@ -197,7 +197,7 @@ impl Chunks {
         outputs: &mut VecDeque<Output>,
     ) {
         // A node with a small cache is meant to take little memory.
-        let like_cache = journal.cache_bytes_max() / READ_CHUNK_BYTES;
+        let like_cache = journal.recent_bytes_max() / READ_CHUNK_BYTES;
         self.kept_max = like_cache.clamp(READ_CHUNKS_KEPT / 2, READ_CHUNKS_KEPT);
         let (reader, ahead) = match wanted_by {
             For::Job(reader) => (Some(reader), 0),

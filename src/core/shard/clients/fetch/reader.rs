@@ -6,12 +6,15 @@
 //! watermark, or the stable offset for a reader of committed records.
 
 use crate::dense::Block;
+use crate::journal::cache::CacheCursor;
 use crate::journal::format::{Entry, EntryHead};
 use crate::journal::page::Page;
 use crate::partition::Partition;
 use crate::partition::index::ReadStart;
+use crate::partition::older_runs::CachedRun;
 use crate::shard::clients::fetch::chunks::{Chunks, Then};
 use crate::shard::clients::fetch::sieve::Sieve;
+use crate::shard::log::Log;
 use crate::shard::replication::RaftGroup;
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::model::ids::PartitionKey;
@@ -219,7 +222,7 @@ impl PartitionReader {
             self.previous_crc = Some(entry.crc);
             next = group.log.journal.entry_start(entry.end);
         }
-        let cached = group.log.journal.cache_start();
+        let cached = group.log.journal.recent_start();
         if let Some(ReadStart::Journal(position)) = partition.index.locate(self.next, cached)
             && position > scan
         {
@@ -257,7 +260,7 @@ impl PartitionReader {
         self.bytes > 0 && self.next < self.end
     }
 
-    /// Reads records from the journal cache. If they aren't there and `chunks` are given, reads
+    /// Reads records from the recent entries. If they aren't there and `chunks` are given, reads
     /// them from one chunk.
     pub fn step(
         &mut self,
@@ -270,11 +273,11 @@ impl PartitionReader {
             if self.is_satisfied() || self.next >= self.end {
                 return Step::Done;
             }
-            // Committed entries may not be on this disk yet. All of those are in the cache.
-            let cached_from = group.log.journal.cache_start();
-            let cached = cached_from.min(group.log.journal.flush_position());
+            // Committed entries may not be on this disk yet. All of those are recent.
+            let recent_start = group.log.journal.recent_start();
+            let cached = recent_start.min(group.log.journal.flush_position());
             if self.scan.is_none_or(|scan| scan >= cached) {
-                match partition.index.locate(self.next, cached_from) {
+                match partition.index.locate(self.next, recent_start) {
                     Some(ReadStart::Recent(at)) => return self.take_recent(group, partition, at),
                     Some(ReadStart::Journal(position)) if self.scan.is_none() => {
                         self.scan = Some(position);
@@ -367,12 +370,7 @@ impl PartitionReader {
     /// Returns whether the reader is behind the block.
     pub fn skips(&mut self, block: &Block) -> bool {
         let is_older = matches!(self.goal, Goal::Timestamp(wanted) if block.max_timestamp < wanted);
-        // The reader forgets its position in the journal. It looks that up again in the partition's
-        // index once it is past the blocks of the dense files.
-        self.scan = None;
-        self.previous_crc = None;
-        self.crc_before_damage = None;
-        self.passed = None;
+        self.forget_place();
         if is_older || block.bytes == 0 {
             self.next = block.next;
         }
@@ -413,6 +411,42 @@ impl PartitionReader {
         }
     }
 
+    /// Takes the next records from the older entries of the journal cache, and then from the recent
+    /// ones. Returns false if the cache doesn't reach back to them, or if they are recent anyway.
+    #[inline]
+    pub(super) fn take_older(&mut self, log: &Log, partition: &Partition) -> bool {
+        log.journal.older_start().is_some()
+            && !self.is_search()
+            && !partition.index.is_recent(self.next, log.journal.recent_start())
+            && log.cached_runs(partition, self.next).is_some_and(|runs| {
+                self.take_cached(log.journal.cache_cursor(), runs);
+                true
+            })
+    }
+
+    fn take_cached(&mut self, mut cache: CacheCursor<'_>, runs: impl Iterator<Item = CachedRun>) {
+        self.forget_place();
+        for CachedRun { last_offset, position, bytes } in runs {
+            if self.next >= self.end || self.is_satisfied() {
+                break;
+            }
+            let (page, at) = cache.find(position).expect("the cache has no gap");
+            // The run's timestamp isn't known, so a topic's delay is checked batch by batch.
+            if !self.take_run(page, at..at + bytes as usize, last_offset, i64::MAX) {
+                break;
+            }
+        }
+    }
+
+    /// Forgets the reader's position in the journal. It looks that up again in the partition's
+    /// index when it needs the journal's files.
+    fn forget_place(&mut self) {
+        self.scan = None;
+        self.previous_crc = None;
+        self.crc_before_damage = None;
+        self.passed = None;
+    }
+
     fn take_recent(&mut self, group: &RaftGroup, partition: &Partition, at: usize) -> Step {
         self.scan = None;
         self.previous_crc = None;
@@ -420,7 +454,7 @@ impl PartitionReader {
             if run.base_offset >= self.end || self.is_satisfied() {
                 break;
             }
-            let entry = group.log.journal.cached(run.entry).expect("recent runs are in the cache");
+            let entry = group.log.journal.recent(run.entry).expect("recent runs are in the cache");
             let place = run.at as usize..run.at as usize + run.bytes as usize;
             if !self.take_run(&entry.page, place, run.last_offset, run.max_timestamp) {
                 break;

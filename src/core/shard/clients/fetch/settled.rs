@@ -16,8 +16,9 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::{DENSE_BLOCK_BYTES, READ_AHEAD_CHUNKS};
 
 impl RecordSource {
-    /// Lets a partition of a fetch take its records from dense files and from the bucket. Returns
-    /// whether it goes on in the journal now.
+    /// Lets a partition of a fetch take its records from dense files and from the bucket, or from
+    /// the older entries of the journal cache while those have them. Returns whether it goes on in
+    /// the journal now.
     pub(super) fn take_settled(
         &mut self,
         id: PartId,
@@ -51,6 +52,11 @@ impl RecordSource {
             if reader.is_satisfied() || next >= reader.end {
                 return true;
             }
+            let before = reader.bytes;
+            if reader.take_older(&group.log, partition) {
+                *taken += reader.bytes - before;
+                return false;
+            }
             if group.log.settled.is_only_packed(key, next) {
                 let is_settled = next < partition.journal_from();
                 if is_settled && self.take_packed(part, group, *budget, bytes_max, taken, reads) {
@@ -81,7 +87,6 @@ impl RecordSource {
                 self.blocks.read(of(block), Some(id), context.outputs);
                 return false;
             };
-            let before = reader.bytes;
             let is_whole = reader.take_block(page, &block);
             *taken += reader.bytes - before;
             if !is_whole {

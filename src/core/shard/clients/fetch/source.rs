@@ -262,7 +262,7 @@ impl RecordSource {
             let position = journal.entry_start(ahead.position);
             // An entry that isn't flushed yet can't be read from disk. If an entry didn't fit into
             // its segment, the flushed part of the journal may end before the cache begins.
-            if position < journal.cache_start() && position < journal.flush_position() {
+            if position < journal.recent_start() && position < journal.flush_position() {
                 let bytes = self.chunks.bytes_needed(group.log.id, position);
                 let later = For::Later(ahead);
                 self.chunks.read(journal, group.log.id, position, bytes, later, outputs);

@@ -7,7 +7,7 @@ use crate::shard::peers::snapshot_wire::{Filled, PartHead, PartOf, Standing};
 use crate::shard::peers::wire::Reach;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::catch_up::CatchUpWork;
-use crate::shard::replication::feed::{Fed, Feed, IN_FLIGHT_MAX, SegmentRange};
+use crate::shard::replication::feed::{Fed, Feed, IN_FLIGHT_MAX};
 use crate::shard::replication::lineage::Judge;
 use crate::shard::replication::snapshot_transfer::transfers::{
     RETRY_TIMEOUT, Sending, SentPart, Snapshots, Stage, is_all, next_place,
@@ -40,6 +40,20 @@ impl RaftGroup {
         let settled = self.log.settled.manifest.file_bytes().max(sending.settled_bytes);
         let bytes = sending.has.0.saturating_sub(start.0).min(journal) + sending.settled_bytes;
         Some(SnapshotProgress { bytes, bytes_max: journal + settled })
+    }
+
+    /// How many bytes a member lacks that needs a snapshot: the rest of the snapshot, and the
+    /// entries behind it. Also returns whether the member waits for this node's disk.
+    pub(in crate::shard::replication) fn snapshot_lag(&self, node: NodeId) -> Option<(u64, bool)> {
+        let SnapshotProgress { bytes, bytes_max } = self.snapshot_progress(node)?;
+        let sending = self.snapshots.members.get(&node)?;
+        let (end, is_reading) = match sending.stage {
+            Stage::Wanting(_) => (self.log.applied().end, false),
+            Stage::Fed(feed) => (sending.offer.until.end, feed.reading().is_some()),
+            _ => (sending.offer.until.end, self.snapshots.reads_settled_for == Some(node)),
+        };
+        let behind = self.log.journal.append_position().0.saturating_sub(end.0);
+        Some((bytes_max - bytes + behind, is_reading))
     }
 
     /// Continues all snapshot transfers.
@@ -98,8 +112,7 @@ impl RaftGroup {
             }
             *next_read += 1;
             let read = ReadId { purpose: ReadFor::Snapshot, number: *next_read };
-            let SegmentRange { segment, at, bytes } = feed.read(&self.log.journal, read);
-            work.push(CatchUpWork::Read { read, segment, at, bytes });
+            work.push(CatchUpWork::read(feed, &self.log.journal, read));
         }
         work
     }

@@ -49,6 +49,8 @@ pub struct Snapshots {
     /// Whether this node's disk has been full for so long, without progress of any transfer, that
     /// the journal is no longer kept for the transfers.
     gives_way: bool,
+    /// The member for which a job reads settled records now.
+    pub(crate) reads_settled_for: Option<NodeId>,
     pub metrics: SnapshotMetrics,
 }
 
@@ -332,6 +334,7 @@ impl Snapshots {
 
     /// A member fetches settled records, which may be the rest of its snapshot.
     pub(crate) fn gives_settled(&mut self, node: NodeId, bytes: usize) {
+        self.reads_settled_for = Some(node);
         if let Some(sending) = self.members.get_mut(&node) {
             sending.settled_bytes += bytes as u64;
         }

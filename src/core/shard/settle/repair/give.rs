@@ -65,6 +65,7 @@ impl Giver {
 
     /// A job has read the blocks of the current answer.
     pub fn on_given(&mut self, context: &mut Context<'_>, given: Given) -> Option<Proposal> {
+        context.group.snapshots.reads_settled_for = None;
         if let Some(PendingAnswer { reply, done, next }) = self.current.take() {
             let answer = SettledAnswer::Records { parcels: given.parcels, done, next };
             context.peers.answer(reply, |out| answer.encode(out));

@@ -1,5 +1,10 @@
 //! Reads all dense files in turn, so that damage is found while another member still has a copy.
+//!
+//! Consumers, copies and uploads take new records from the journal cache, so nobody else may ever
+//! read a new file. A round can take days. So files that were made since the round began get every
+//! second turn, and don't wait for the pause between two rounds.
 
+use std::ops::Bound::{Excluded, Unbounded};
 use std::time::Duration;
 
 use crate::dense::Block;
@@ -15,8 +20,7 @@ use hutong_protocol::model::time::Time;
 
 /// The shortest time between the checks of two files.
 const FILE_PAUSE: Duration = Duration::from_secs(1);
-/// The pause after a round over all files doubles from the shortest to the longest. So a node that
-/// runs only briefly checks its new files, too.
+/// The pause after a round over all files doubles from the shortest to the longest.
 const ROUND_PAUSE_MIN: Duration = Duration::from_secs(30);
 const ROUND_PAUSE_MAX: Duration = Duration::from_secs(3600);
 /// How often damaged blocks are read again. A read may have failed only once.
@@ -27,7 +31,12 @@ const RECHECK_PAUSE: Duration = Duration::from_secs(30);
 pub(in crate::shard::settle) struct Scrub {
     /// The files that this round hasn't checked yet.
     unchecked: Vec<DenseId>,
+    /// Each file up to this one is part of the current round, or was checked since it began.
+    newest_known: DenseId,
+    /// Whether the last file that was checked was a new one.
+    was_new: bool,
     round_pause: Duration,
+    next_round: Time,
     not_before: Time,
     /// How often damaged blocks were read again. The damaged files take turns by this count.
     rechecks: usize,
@@ -47,18 +56,26 @@ impl Scrub {
         }
         let files = context.group.log.settled.manifest.files();
         self.unchecked.retain(|id| files.contains_key(id));
-        if self.unchecked.is_empty() {
+        if self.unchecked.is_empty() && context.now.time >= self.next_round {
             self.unchecked.extend(files.keys());
-            // A round can take days. Each start begins elsewhere, so that all files get their turn.
+            self.newest_known = *self.unchecked.last()?;
+            // Each start begins elsewhere, so that all files get their turn.
             self.unchecked.rotate_left(context.config.seed as usize % count);
         }
-        let id = self.unchecked.pop()?;
-        let mut pause = FILE_PAUSE.max(Duration::from_secs(files[&id].bytes / rate));
-        if self.unchecked.is_empty() {
+        let new = files.range((Excluded(self.newest_known), Unbounded)).next().map(|(id, _)| *id);
+        let new = new.filter(|_| !self.was_new || self.unchecked.is_empty());
+        let Some(id) = new.or_else(|| self.unchecked.pop()) else {
+            context.group.log.settled.plan_by(self.next_round);
+            return None;
+        };
+        self.was_new = new.is_some();
+        self.newest_known = self.newest_known.max(id);
+        self.not_before =
+            context.now.time + FILE_PAUSE.max(Duration::from_secs(files[&id].bytes / rate));
+        if !self.was_new && self.unchecked.is_empty() {
             self.round_pause = (2 * self.round_pause).clamp(ROUND_PAUSE_MIN, ROUND_PAUSE_MAX);
-            pause += self.round_pause;
+            self.next_round = self.not_before + self.round_pause;
         }
-        self.not_before = context.now.time + pause;
         Some(check(context, id, |_| true))
     }
 

@@ -1,0 +1,217 @@
+//! The journal cache as a whole: the `recent` entries, and the `older` ones before them.
+//!
+//! The shard decides how many older entries each journal keeps (`shard/turn/cache`). Consumers,
+//! followers and jobs read them in place of the disk. The scrub and repairs never do, since they
+//! must see what the disk has.
+
+use std::ops::Range;
+
+use hutong_memory::loan::{Lender, lend};
+
+use crate::journal::Journal;
+use crate::journal::format::{Entry, EntryHead};
+use crate::journal::lent::{LentEntries, overlay};
+use crate::journal::older::OlderEntry;
+use crate::journal::page::Page;
+use crate::journal::recent::RecentEntry;
+use hutong_protocol::model::position::Position;
+use hutong_protocol::model::time::Time;
+
+/// A job borrows at most this many entries, since the shard lists them in one turn.
+const LENT_ENTRIES_MAX: usize = 1 << 16;
+
+/// Entries that a job has borrowed, from this position on.
+#[derive(Debug)]
+pub(super) struct Lending {
+    from: Position,
+    lender: Lender,
+}
+
+/// An entry anywhere in the cache.
+pub(crate) struct CachedEntry<'a> {
+    pub position: Position,
+    pub page: &'a Page,
+    /// The entry's bytes in the page. They may lack its padding, which is all zeros.
+    pub place: Range<usize>,
+}
+
+impl<'a> From<&'a OlderEntry> for CachedEntry<'a> {
+    fn from(OlderEntry { position, page, at, bytes, .. }: &'a OlderEntry) -> Self {
+        CachedEntry { position: *position, page, place: *at as usize..(at + bytes) as usize }
+    }
+}
+
+impl<'a> From<&'a RecentEntry> for CachedEntry<'a> {
+    fn from(RecentEntry { position, page, .. }: &'a RecentEntry) -> Self {
+        CachedEntry { position: *position, page, place: 0..page.bytes().len() }
+    }
+}
+
+impl<'a> CachedEntry<'a> {
+    fn bytes(&self) -> &'a [u8] {
+        &self.page.bytes()[self.place.clone()]
+    }
+}
+
+/// Finds bytes in the cache, at positions that only rise.
+pub(crate) struct CacheCursor<'a> {
+    journal: &'a Journal,
+    /// The index of the older entry that was found last.
+    older: usize,
+}
+
+impl<'a> CacheCursor<'a> {
+    /// The page with the byte at this position, and the byte's index in that page.
+    pub fn find(&mut self, position: Position) -> Option<(&'a Page, usize)> {
+        let Journal { older, recent, .. } = self.journal;
+        self.older = older.find(position, self.older);
+        let entry = match older.get(self.older) {
+            Some(entry) => CachedEntry::from(entry),
+            None => CachedEntry::from(recent.ending_behind(position).next()?),
+        };
+        let within = position.0.checked_sub(entry.position.0)?;
+        Some((entry.page, entry.place.start + within as usize))
+    }
+}
+
+impl Journal {
+    /// Moves entries out of the recent ones until these are within their limit. Entries that end
+    /// after `keep_from` stay. They become older entries if the journal `keeps_older`, and leave
+    /// the cache otherwise. Returns the number of their runs, or `None` if no entry has moved.
+    #[inline]
+    pub fn evict_recent(
+        &mut self,
+        keep_from: Position,
+        keeps_older: bool,
+        now: Time,
+    ) -> Option<usize> {
+        self.recent.date(now);
+        let mut runs = None;
+        self.recent.evict(keep_from.min(self.flush.flushed()), |entry| {
+            let count = Entry::of_page(entry.page.bytes(), entry.position).header.run_count;
+            *runs.get_or_insert(0) += count as usize;
+            // The cache must have no gap, even while its last older entries are being evicted.
+            match keeps_older || self.older.first().is_some() {
+                true => self.older.push(entry),
+                false => self.cached_since = Some(entry.time),
+            }
+        });
+        runs
+    }
+
+    /// Evicts the oldest of the older entries, and returns the number of its runs.
+    pub(crate) fn evict_older(&mut self) -> usize {
+        let Some(entry) = self.older.pop() else { return 0 };
+        self.cached_since = Some(entry.time);
+        entry.runs as usize
+    }
+
+    /// Empties the cache.
+    pub(super) fn clear_cache(&mut self) {
+        let newest = self.recent.from(Position(0)).map(|entry| entry.time).max();
+        self.cached_since = self.cached_since.max(newest);
+        self.recent.truncate(Position(0));
+        self.older = Default::default();
+        self.lendings.iter().for_each(|lending| lending.lender.recall());
+    }
+
+    /// The memory that the older entries take.
+    pub(crate) fn older_bytes(&self) -> usize {
+        self.older.bytes()
+    }
+
+    /// The memory that the recent entries take.
+    pub(crate) fn recent_bytes(&self) -> usize {
+        self.recent.bytes()
+    }
+
+    /// The size of all entries that have come into the cache.
+    pub(crate) fn appended_bytes(&self) -> u64 {
+        self.recent.added_bytes
+    }
+
+    /// When the oldest of the older entries came into the cache, if there is one.
+    pub(crate) fn oldest_time(&self) -> Option<Time> {
+        self.older.first().map(|entry| entry.time)
+    }
+
+    /// The cache has all entries that came after this time. `None` if none has left it yet.
+    pub(crate) fn cached_since(&self) -> Option<Time> {
+        self.cached_since
+    }
+
+    /// The position of the oldest of the older entries, if there is one. Everything behind it is in
+    /// memory.
+    #[inline]
+    pub(crate) fn older_start(&self) -> Option<Position> {
+        self.older.first().map(|entry| entry.position)
+    }
+
+    /// The beginning of the cache. Everything behind it is in memory.
+    pub fn cache_start(&self) -> Position {
+        self.older_start().unwrap_or_else(|| self.recent_start())
+    }
+
+    /// A cursor at the beginning of the cache.
+    pub(crate) fn cache_cursor(&self) -> CacheCursor<'_> {
+        CacheCursor { journal: self, older: 0 }
+    }
+
+    fn cached_behind(&self, position: Position) -> impl Iterator<Item = CachedEntry<'_>> {
+        let older = self.older.ending_behind(position).map(CachedEntry::from);
+        older.chain(self.recent.ending_behind(position).map(CachedEntry::from))
+    }
+
+    /// Whether the older entries reach back to the entry that follows the one with this checksum,
+    /// which ends at `end`.
+    pub(crate) fn caches_entry_behind(&self, end: Position, crc: u32) -> bool {
+        let at = self.entry_start(end);
+        self.older_start().is_some_and(|start| start <= at)
+            && self.cached_behind(end).next().is_some_and(|entry| {
+                let head = EntryHead::read(entry.bytes(), entry.position);
+                (entry.position == at || entry.position == self.next_segment_start(at))
+                    && head.is_some_and(|head| head.header.previous_crc == crc)
+            })
+    }
+
+    /// A copy of this many bytes of the journal, with zeros where it has no entry. `None` unless
+    /// the older entries reach back to `position`.
+    pub(crate) fn read_cached(&self, position: Position, bytes: usize) -> Option<Page> {
+        self.older_start().filter(|start| *start <= position)?;
+        let entries = self.cached_behind(position).map(|entry| (entry.position, entry.bytes()));
+        Some(Page::build(bytes, |into| overlay(entries, position, into)))
+    }
+
+    /// Lets a job read the cached entries at these positions, for as long as they stay in the
+    /// cache. `None` if the journal has no older entries, or none of those positions.
+    pub(crate) fn lend(&mut self, positions: Range<Position>) -> Option<LentEntries> {
+        self.older_start()?;
+        let mut entries = self.cached_behind(positions.start).peekable();
+        let (mut starts, mut parts) = (Vec::new(), Vec::new());
+        while let Some(entry) = entries
+            .next_if(|entry| entry.position < positions.end && parts.len() < LENT_ENTRIES_MAX)
+        {
+            starts.push(entry.position);
+            parts.push((entry.page.clone().into_buffer(), entry.place));
+        }
+        let end = entries.next().map_or(self.append, |entry| entry.position);
+        drop(entries);
+        let from = *starts.first()?;
+        let (lender, loan) = lend(parts);
+        self.lendings.push(Lending { from, lender });
+        Some(LentEntries::new(loan, starts, end, self.segment_bytes()))
+    }
+
+    /// Recalls the entries that jobs have borrowed once the first of them has left the cache, and
+    /// frees those that no job reads any more. Returns whether some are still lent.
+    pub(crate) fn tend_lendings(&mut self) -> bool {
+        let start = self.cache_start();
+        self.lendings.retain(|Lending { from, lender }| {
+            if *from < start {
+                lender.recall();
+            }
+            !lender.is_over()
+        });
+        !self.lendings.is_empty()
+    }
+}

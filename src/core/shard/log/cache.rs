@@ -1,0 +1,55 @@
+//! Keeps a group's partitions and its replica in step with the journal cache, and says which
+//! records may be read from the cache although they are settled.
+
+use crate::partition::Partition;
+use crate::partition::older_runs::CachedRun;
+use crate::shard::log::Log;
+use hutong_protocol::model::position::{LogIndex, Offset};
+use hutong_protocol::model::time::Time;
+
+impl Log {
+    /// Keeps the recent entries within their limit. Those that leave stay in the cache if the shard
+    /// `keeps_older` entries. Returns whether any have left.
+    pub fn evict_recent(&mut self, keeps_older: bool, now: Time) -> bool {
+        let runs = self.journal.evict_recent(self.applied.end, keeps_older, now);
+        if let Some(runs) = runs {
+            self.on_evicted(runs);
+        }
+        // Raft's own messages can only carry recent entries.
+        let first = self.journal.first_recent().map(|entry| LogIndex(entry.index.0 - 1));
+        self.replica.compact(first.unwrap_or(self.applied.index));
+        runs.is_some()
+    }
+
+    /// Evicts the oldest of the older entries. From then on it is read from disk.
+    pub(crate) fn evict_older(&mut self) {
+        let runs = self.journal.evict_older();
+        self.on_evicted(runs);
+    }
+
+    fn on_evicted(&mut self, runs: usize) {
+        self.partitions.evict(runs, self.journal.cache_start(), self.journal.recent_start());
+    }
+
+    /// The runs of a partition from this offset on, if the older entries reach back to it.
+    ///
+    /// The cache has records as they were written. So it can't stand in for settled records that
+    /// compaction may have changed.
+    pub(crate) fn cached_runs<'a>(
+        &self,
+        partition: &'a Partition,
+        offset: Offset,
+    ) -> Option<impl Iterator<Item = CachedRun> + use<'a>> {
+        let start = self.journal.older_start()?;
+        let (key, settled) = (partition.key, &self.settled);
+        let is_compacted = settled.erasures.partitions.contains_key(&key)
+            || settled.manifest.cleaned(key).is_some()
+            || offset < partition.forgotten();
+        if is_compacted && offset < settled.manifest.end(key).max(partition.journal_from()) {
+            return None;
+        }
+        let mut runs = partition.index.cached_runs(offset)?.peekable();
+        runs.peek().filter(|run| run.position >= start)?;
+        Some(runs)
+    }
+}

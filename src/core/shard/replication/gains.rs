@@ -1,0 +1,212 @@
+//! Measures on the leader how far each member is behind, and makes sure that it gains.
+//!
+//! Reads for a member normally get what producers leave of the leader's disk. If that is less than
+//! producers write, the member never returns, and the group stays one failure from an outage. So a
+//! member that has long lost ground because it waits for this disk *outranks* producers. First, the
+//! disk's budget no longer holds its reads back. If that isn't enough, the group's producers are
+//! slowed until the member gains. A member whose own disk or link is slow slows nobody.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::shard::boundary::output::LogLevel;
+use crate::shard::replication::RaftGroup;
+use crate::shard::replication::catch_up::CatchUpWork;
+use hutong_protocol::kafka::replica_lag::ReplicaLag;
+use hutong_protocol::model::ids::NodeId;
+use hutong_protocol::model::position::{Position, Term};
+use hutong_protocol::model::time::Time;
+
+/// A member's progress is judged after each period of this length.
+const PERIOD: Duration = Duration::from_secs(5);
+/// After this time without a gain, the member outranks producers.
+const LOSING_MAX: Duration = Duration::from_secs(30);
+/// A member *gains* if its lag shrinks by this many percent of what is written meanwhile. A smaller
+/// gain would take too long.
+const GAIN_PERCENT: i64 = 10;
+/// Producers are slowed less once the lag shrinks by this many percent of what is written.
+const AMPLE_PERCENT: i64 = 30;
+/// The producers' limit changes by this many percent in a period.
+const STEP_PERCENT: u64 = 15;
+/// Producers keep at least this part of the rate that they had before they were slowed.
+const RATE_DIVISOR_MAX: u64 = 4;
+
+/// The other members of a group that this node leads.
+#[derive(Debug, Default)]
+pub(crate) struct Gains {
+    members: BTreeMap<NodeId, Gain>,
+    /// The term in which this node leads.
+    term: Term,
+}
+
+/// One member, at one moment.
+#[derive(Clone, Copy, Debug)]
+struct Sample {
+    time: Time,
+    lag_bytes: u64,
+    /// The end of the leader's journal.
+    append: Position,
+    /// The bytes that producers have written, as the write throttle counts them.
+    produced_bytes: u64,
+    waits_for_disk: bool,
+}
+
+#[derive(Debug, Default)]
+struct Gain {
+    /// Where the member's journal was last known to end.
+    end: Option<Position>,
+    lag_bytes: Option<u64>,
+    /// The beginning of the current period. `None` while Raft's own messages serve the member, or
+    /// none reach it.
+    began: Option<Sample>,
+    samples: u32,
+    /// In how many of those samples the member waited for this node's disk.
+    waiting_samples: u32,
+    /// By how many bytes a second the lag has shrunk in the last periods.
+    bytes_per_second: Option<i64>,
+    /// Since when the member has waited for this node's disk without a gain.
+    losing_since: Option<Sample>,
+    outranks_producers: bool,
+    throttle: Option<Throttle>,
+}
+
+/// A limit on the bytes that producers write in a second.
+#[derive(Clone, Copy, Debug)]
+struct Throttle {
+    rate: u64,
+    rate_min: u64,
+}
+
+impl Sample {
+    /// Whether the lag has shrunk since an earlier sample, by this many percent of what was written.
+    fn has_gained(&self, earlier: &Sample, percent: i64) -> bool {
+        let written = self.append.0 as i64 - earlier.append.0 as i64;
+        earlier.lag_bytes as i64 - self.lag_bytes as i64 > written / 100 * percent
+    }
+}
+
+impl Gain {
+    /// Adds a sample of a member that is being brought up to date.
+    fn note(&mut self, now: Sample) {
+        let began = *self.began.get_or_insert(now);
+        self.samples += 1;
+        self.waiting_samples += u32::from(now.waits_for_disk);
+        let took = now.time.since(began.time);
+        if took < PERIOD {
+            return;
+        }
+        let is_disk_too_busy = 3 * self.waiting_samples >= 2 * self.samples;
+        (self.began, self.samples, self.waiting_samples) = (Some(now), 0, 0);
+        let per_second = |bytes: i64| bytes.saturating_mul(1000) / took.as_millis() as i64;
+        let gained = per_second(began.lag_bytes as i64 - now.lag_bytes as i64);
+        let smoothed = self.bytes_per_second.map_or(gained, |last| (2 * last + gained) / 3);
+        self.bytes_per_second = Some(smoothed);
+
+        if self.outranks_producers {
+            let produced = per_second((now.produced_bytes - began.produced_bytes) as i64) as u64;
+            if is_disk_too_busy && !now.has_gained(&began, GAIN_PERCENT) {
+                self.slow_producers(produced);
+            } else if !is_disk_too_busy || now.has_gained(&began, AMPLE_PERCENT) {
+                self.relieve_producers(produced);
+            }
+            return;
+        }
+        // One lucky period doesn't make up for the ground that was lost before it.
+        let since = self.losing_since.unwrap_or(began);
+        self.losing_since =
+            (is_disk_too_busy && !now.has_gained(&since, GAIN_PERCENT)).then_some(since);
+        self.outranks_producers =
+            self.losing_since.is_some_and(|since| now.time.since(since.time) >= LOSING_MAX);
+    }
+
+    /// Lowers the limit of producers, who have lately written this many bytes a second.
+    fn slow_producers(&mut self, produced: u64) {
+        if produced > 0 {
+            let first = Throttle { rate: produced, rate_min: produced / RATE_DIVISOR_MAX };
+            let Throttle { rate, rate_min } = self.throttle.unwrap_or(first);
+            let rate = rate_min.max(rate.min(produced) * (100 - STEP_PERCENT) / 100);
+            self.throttle = Some(Throttle { rate, rate_min });
+        }
+    }
+
+    /// Raises the limit of producers, and lifts it once they are far below it.
+    fn relieve_producers(&mut self, produced: u64) {
+        if let Some(throttle) = &mut self.throttle {
+            throttle.rate += throttle.rate * STEP_PERCENT / 100;
+        }
+        self.throttle.take_if(|throttle| throttle.rate / 2 > produced);
+    }
+}
+
+impl Gains {
+    /// Whether a member has lost ground for so long that its reads come before producers.
+    pub fn outrank_producers(&self) -> bool {
+        self.members.values().any(|gain| gain.outranks_producers)
+    }
+}
+
+impl RaftGroup {
+    /// How far a member is behind, if this node leads and knows that.
+    pub fn replica_lag(&self, node: NodeId) -> Option<ReplicaLag> {
+        let gain = self.gains.members.get(&node).filter(|_| self.log.replica.is_leader())?;
+        Some(ReplicaLag { bytes: gain.lag_bytes?, gain_per_second: gain.bytes_per_second })
+    }
+
+    /// Samples the lag of each member, with each tick. Returns lines for the log.
+    pub(crate) fn watch_gains(&mut self, now: Time) -> Vec<CatchUpWork> {
+        let replica = &self.log.replica;
+        let mut gains = std::mem::take(&mut self.gains);
+        let leads_on = std::mem::replace(&mut gains.term, replica.term()) == replica.term();
+        let members = replica.group_members();
+        gains.members.retain(|node, _| leads_on && replica.is_leader() && members.has(*node));
+        let mut notes = Vec::new();
+        let all = members.voters.iter().chain(&members.learners).copied();
+        for node in all.filter(|node| replica.is_leader() && *node != replica.node()) {
+            let gain = gains.members.entry(node).or_default();
+            let before = (gain.outranks_producers, gain.throttle.is_some());
+            self.sample(node, gain, now);
+            let cure = match (before, (gain.outranks_producers, gain.throttle.is_some())) {
+                ((false, _), (true, _)) => "its reads now come before all other work",
+                ((_, false), (_, true)) => "producers are slowed until it gains",
+                _ => continue,
+            };
+            let line = format!(
+                "node {node} is {} MB behind and doesn't gain, since this node's disk is busy: \
+                 {cure}. More memory for the journal cache, or a faster disk, would avoid that",
+                gain.lag_bytes.unwrap_or(0).div_ceil(1_000_000)
+            );
+            notes.push(CatchUpWork::Note(LogLevel::Warn, line));
+        }
+        let rates = gains.members.values().filter_map(|gain| gain.throttle);
+        self.log.settled.write_throttle.set_for_members(rates.map(|limit| limit.rate).min());
+        self.gains = gains;
+        notes
+    }
+
+    fn sample(&self, node: NodeId, gain: &mut Gain, now: Time) {
+        let append = self.log.journal.append_position();
+        let fed = self.catch_ups.feeding(node);
+        let matched = self.log.replica.matched_end(node);
+        let end = matched.or(fed.map(|(end, _)| end)).or(gain.end);
+        let in_snapshot = self.snapshot_lag(node);
+        let behind = end.map(|end| append.0.saturating_sub(end.0));
+        let lag_bytes = in_snapshot.map(|(bytes, _)| bytes).or(behind);
+        // A member is asked anew now and then, and isn't sent anything for that moment.
+        let is_served = in_snapshot.is_some()
+            || fed.is_some()
+            || (matched.is_none() && gain.began.is_some() && self.log.replica.hears(node));
+        let Some(lag_bytes) = lag_bytes.filter(|_| is_served) else {
+            return *gain = Gain { end, lag_bytes, ..Gain::default() };
+        };
+        (gain.end, gain.lag_bytes) = (end, Some(lag_bytes));
+        let is_reading = |state: Option<bool>| state == Some(true);
+        gain.note(Sample {
+            time: now,
+            lag_bytes,
+            append,
+            produced_bytes: self.log.settled.write_throttle.charged_bytes(),
+            waits_for_disk: is_reading(in_snapshot.map(|(_, reads)| reads))
+                || is_reading(fed.map(|(_, reads)| reads)),
+        });
+    }
+}

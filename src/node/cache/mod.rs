@@ -1,0 +1,152 @@
+//! Gives the shards memory for the older entries of their journal caches, and takes it back when
+//! the machine or the container needs it.
+//!
+//! One thread watches the memory and the shards, and decides. Another one, of low priority, gets new
+//! memory ready, since the first use of a page would hold up a shard. A shard only writes a few
+//! atomics for this, and is told its limit by mail.
+//!
+//! - `bounds`: the most memory that the cache may take
+//! - `free_memory`: how much memory the host and the cgroups have left
+//! - `shares`: decides which shard gets memory, and which gives some back
+//! - `shard_side`: what a shard reports, and how it gives memory back
+
+mod bounds;
+mod free_memory;
+mod shard_side;
+mod shares;
+
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+pub use bounds::CacheBounds;
+pub use shard_side::ShardCache;
+
+use crate::mail::{Mailbox, ShardMail};
+use crate::os::disk_memory::{REGION_BYTES, ReadyRegion};
+use crate::os::host;
+use free_memory::FreeMemory;
+use hutong_core::shard::boundary::cache::CacheLimit;
+use shard_side::Demand;
+use shares::{Shares, Supply};
+
+/// How often the memory and the shards are checked.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// The log tells of a shortage of memory at most this often.
+const NOTE_PAUSE: Duration = Duration::from_secs(600);
+
+/// A shard's new limit, with the memory that it may have gained.
+#[derive(Debug)]
+pub struct Grant {
+    pub limit: CacheLimit,
+    pub region: Option<ReadyRegion>,
+}
+
+/// Starts the threads, unless the cache has no memory for older entries. Returns the side of each
+/// shard.
+///
+/// # Errors
+/// If the system refuses a thread.
+pub(crate) fn start(bounds: CacheBounds, mailboxes: &[Mailbox]) -> io::Result<Vec<ShardCache>> {
+    let demands: Vec<Arc<Demand>> = mailboxes.iter().map(|_| Arc::default()).collect();
+    let sides = demands.iter().cloned().map(ShardCache::new).collect();
+    if bounds.node_regions() == 0 {
+        return Ok(sides);
+    }
+    let ((order, orders), (deliver, deliveries)) = (flume::bounded(1), flume::bounded(1));
+    std::thread::Builder::new().name("cache-memory".to_string()).spawn(move || {
+        host::lower_thread_priority();
+        while orders.recv().is_ok() && deliver.send(ReadyRegion::new()).is_ok() {}
+    })?;
+    let watch = Watch {
+        bounds,
+        shares: Shares::new(bounds, mailboxes.len()),
+        free_memory: FreeMemory::of_process(),
+        demands,
+        mailboxes: mailboxes.to_vec(),
+        order,
+        ordered_for: None,
+        noted: None,
+    };
+    let thread = std::thread::Builder::new().name("cache-watch".to_string());
+    thread.spawn(move || watch.run(&deliveries))?;
+    Ok(sides)
+}
+
+/// The thread that decides.
+struct Watch {
+    bounds: CacheBounds,
+    shares: Shares,
+    free_memory: FreeMemory,
+    demands: Vec<Arc<Demand>>,
+    mailboxes: Vec<Mailbox>,
+    /// Asks the other thread for one region.
+    order: flume::Sender<()>,
+    /// The shard that gets the region which is being made ready.
+    ordered_for: Option<usize>,
+    /// When the log last told of a shortage.
+    noted: Option<Instant>,
+}
+
+impl Watch {
+    fn run(mut self, deliveries: &flume::Receiver<Option<ReadyRegion>>) {
+        let mut next_check = Instant::now();
+        loop {
+            match deliveries.recv_deadline(next_check) {
+                Ok(region) => self.on_region(region),
+                Err(flume::RecvTimeoutError::Timeout) => {}
+                Err(flume::RecvTimeoutError::Disconnected) => return,
+            }
+            if Instant::now() >= next_check {
+                self.check();
+                next_check = Instant::now() + CHECK_INTERVAL;
+            }
+            if self.ordered_for.is_none() {
+                self.ordered_for =
+                    self.shares.next_to_grow().filter(|_| self.order.send(()).is_ok());
+            }
+        }
+    }
+
+    fn check(&mut self) {
+        let needs = self.demands.iter().map(|demand| demand.read()).collect();
+        // A node whose cache is empty reads no files.
+        if !self.shares.is_needed(needs) {
+            return;
+        }
+        let supply = self.free_memory.supply();
+        let before: usize = self.shares.regions().sum();
+        for shard in self.shares.check(supply) {
+            self.grant(shard, None);
+        }
+        let after: usize = self.shares.regions().sum();
+        if matches!(supply, Supply::Short { .. })
+            && after < before
+            && self.noted.is_none_or(|noted| noted.elapsed() >= NOTE_PAUSE)
+        {
+            self.noted = Some(Instant::now());
+            tracing::info!(
+                "memory is short, so the journal cache gives back some of its {} MiB. It grows \
+                 again when memory is free",
+                (before * REGION_BYTES) >> 20
+            );
+        }
+    }
+
+    fn on_region(&mut self, region: Option<ReadyRegion>) {
+        let Some(shard) = self.ordered_for.take() else { return };
+        match region {
+            Some(region) if self.shares.grow(shard) => self.grant(shard, Some(region)),
+            Some(_) => {}
+            None => self.shares.on_refusal(),
+        }
+    }
+
+    fn grant(&self, shard: usize, region: Option<ReadyRegion>) {
+        let regions = self.shares.regions().nth(shard).unwrap_or(0);
+        let bytes = self.bounds.shard_bytes.min(regions * REGION_BYTES);
+        let grant = Grant { limit: CacheLimit { bytes, age: self.bounds.age }, region };
+        // A shard that has stopped needs no memory.
+        let _ = self.mailboxes[shard].unbounded_send(ShardMail::Cache(Box::new(grant)));
+    }
+}

@@ -1,0 +1,252 @@
+//! Decides how many regions of memory each shard has for the older entries of its journals.
+//!
+//! A shard gets what it needs while there is enough. After that, memory goes from the shard whose
+//! cache covers the longest time to the one whose cache covers the shortest. So a busy shard may
+//! have most of the memory, and yet no shard is left without.
+
+use std::time::Duration;
+
+use super::bounds::CacheBounds;
+use crate::os::disk_memory::REGION_BYTES;
+
+/// After memory was short, the cache doesn't grow for this many checks.
+const CALM_CHECKS: u32 = 50;
+/// A shard gives back regions once it hasn't needed them for this many checks.
+const SURPLUS_CHECKS: u32 = 50;
+/// A shard only gives memory to another one if its cache covers more time by this factor, and by
+/// `LEAD`.
+const LEAD_FACTOR: f64 = 1.25;
+const LEAD: Duration = Duration::from_secs(1);
+
+/// The state of the memory that the process may take, in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Supply {
+    /// The cache may grow by `spare`.
+    Enough {
+        spare: usize,
+    },
+    Short {
+        by: usize,
+    },
+}
+
+impl Supply {
+    pub fn scarcer(self, other: Supply) -> Supply {
+        match (self, other) {
+            (Supply::Enough { spare }, Supply::Enough { spare: other }) => {
+                Supply::Enough { spare: spare.min(other) }
+            }
+            (Supply::Short { by }, Supply::Short { by: other }) => {
+                Supply::Short { by: by.max(other) }
+            }
+            (Supply::Enough { .. }, short) | (short, Supply::Enough { .. }) => short,
+        }
+    }
+}
+
+/// What a shard has last reported.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Need {
+    /// The size of the shard's older entries, with those that will soon be added.
+    pub bytes: usize,
+    /// The time that the shard's cache covers.
+    pub covers: Duration,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Share {
+    regions: usize,
+    /// How many regions the shard needs, within its own bound.
+    wanted: usize,
+    covers: Duration,
+    /// For how many checks in a row the shard has had more regions than it needs.
+    surplus_checks: u32,
+}
+
+/// The regions of all shards.
+#[derive(Debug)]
+pub(super) struct Shares {
+    bounds: CacheBounds,
+    shares: Vec<Share>,
+    /// How many more regions the free memory allows until the next check.
+    spare_regions: usize,
+    /// For how many more checks the cache doesn't grow.
+    calm_checks: u32,
+}
+
+impl Shares {
+    /// No shard has any memory at first.
+    pub fn new(bounds: CacheBounds, shards: usize) -> Shares {
+        Shares { bounds, shares: vec![Share::default(); shards], spare_regions: 0, calm_checks: 0 }
+    }
+
+    /// The number of regions of each shard.
+    pub fn regions(&self) -> impl Iterator<Item = usize> {
+        self.shares.iter().map(|share| share.regions)
+    }
+
+    /// Takes the shards' reports. Returns whether any shard has memory, or needs some.
+    pub fn is_needed(&mut self, needs: Vec<Need>) -> bool {
+        for (share, need) in self.shares.iter_mut().zip(needs) {
+            share.wanted = need.bytes.div_ceil(REGION_BYTES).min(self.bounds.shard_regions());
+            share.covers = need.covers;
+        }
+        self.shares.iter().any(|share| share.regions > 0 || share.wanted > 0)
+    }
+
+    /// Takes regions back that are needed elsewhere, or not at all. Returns the shards that have
+    /// lost some.
+    pub fn check(&mut self, supply: Supply) -> Vec<usize> {
+        let before: Vec<usize> = self.regions().collect();
+        self.calm_checks = self.calm_checks.saturating_sub(1);
+        for share in &mut self.shares {
+            // One spare region stays, so that a light load doesn't get a new one for each entry.
+            let has_surplus = share.regions > share.wanted + 1;
+            share.surplus_checks = if has_surplus { share.surplus_checks + 1 } else { 0 };
+            if share.surplus_checks >= SURPLUS_CHECKS {
+                share.regions = share.wanted + 1;
+            }
+        }
+        match supply {
+            Supply::Enough { spare } => {
+                self.spare_regions = spare / REGION_BYTES;
+                self.even_out();
+            }
+            // Twice the shortage is given back, since the program that causes it may still grow.
+            Supply::Short { by } => self.give_back((2 * by).div_ceil(REGION_BYTES)),
+        }
+        (0..before.len()).filter(|shard| self.shares[*shard].regions < before[*shard]).collect()
+    }
+
+    fn give_back(&mut self, regions: usize) {
+        self.on_refusal();
+        self.shares.iter_mut().for_each(|share| share.regions = share.regions.min(share.wanted));
+        for _ in 0..regions {
+            let largest = self.shares.iter_mut().max_by_key(|share| share.regions);
+            let Some(largest) = largest.filter(|share| share.regions > 0) else { return };
+            largest.regions -= 1;
+        }
+    }
+
+    /// If a shard needs a region and there is none, takes one from a shard that covers more time.
+    fn even_out(&mut self) {
+        let Some(needy) = self.neediest().filter(|_| self.calm_checks == 0 && !self.has_room())
+        else {
+            return;
+        };
+        let enough = self.shares[needy].covers.mul_f64(LEAD_FACTOR) + LEAD;
+        let donors = self.shares.iter_mut().filter(|share| {
+            share.regions > share.wanted || (share.regions > 0 && share.covers > enough)
+        });
+        if let Some(donor) = donors.max_by_key(|share| (share.regions > share.wanted, share.covers))
+        {
+            donor.regions -= 1;
+        }
+    }
+
+    fn neediest(&self) -> Option<usize> {
+        let needy =
+            self.shares.iter().enumerate().filter(|(_, share)| share.wanted > share.regions);
+        needy.min_by_key(|(_, share)| share.covers).map(|(shard, _)| shard)
+    }
+
+    fn has_room(&self) -> bool {
+        self.spare_regions > 0
+            && self.calm_checks == 0
+            && self.regions().sum::<usize>() < self.bounds.node_regions()
+    }
+
+    /// The shard for which the next region should be made ready, if any.
+    pub fn next_to_grow(&self) -> Option<usize> {
+        self.neediest().filter(|_| self.has_room())
+    }
+
+    /// A region for this shard is ready. Returns false if memory has become short meanwhile.
+    pub fn grow(&mut self, shard: usize) -> bool {
+        let grows = self.calm_checks == 0;
+        self.shares[shard].regions += usize::from(grows);
+        self.spare_regions = self.spare_regions.saturating_sub(1);
+        grows
+    }
+
+    /// The system has no memory to give.
+    pub fn on_refusal(&mut self) {
+        self.calm_checks = CALM_CHECKS;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PLENTY: Supply = Supply::Enough { spare: usize::MAX };
+
+    /// Shards that each write a number of regions in a second, into caches that keep 300 seconds.
+    struct Node {
+        shares: Shares,
+        rates: Vec<f64>,
+        /// How many regions each shard has filled.
+        filled: Vec<f64>,
+    }
+
+    impl Node {
+        fn new(regions: usize, rates: &[f64]) -> Node {
+            let bytes = regions * REGION_BYTES;
+            let bounds = CacheBounds { node_bytes: bytes, shard_bytes: bytes, age: None };
+            let shares = Shares::new(bounds, rates.len());
+            Node { shares, rates: rates.to_vec(), filled: vec![0.0; rates.len()] }
+        }
+
+        /// Returns the regions of each shard after this many checks, of which a second has ten.
+        fn run(&mut self, checks: u32, supply: Supply) -> Vec<usize> {
+            for _ in 0..checks {
+                let shards = self.filled.iter_mut().zip(&self.rates).zip(self.shares.regions());
+                let needs = shards.map(|((filled, rate), regions)| {
+                    *filled = (*filled + rate / 10.0).min(regions as f64).min(300.0 * rate);
+                    let covers = if *rate > 0.0 { *filled / rate } else { 300.0 };
+                    let bytes = ((*filled + rate / 2.0) * REGION_BYTES as f64) as usize;
+                    Need { bytes, covers: Duration::from_secs_f64(covers) }
+                });
+                let needs = needs.collect();
+                if self.shares.is_needed(needs) {
+                    self.shares.check(supply);
+                }
+                while let Some(shard) = self.shares.next_to_grow() {
+                    assert!(self.shares.grow(shard));
+                }
+                assert!(self.shares.regions().sum::<usize>() <= self.shares.bounds.node_regions());
+            }
+            self.shares.regions().collect()
+        }
+    }
+
+    #[test]
+    fn a_busy_shard_gets_most_of_the_memory_and_shares_it_when_another_gets_busy() {
+        let mut node = Node::new(100, &[3.0, 0.001, 0.0]);
+        assert_eq!(node.run(1000, PLENTY), [99, 1, 0]);
+        node.rates[2] = 1.0;
+        let [first, second, third] = node.run(2000, PLENTY)[..] else { panic!("three shards") };
+        assert!((70..=80).contains(&first) && second <= 1 && third >= 20, "{first} {third}");
+    }
+
+    #[test]
+    fn the_cache_only_takes_what_its_last_minutes_need() {
+        let mut node = Node::new(1000, &[0.1]);
+        assert_eq!(node.run(5000, PLENTY), [31]);
+        node.rates[0] = 0.0;
+        assert_eq!(node.run(SURPLUS_CHECKS + 1, PLENTY), [1]);
+    }
+
+    #[test]
+    fn a_shortage_takes_memory_back_at_once_and_growth_waits_for_calm() {
+        let mut node = Node::new(100, &[3.0, 1.0]);
+        let sum = |regions: Vec<usize>| regions.iter().sum::<usize>();
+        assert_eq!(sum(node.run(1000, PLENTY)), 100);
+        assert_eq!(sum(node.run(1, Supply::Short { by: 10 * REGION_BYTES })), 80);
+        assert_eq!(sum(node.run(CALM_CHECKS - 1, PLENTY)), 80);
+        assert!(sum(node.run(100, Supply::Enough { spare: REGION_BYTES - 1 })) <= 80);
+        assert_eq!(sum(node.run(1000, PLENTY)), 100);
+        assert_eq!(node.run(1, Supply::Short { by: 1 << 40 }), [0, 0]);
+        assert!(!node.shares.grow(0));
+    }
+}
