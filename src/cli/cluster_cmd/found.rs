@@ -6,6 +6,7 @@ use hutong_client::connection::Endpoint;
 use hutong_core::metadata::layout::{Layout, NodeState};
 use hutong_protocol::kafka::bucket_fields::BucketHealth;
 use hutong_protocol::kafka::node_health::NodeHealth;
+use hutong_protocol::kafka::replica_lag::{NodeLag, ReplicaLag};
 use hutong_protocol::kafka::snapshot_progress::SnapshotProgress;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::release::{FeatureLevel, Release};
@@ -112,6 +113,8 @@ pub struct Replica {
     pub heard: bool,
     /// How much of a snapshot the replica has received, if it needs one.
     pub snapshot: Option<SnapshotProgress>,
+    /// The replica's lag in bytes, if the leader tells it.
+    pub behind: Option<ReplicaLag>,
 }
 
 /// A replica that lacks entries which its leader has.
@@ -200,6 +203,19 @@ impl Found {
     /// The groups without a leader.
     pub fn leaderless(&self) -> Vec<i32> {
         self.groups.iter().filter(|group| group.led.is_none()).map(|group| group.group).collect()
+    }
+
+    /// A node's replicas in the groups that have a leader.
+    pub fn replicas_on(&self, node: i32) -> impl Iterator<Item = &Replica> {
+        let replicas = self.leaders().flat_map(|(_, led)| &led.replicas);
+        replicas.filter(move |replica| replica.node == node)
+    }
+
+    /// The lags of a node's replicas together. `None` if no leader tells one.
+    pub fn lag_of(&self, node: i32) -> Option<NodeLag> {
+        let mut lags = self.replicas_on(node).filter_map(|replica| replica.behind).peekable();
+        lags.peek()?;
+        Some(lags.collect())
     }
 
     /// The groups that a node leads.
@@ -333,6 +349,7 @@ mod tests {
             end,
             heard,
             snapshot: None,
+            behind: None,
         });
         let replicas = replicas.collect();
         let led = Led { leader: 1000, node: 1, epoch: 3, committed: 9, last: 10, replicas };
@@ -448,5 +465,35 @@ mod tests {
         let said = found(vec![group(0, FINE), group(1, alone)], None).verdict().unwrap_err();
         assert!(said.starts_with("1 of 2 groups without a majority (1)"), "{said}");
         assert_eq!(list(&(0..10).collect::<Vec<_>>()), "0, 1, 2, 3, 4, 5, 6, 7 and 2 more");
+    }
+
+    #[test]
+    fn a_replica_that_is_behind_is_shown_with_its_bytes_and_its_time() {
+        use crate::cli::cluster_cmd::view;
+        let with_gains = |gains: [Option<i64>; 2]| {
+            let groups = (0..).zip(gains).map(|(number, gain_per_second)| {
+                let mut group = group(number, [FINE[0], FINE[1], (Some(4), true)]);
+                let behind = ReplicaLag { bytes: 300, gain_per_second };
+                group.led.as_mut().unwrap().replicas[2].behind = Some(behind);
+                group
+            });
+            found(groups.collect(), None)
+        };
+        let gaining = with_gains([Some(100), Some(4)]);
+        let (text, json) = (view::text(&gaining), view::json(&gaining));
+        assert!(
+            text.contains("node 2 has all, node 3 lacks 6 (300 B behind: 3 s left)\n"),
+            "{text}"
+        );
+        assert!(text.contains("\nnode 3 is 600 B behind: 1 min 15 s left\n"), "{text}");
+        assert_eq!(json["groups"][0]["replicas"][2]["seconds_left"], 3);
+        assert_eq!(json["nodes"][2]["lag_bytes"], 600);
+        assert!(json["nodes"][1]["lag_bytes"].is_null(), "its leader tells none");
+
+        let losing = with_gains([Some(100), Some(-4)]);
+        assert!(view::text(&losing).contains("\nnode 3 is 600 B behind: it loses ground\n"));
+        assert_eq!(view::json(&losing)["nodes"][2]["loses_ground"], true);
+        // Under load, a replica that keeps up lacks a little at any moment.
+        assert!(!view::text(&with_gains([None, None])).contains("node 3 is"));
     }
 }

@@ -22,6 +22,7 @@ use hutong_node::net::journal_client::JournalClient;
 use hutong_protocol::kafka::bucket_fields::BucketHealth;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::node_health::NodeHealth;
+use hutong_protocol::kafka::replica_lag::ReplicaLag;
 use hutong_protocol::kafka::snapshot_progress::SnapshotProgress;
 use hutong_protocol::model::ids::{BROKERS_PER_NODE, NodeId};
 use hutong_protocol::model::release::FeatureLevel;
@@ -323,6 +324,7 @@ fn led(told: &PartitionData) -> Led {
         end: (state.log_end_offset >= 0).then_some(state.log_end_offset),
         heard: heard(state),
         snapshot: SnapshotProgress::of(state),
+        behind: ReplicaLag::of(state),
     };
     let mut replicas: Vec<Replica> = states.map(replica).collect();
     replicas.sort_by_key(|replica| replica.broker);

@@ -4,8 +4,9 @@ use serde_json::{Value, json};
 
 use super::bucket;
 use super::found::{Found, Group, Led, Node, Replica, list};
-use crate::cli::output::{human_bytes, plural, table};
+use crate::cli::output::{human_age, human_bytes, plural, table};
 use hutong_core::metadata::layout::NodeState;
+use hutong_protocol::kafka::replica_lag::{NodeLag, ReplicaLag};
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::text::printable;
 
@@ -40,7 +41,8 @@ pub fn text(found: &Found) -> String {
     text.push('\n');
     let groups = found.groups.iter().map(group_row);
     text += &table(0, &["GROUP", "LEADER", "EPOCH", "COMMITTED", "REPLICAS"], groups);
-    let sentences = bucket::text(found).into_iter().chain(found.advice.iter().cloned());
+    let behind = found.nodes.iter().filter_map(|node| node_behind(found, node.id));
+    let sentences = behind.chain(bucket::text(found)).chain(found.advice.iter().cloned());
     for sentence in sentences.chain(found.next_level()) {
         text.push_str(&format!("\n{sentence}\n"));
     }
@@ -103,13 +105,35 @@ fn how_far(led: &Led, replica: &Replica) -> String {
     };
     let silent = if replica.heard { "" } else { " (silent)" };
     let learner = if replica.votes { "" } else { " (learner)" };
-    format!("{lag}{silent}{learner}")
+    let bytes = replica.behind.filter(|behind| behind.bytes > 0 && led.lag(replica) != Some(0));
+    let bytes = bytes.map(|behind| format!(" ({})", how_far_behind(NodeLag::from_iter([behind]))));
+    format!("{lag}{silent}{learner}{}", bytes.unwrap_or_default())
+}
+
+/// A sentence on a node that is catching up, or is silent and lacks entries. Under load, the
+/// replicas of any other node lack a little, too.
+fn node_behind(found: &Found, node: i32) -> Option<String> {
+    let lag = found.lag_of(node).filter(|lag| lag.bytes > 0)?;
+    (lag.is_catching_up || found.replicas_on(node).any(|replica| !replica.heard))
+        .then(|| format!("node {node} is {}", how_far_behind(lag)))
+}
+
+/// A phrase such as `24 MiB behind: 5 s left`.
+fn how_far_behind(lag: NodeLag) -> String {
+    let outlook = match lag.time_left {
+        Some(left) => format!(": {} left", human_age(left)),
+        None if lag.loses_ground => ": it loses ground".to_string(),
+        None if lag.is_catching_up => ": it doesn't gain".to_string(),
+        None => String::new(),
+    };
+    format!("{} behind{outlook}", human_bytes(lag.bytes))
 }
 
 /// The state of a cluster as JSON.
 pub fn json(found: &Found) -> Value {
     let verdict = found.verdict();
     let nodes = found.nodes.iter().map(|node| {
+        let lag = found.lag_of(node.id);
         json!({
             "node": node.id,
             "address": node.address.to_string(),
@@ -124,6 +148,9 @@ pub fn json(found: &Found) -> Value {
             "level_known": node.program.as_ref().map(|program| program.level.0),
             "being_removed": node.state == NodeState::Leaving,
             "leads": found.led_by(node.id).collect::<Vec<_>>(),
+            "lag_bytes": lag.map(|lag| lag.bytes),
+            "seconds_left": lag.and_then(|lag| lag.time_left).map(|left| left.as_secs()),
+            "loses_ground": lag.is_some_and(|lag| lag.loses_ground),
         })
     });
     json!({
@@ -140,6 +167,7 @@ pub fn json(found: &Found) -> Value {
 
 fn group_json(group: &Group) -> Value {
     let replica = |led: &Led, replica: &Replica| {
+        let time_left = replica.behind.and_then(ReplicaLag::time_left);
         json!({
             "node": replica.node,
             "broker": replica.broker,
@@ -147,6 +175,9 @@ fn group_json(group: &Group) -> Value {
             "votes": replica.votes,
             "end": replica.end,
             "lag": led.lag(replica),
+            "lag_bytes": replica.behind.map(|lag| lag.bytes),
+            "seconds_left": time_left.map(|left| left.as_secs()),
+            "loses_ground": replica.behind.is_some_and(ReplicaLag::loses_ground),
             "heard": replica.heard,
             "snapshot": replica.snapshot.map(|snapshot| {
                 json!({ "bytes": snapshot.bytes, "bytes_max": snapshot.bytes_max })

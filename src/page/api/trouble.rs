@@ -11,6 +11,7 @@ use super::{Form, Result, Visitor};
 use hutong_client::cluster::topic;
 use hutong_client::connection::Connection;
 use hutong_node::metrics::pulses::Pulse;
+use hutong_protocol::kafka::replica_lag::{NodeLag, ReplicaLag};
 use hutong_protocol::kafka::snapshot_progress::SnapshotProgress;
 use hutong_protocol::model::ids::BROKERS_PER_NODE;
 
@@ -18,8 +19,8 @@ use hutong_protocol::model::ids::BROKERS_PER_NODE;
 const GROUPS_TOPIC: &str = "__cluster_metadata";
 
 /// Reports the nodes that are down, have a full disk or have problems with tiered storage, the
-/// journals without a leader, and the replicas that are being filled. All but the nodes that are
-/// down need the right DESCRIBE on the cluster.
+/// journals without a leader, and the replicas that are being filled or are catching up. All but
+/// the nodes that are down need the right DESCRIBE on the cluster.
 pub fn of_nodes(visitor: &mut Visitor<'_>, _: &Form) -> Result<Value> {
     let around = visitor.facts.surroundings()?;
     let down = Vec::from_iter(around.down.iter().map(|node| node.0 as i32));
@@ -57,8 +58,24 @@ pub fn of_nodes(visitor: &mut Visitor<'_>, _: &Form) -> Result<Value> {
         "journals": groups.len(),
         "leaderless": groups.values().filter(|group| *group.leader_id < 0).count(),
         "filling": filling,
+        "behind": behind(&groups),
         "racks": pulses.values().flatten().find_map(|node| node.rack_warning.as_ref()),
     }))
+}
+
+/// Each node that is catching up, with the lag of all its replicas together.
+fn behind(groups: &BTreeMap<i32, PartitionData>) -> Vec<Value> {
+    let mut lags = BTreeMap::<i32, Vec<ReplicaLag>>::new();
+    for replica in groups.values().flat_map(|led| led.current_voters.iter().chain(&led.observers)) {
+        let node = *replica.replica_id / BROKERS_PER_NODE;
+        lags.entry(node).or_default().extend(ReplicaLag::of(replica));
+    }
+    let nodes = lags.into_iter().map(|(node, lags)| (node, NodeLag::from_iter(lags)));
+    let row = |(node, lag): (i32, NodeLag)| {
+        let seconds = lag.time_left.map(|left| left.as_secs());
+        json!({ "node": node, "bytes": lag.bytes, "seconds": seconds, "loses": lag.loses_ground })
+    };
+    nodes.filter(|(_, lag)| lag.is_catching_up).map(row).collect()
 }
 
 /// Describes each Raft group, by asking its leader where possible. A leader whose node is down is
@@ -89,4 +106,27 @@ fn groups(visitor: &mut Visitor<'_>, down: &[i32]) -> Result<BTreeMap<i32, Parti
         }
     }
     Ok(groups)
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_protocol::messages::describe_quorum_response::ReplicaState;
+
+    use super::*;
+
+    #[test]
+    fn only_nodes_that_are_catching_up_are_listed_as_behind() {
+        let replica = |broker: i32, bytes, gain_per_second| {
+            let mut state = ReplicaState::default().with_replica_id(broker.into());
+            ReplicaLag { bytes, gain_per_second }.add_to(&mut state);
+            state
+        };
+        let voters = vec![replica(2000, 4096, None), replica(3000, 900, Some(100))];
+        let groups = BTreeMap::from([
+            (0, PartitionData::default().with_current_voters(voters)),
+            (1, PartitionData::default().with_observers(vec![replica(3001, 100, Some(50))])),
+        ]);
+        let expected = json!({ "node": 3, "bytes": 1000, "seconds": 9, "loses": false });
+        assert_eq!(behind(&groups), [expected]);
+    }
 }

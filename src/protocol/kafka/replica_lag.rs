@@ -26,6 +26,11 @@ impl ReplicaLag {
         Some(Duration::from_secs(self.bytes.div_ceil(gain)))
     }
 
+    /// Whether the lag has lately grown, although the leader is bringing the replica up to date.
+    pub fn loses_ground(self) -> bool {
+        self.gain_per_second.is_some_and(|gain| gain < 0)
+    }
+
     /// Adds the field to a replica's state.
     pub fn add_to(self, state: &mut ReplicaState) {
         let mut field = self.bytes.to_be_bytes().to_vec();
@@ -38,5 +43,51 @@ impl ReplicaLag {
         let (bytes, rest) = state.unknown_tagged_fields.get(&TAG)?.split_first_chunk()?;
         let gain_per_second = rest.first_chunk().copied().map(i64::from_be_bytes);
         Some(ReplicaLag { bytes: u64::from_be_bytes(*bytes), gain_per_second })
+    }
+}
+
+/// The lags of all replicas of one node together.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct NodeLag {
+    pub bytes: u64,
+    /// Whether a leader has been bringing one of the replicas up to date for some seconds.
+    pub is_catching_up: bool,
+    /// Whether one of the replicas loses ground.
+    pub loses_ground: bool,
+    /// The longest time that a replica needs. `None` unless all that are catching up gain.
+    pub time_left: Option<Duration>,
+}
+
+impl FromIterator<ReplicaLag> for NodeLag {
+    fn from_iter<I: IntoIterator<Item = ReplicaLag>>(lags: I) -> NodeLag {
+        let mut node = NodeLag::default();
+        for lag in lags.into_iter().filter(|lag| lag.bytes > 0) {
+            node.bytes = node.bytes.saturating_add(lag.bytes);
+            if lag.gain_per_second.is_some() {
+                let so_far = if node.is_catching_up { node.time_left } else { lag.time_left() };
+                node.time_left = so_far.zip(lag.time_left()).map(|(one, other)| one.max(other));
+                node.is_catching_up = true;
+                node.loses_ground |= lag.loses_ground();
+            }
+        }
+        node
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_needs_as_long_as_its_slowest_replica() {
+        let of = |lags: &[(u64, Option<i64>)]| {
+            let lag = |&(bytes, gain_per_second): &_| ReplicaLag { bytes, gain_per_second };
+            let node = NodeLag::from_iter(lags.iter().map(lag));
+            (node.bytes, node.time_left.map(|left| left.as_secs()), node.loses_ground)
+        };
+        assert_eq!(of(&[(90, Some(30)), (7, None), (50, Some(10))]), (147, Some(5), false));
+        assert_eq!(of(&[(90, Some(-1)), (50, Some(10))]), (140, None, true));
+        assert_eq!(of(&[(50, Some(10)), (90, Some(0))]), (140, None, false));
+        assert_eq!(of(&[(0, Some(-1)), (7, None)]), (7, None, false));
     }
 }

@@ -2,7 +2,7 @@
 
 import { get, poll } from "../api.js";
 import { h, link, patch } from "../dom.js";
-import { count, plural, sentence, size, visible } from "../format.js";
+import { age, count, plural, sentence, size, visible } from "../format.js";
 import { sum } from "../history.js";
 import { stalls } from "../stalls.js";
 
@@ -14,8 +14,16 @@ const line = (mood, ...words) => h("p", { class: `alert ${mood}` }, ...words);
 const named = (nodes) =>
   nodes.length === 1 ? `Node ${nodes} is` : `Nodes ${nodes.join(", ")} are`;
 
+/** The warning for a node that is catching up. */
+function ofBehind({ node, bytes, seconds, loses }) {
+  const far = `Node ${node} is ${size(bytes)} behind`;
+  if (seconds != null) return line("warn", `${far}: ${age(1000 * seconds)} left.`);
+  return line(loses ? "bad" : "warn", `${far}: it ${loses ? "loses ground" : "doesn't gain"}.`);
+}
+
 /** The warnings about nodes. `before`, the previous answer, is used to hide brief elections. */
-function ofNodes({ nodes, down, full, bucket, journals, leaderless, filling, racks }, before) {
+function ofNodes(answer, before) {
+  const { nodes, down, full, bucket, journals, leaderless, filling, behind, racks } = answer;
   const isLost = 2 * down.length >= nodes;
   const isStopped = leaderless > 0 && (isLost || before?.leaderless > 0);
   return [
@@ -41,6 +49,7 @@ function ofNodes({ nodes, down, full, bucket, journals, leaderless, filling, rac
       const far = all ? `: ${size(bytes)} of ${size(all)}` : "";
       return line("warn", `Replicas on node ${node} aren't filled yet${far}. They don't vote.`);
     }),
+    ...behind.map(ofBehind),
   ].filter(Boolean);
 }
 
