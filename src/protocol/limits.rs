@@ -703,6 +703,12 @@ pub const HTTP_HEADERS_MAX: usize = 128;
 /// How many topics have lines of their own in the metrics. Each line is a time series that somebody
 /// must store.
 pub const METRICS_TOPICS_MAX: usize = 2000;
+/// For how many pairs of a client id and a topic a shard counts the bytes read from the disk.
+pub const METRICS_READERS_MAX: usize = 64;
+/// Such a pair makes room for another one once it has read nothing from the disk for this long.
+pub const METRICS_READER_QUIET: Duration = Duration::from_secs(60);
+/// A client id is cut to this length in the metrics.
+pub const METRICS_CLIENT_ID_BYTES_MAX: usize = 128;
 
 // Transactions.
 

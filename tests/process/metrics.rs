@@ -102,6 +102,11 @@ fn what_was_sent_is_what_is_counted() {
     assert_eq!(sum("hutong_group_elections_won_total"), 2.0);
     assert_eq!(sum("hutong_group_leaderships_lost_total"), 0.0);
     assert_eq!(of("hutong_group_replica_lag_entries", "node", "0"), 0.0);
+    assert_eq!(sum("hutong_uncached_read_bytes_total"), 0.0);
+    let cached = sum("hutong_journal_cache_bytes");
+    assert!(cached >= sum("hutong_group_record_bytes_total"), "{cached}");
+    assert!(cached <= sum("hutong_journal_cache_limit_bytes"), "{cached}");
+    assert!(sum("hutong_journal_cache_time_seconds") > 0.0);
     assert_eq!(sum("hutong_peers_connected") + sum("hutong_peer_sent_bytes_total"), 0.0);
 }
 
@@ -426,6 +431,8 @@ fn top_shows_what_goes_on() {
     assert!(!text.contains('\x1b'), "no terminal, no colours");
     let report: serde_json::Value = serde_json::from_str(&top(&["--json"])).unwrap();
     assert_eq!(report["shards"].as_array().unwrap().len(), 2);
+    assert!(text.contains("CACHE COVERS") && !text.contains("FROM DISK"), "{text}");
+    assert!(report["cache"]["shards"][1]["bytes"].as_u64() > Some(0), "{report}");
     let told = Scrape::of(&broker);
     for (at, group) in report["groups"].as_array().unwrap().iter().enumerate() {
         let labels = [("group", at.to_string()), ("position", "append".to_string())];

@@ -3,6 +3,7 @@
 //! It reads the broker's metrics endpoint at intervals and shows what happened in between.
 //! [`snapshot`] reads the response, [`rates`] computes the differences, and [`view`] draws them.
 
+mod cache;
 mod consumers;
 mod disk;
 mod rates;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use serde::{Serialize, Serializer};
 
+use crate::cli::top::cache::CacheRates;
 use crate::cli::top::consumers::ConsumerRates;
 use crate::cli::top::disk::DiskRates;
 use crate::cli::top::snapshot::Snapshot;
@@ -23,6 +24,7 @@ pub struct Rates {
     pub disk_free: f64,
     pub disk_size: f64,
     pub disk: DiskRates,
+    pub cache: CacheRates,
     pub resident_bytes: f64,
     /// How many CPUs all threads together used.
     pub cpu: f64,
@@ -136,6 +138,7 @@ impl Rates {
             disk_free: now.number(families::DISK_FREE, &[]),
             disk_size: now.number(families::DISK_SIZE, &[]),
             disk: DiskRates::new(now, |family, label| between.rate(family, &[label])),
+            cache: CacheRates::between(between.before, now, between.seconds),
             resident_bytes: now.number(families::RESIDENT, &[]),
             cpu: between.rate(families::CPU, &[]),
             groups: shards.iter().flat_map(|shard| between.groups(shard)).collect(),

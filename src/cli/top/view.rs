@@ -38,7 +38,9 @@ pub fn text(rates: &Rates, at: &str) -> String {
     ));
     let sections = [
         Some(shards(&rates.shards)),
+        rates.cache.text(),
         rates.disk.text(),
+        rates.cache.readers_text(),
         Some(times(&rates.shards)),
         Some(columns(0, &rates.groups, GROUPS)),
         rates.transactions.text(),
@@ -191,6 +193,7 @@ pub fn json(rates: &Rates) -> Value {
         "data_dir_free_bytes": Gauge(rates.disk_free),
         "data_dir_size_bytes": Gauge(rates.disk_size),
         "disk": rates.disk,
+        "cache": rates.cache,
         "shards": rates.shards.iter().map(shard_json).collect::<Vec<_>>(),
         "groups": rates.groups,
         "transactions": rates.transactions,

@@ -172,6 +172,14 @@ pub struct AccessMetrics {
     pub authorizer: bool,
 }
 
+/// How many bytes of a topic a client has got from the disk or the bucket.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DiskReader {
+    pub client_id: String,
+    pub topic: String,
+    pub bytes: u64,
+}
+
 /// The counters of fetches and fetch sessions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FetchMetrics {

@@ -12,8 +12,9 @@ use crate::bucket::link::NodeBucket;
 use crate::disk::budget::DiskUser;
 use crate::mail::ShardReport;
 use crate::os::{logging, process};
+use hutong_core::shard::counters::DiskReader;
 use hutong_core::shard::report::numbers::{
-    ErrorCount, GroupNumbers, ReplicaLag, ShardNumbers, TransactionNumbers,
+    ErrorCount, GroupNumbers, ShardNumbers, TransactionNumbers,
 };
 
 /// One value of a metric.
@@ -258,6 +259,12 @@ fn core(page: &mut Page, shard: &str, core: &ShardNumbers) {
     page.number(families::FETCHED_BYTES, [shard], core.fetch.bytes);
     page.number(families::CACHE_HITS, [shard], core.fetch.cache_hits);
     page.number(families::CACHE_MISSES, [shard], core.fetch.cache_misses);
+    page.number(families::CACHE_BYTES, [shard], core.cache.bytes);
+    page.number(families::CACHE_LIMIT, [shard], core.cache.limit_bytes);
+    page.number(families::CACHE_COVERS, [shard], core.cache.covers);
+    for DiskReader { client_id, topic, bytes } in &core.cache.disk_readers {
+        page.number(families::UNCACHED_BYTES, [shard, client_id, topic], *bytes);
+    }
     page.number(families::READS_UNDER_WAY, [shard], core.reads_under_way);
     page.number(families::FETCH_SESSIONS, [shard], core.fetch.sessions);
     page.number(families::FETCH_SESSION_PARTITIONS, [shard], core.fetch.session_partitions);
@@ -280,8 +287,15 @@ fn of_group(page: &mut Page, shard: &str, group: &GroupNumbers) {
     page.number(families::TERM, labels, group.term);
     page.number(families::WON, labels, group.won);
     page.number(families::LOST, labels, group.lost);
-    for ReplicaLag { node, entries: lag } in &group.replica_lags {
-        page.number(families::REPLICA_LAG, [shard, &id, &node.to_string()], *lag);
+    for lag in &group.replica_lags {
+        let node = lag.node.to_string();
+        let labels = [shard, id.as_str(), node.as_str()];
+        page.number(families::REPLICA_LAG, labels, lag.entries);
+        if let Some(bytes) = lag.bytes {
+            page.number(families::REPLICA_LAG_BYTES, labels, bytes);
+        }
+        page.number(families::REPLICA_LOSES, labels, lag.loses_ground);
+        page.number(families::REPLICA_SLOWS, labels, lag.slows_producers);
     }
     page.number(families::CATCH_UP, labels, group.catch_up_bytes);
     let snapshots = &group.snapshots;

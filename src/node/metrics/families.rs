@@ -164,6 +164,14 @@ families! {
         "Partitions in Fetch answers that came from the journal cache alone."
     CACHE_MISSES "hutong_fetch_cache_misses_total" Counter ["shard"]
         "Partitions in Fetch answers that needed the disk."
+    UNCACHED_BYTES "hutong_uncached_read_bytes_total" Counter ["shard", "client_id", "topic"]
+        "Bytes of record batches that fetches and queues took from the disk or the bucket."
+    CACHE_BYTES "hutong_journal_cache_bytes" Gauge ["shard"]
+        "Memory that the entries in the journal cache take."
+    CACHE_LIMIT "hutong_journal_cache_limit_bytes" Gauge ["shard"]
+        "Memory that the shard has for them now. It follows the need and the free memory."
+    CACHE_COVERS "hutong_journal_cache_time_seconds" Gauge ["shard"]
+        "How far back the journal cache has all entries of the shard."
     READS_UNDER_WAY "hutong_fetches_under_way" Gauge ["shard"]
         "Fetch and ListOffsets requests that wait for records, the disk or their time."
     FETCH_SESSIONS "hutong_fetch_sessions" Gauge ["shard"]
@@ -219,8 +227,14 @@ families! {
         "How often this node stopped leading the group, or led it again in a later term."
     REPLICA_LAG "hutong_group_replica_lag_entries" Gauge ["shard", "group", "node"]
         "Journal entries that aren't on a replica's disk, as its leader knows; told by the leader."
+    REPLICA_LAG_BYTES "hutong_group_replica_lag_bytes" Gauge ["shard", "group", "node"]
+        "Bytes that a replica lacks, with the rest of its snapshot; told by the leader."
+    REPLICA_LOSES "hutong_group_replica_loses_ground" Gauge ["shard", "group", "node"]
+        "Whether a replica's lag grows while its leader brings it up to date."
+    REPLICA_SLOWS "hutong_group_replica_slows_producers" Gauge ["shard", "group", "node"]
+        "Whether the leader slows the group's producers until that replica gains."
     CATCH_UP "hutong_group_catch_up_bytes_total" Counter ["shard", "group"]
-        "Bytes read from the disk and sent to replicas that lack what the cache no longer holds."
+        "Bytes sent to replicas that lack more than the recent entries, from cache or disk."
     SNAPSHOTS "hutong_group_snapshots_total" Counter ["shard", "group", "direction"]
         "Snapshots that brought up a replica which lacked what was trimmed, sent and received."
     SNAPSHOT_BYTES "hutong_group_snapshot_bytes_total" Counter ["shard", "group", "direction"]

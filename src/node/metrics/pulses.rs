@@ -15,6 +15,7 @@ use hutong_core::shard::NodeAddress;
 use hutong_core::shard::peers::hello::RANGES_FROM;
 pub use hutong_core::shard::peers::pulse::{Pulse, STAGES};
 use hutong_core::shard::peers::visit::Visit;
+use hutong_core::shard::report::numbers::CacheNumbers;
 use hutong_core::shard::report::pulse::Surroundings;
 use hutong_tls::dialer::Dialer;
 
@@ -34,6 +35,8 @@ pub struct NodePulse {
     /// A warning about the Raft groups that would stop after the loss of one rack. Only the node
     /// that collects the pulses fills it in.
     pub rack_warning: Option<String>,
+    /// The journal cache of each shard. Only the node that collects the pulses fills it in.
+    pub caches: Vec<CacheNumbers>,
 }
 
 /// The pulse of each node that runs, or why there is none.
@@ -110,7 +113,11 @@ fn of_this_node(facts: &NodeFacts) -> Result<NodePulse> {
         let answer = answer.and_then(|receiver| receiver.recv_deadline(at + TIMEOUT).ok());
         pulse.add(answer.with_context(|| format!("its shard {shard} doesn't answer"))?);
     }
-    Ok(NodePulse { release: program::name().to_owned(), pulse, at, rack_warning: None })
+    let asked = Vec::from_iter(facts.shards.iter().map(|shard| ask(shard, Question::Report)));
+    let reports = asked.into_iter().map(|answer| answer?.recv_deadline(at + TIMEOUT).ok());
+    let caches: Option<Vec<_>> = reports.map(|report| Some(report?.core.cache)).collect();
+    let caches = caches.context("one of its shards doesn't answer")?;
+    Ok(NodePulse { release: program::name().to_owned(), pulse, at, rack_warning: None, caches })
 }
 
 fn of_node(
@@ -131,5 +138,6 @@ fn of_node(
         let answer = answer.with_context(|| format!("{} doesn't answer", shard.address()))?;
         pulse.add(Pulse::decode(&answer.map_err(Error::msg)?)?);
     }
-    Ok(NodePulse { release: shards[0].hello.release.clone(), pulse, at, rack_warning: None })
+    let release = shards[0].hello.release.clone();
+    Ok(NodePulse { release, pulse, at, rack_warning: None, caches: Vec::new() })
 }

@@ -12,6 +12,7 @@ use hutong_client::connection::Endpoint;
 use hutong_node::disk::budget::DiskUser;
 use hutong_node::metrics::pulses::{NodePulse, STAGES};
 use hutong_protocol::model::ids::BROKERS_PER_NODE;
+use hutong_protocol::security::acl::Operation;
 
 /// Lists all nodes of the cluster. Their disks are included if the query has `disks`.
 pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
@@ -52,11 +53,13 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
             rows.push(json!({ "node": node.0, "address": "", "up": false }));
         }
     }
+    let own = pulses.get(&visitor.facts.node).and_then(|own| own.as_ref().ok());
     Ok(json!({
         "cluster": visitor.described.cluster_id.as_str(),
         "mayDescribe": visitor.may_describe_cluster(),
         "rows": rows,
         "ownDisk": (wants_disks && visitor.may_describe_cluster()).then(|| own_disk(visitor)),
+        "ownCache": own.filter(|_| wants_disks).map(|own| own_cache(visitor, own)),
     }))
 }
 
@@ -71,6 +74,25 @@ fn own_disk(visitor: &Visitor<'_>) -> Value {
     let limited = BTreeMap::from(disk.limited().map(|(limit, time)| (limit, time.as_secs_f64())));
     let at = visitor.seconds(Instant::now());
     json!({ "node": visitor.facts.node, "at": at, "rows": rows, "limited": limited })
+}
+
+/// Reports the size of this node's journal cache, the shortest time that it covers on any shard,
+/// and who has read from the disk. The readers name topics, so they need the right of the metrics.
+fn own_cache(visitor: &Visitor<'_>, NodePulse { caches, at, .. }: &NodePulse) -> Value {
+    let mut readers = BTreeMap::<(&str, &str), u64>::new();
+    for reader in caches.iter().flat_map(|cache| &cache.disk_readers) {
+        *readers.entry((&reader.client_id, &reader.topic)).or_default() += reader.bytes;
+    }
+    let rows = readers.into_iter().map(
+        |((client, topic), bytes)| json!({ "client": client, "topic": topic, "bytes": bytes }),
+    );
+    json!({
+        "node": visitor.facts.node,
+        "at": visitor.seconds(*at),
+        "bytes": caches.iter().map(|cache| cache.bytes).sum::<usize>(),
+        "seconds": caches.iter().map(|cache| cache.covers.as_secs()).min(),
+        "readers": visitor.may(Operation::Alter).then(|| Value::from_iter(rows)),
+    })
 }
 
 fn disk(cluster: &mut Cluster, broker: i32) -> Option<Value> {

@@ -71,3 +71,18 @@ export function diskRates() {
     };
   };
 }
+
+/** Returns a function that turns the counters of disk readers into rates, highest first. */
+export function readerRates() {
+  const key = ({ client, topic }) => `${topic} ${client}`;
+  let [last, rows] = [null, []];
+  return ({ at, readers }) => {
+    // A node reuses its numbers for a moment.
+    if (at === last?.at) return rows;
+    const rated = (row) => rate(last?.bytes.get(key(row)) ?? 0, row.bytes, at - last?.at);
+    rows = last ? readers.map((row) => ({ ...row, rate: rated(row) })) : [];
+    rows = rows.filter((row) => row.rate > 0).sort((a, b) => b.rate - a.rate);
+    last = { at, bytes: new Map(readers.map((row) => [key(row), row.bytes])) };
+    return rows;
+  };
+}

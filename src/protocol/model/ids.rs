@@ -66,7 +66,7 @@ pub struct ReadId {
 pub enum ReadFor {
     /// Consumers.
     Fetch,
-    /// For a member that lacks entries which are no longer in the journal cache.
+    /// For a member that lacks entries from before the recent ones of the journal cache.
     CatchUp,
     /// For a member that receives a snapshot.
     Snapshot,

@@ -163,3 +163,33 @@ fn the_scrub_reads_each_new_file_from_the_disk_without_a_wait_for_its_next_round
     let new_files = (cluster.dense_files(0).len() - before) as u64;
     assert!(new_files >= 5 && cluster.take_job_bytes(0).0 >= new_files * 900_000);
 }
+
+#[test]
+fn only_records_from_the_disk_count_as_misses_and_name_their_reader() {
+    for bytes in [LARGE, SMALL] {
+        let (mut cluster, count) = (cluster(1), count_of(bytes));
+        fill(&mut cluster, 0..count, bytes);
+        cluster.run_ms(11_000);
+        read(&mut cluster, TOPICS, count);
+        let cached = cluster.snapshot(0);
+        assert!(cached.fetch.cache_hits > 0 && cached.fetch.cache_misses == 0);
+        assert!(cached.cache.disk_readers.iter().all(|reader| reader.bytes == 0));
+        assert!(cached.cache.bytes as u64 >= cached.fetch.bytes);
+        assert!(cached.cache.limit_bytes > PLENTY && cached.cache.covers.as_secs() >= 11);
+
+        cluster.client_id = "late";
+        // A new start leaves nothing of these records in the cache.
+        cluster.kill(0);
+        cluster.restart(0);
+        cluster.run_ms(100);
+        read(&mut cluster, TOPICS, count);
+        let uncached = cluster.snapshot(0);
+        let mut readers = uncached.cache.disk_readers;
+        assert!(uncached.fetch.cache_misses > 0);
+        assert_eq!(readers.pop().map(|others| others.bytes), Some(0));
+        readers.sort_by_key(|reader| reader.topic.clone());
+        assert_eq!(Vec::from_iter(readers.iter().map(|reader| reader.topic.as_str())), TOPICS);
+        assert!(readers.iter().all(|reader| reader.client_id == "late"));
+        assert_eq!(readers.iter().map(|reader| reader.bytes).sum::<u64>(), uncached.fetch.bytes);
+    }
+}

@@ -3,6 +3,7 @@
 use crate::cluster::{Roles, with_roles};
 use hutong_core::shard::boundary::disk_user::DiskUser;
 use hutong_core::shard::output::Output;
+use hutong_core::shard::report::numbers::ReplicaLag;
 use hutong_testkit::{Cluster, Outcome};
 
 /// A producer sends this many bytes, and then rests until `PERIOD_MS` have passed. That is about
@@ -33,6 +34,12 @@ fn produce(cluster: &mut Cluster, seconds: u64) -> u64 {
     count / seconds
 }
 
+/// The largest lag in the leader's metrics.
+fn lag_in_metrics(cluster: &Cluster, leader: usize) -> ReplicaLag {
+    let lags = cluster.snapshot(leader).groups.remove(0).replica_lags;
+    lags.into_iter().max_by_key(|lag| lag.bytes).unwrap()
+}
+
 fn has_logged(cluster: &Cluster, node: usize, text: &str) -> bool {
     cluster.log_of(node).iter().any(|line| line.contains(text))
 }
@@ -43,12 +50,16 @@ fn a_follower_that_loses_ground_to_the_leaders_disk_outranks_producers_until_it_
     cluster.run_ms(100);
     let lag = cluster.replica_lag(away).unwrap();
     assert_eq!((lag.bytes, lag.time_left()), (100 * 32_768, None));
+    let told = lag_in_metrics(&cluster, leader);
+    assert_eq!((told.bytes, told.loses_ground), (Some(lag.bytes), false), "it is only down");
     // The leader reads a megabyte in two seconds, which is less than the producer writes.
     cluster.slow_reads(leader, 2000);
     cluster.restart(away);
     let full_rate = produce(&mut cluster, 25);
     assert!(cluster.replica_lag(away).unwrap().gain_per_second.unwrap() < 0);
     assert!(!has_logged(&cluster, leader, "doesn't gain"));
+    let told = lag_in_metrics(&cluster, leader);
+    assert!(told.loses_ground && !told.slows_producers);
 
     produce(&mut cluster, 8);
     assert!(has_logged(&cluster, leader, "come before all other work"));
@@ -63,15 +74,18 @@ fn a_follower_that_loses_ground_to_the_leaders_disk_outranks_producers_until_it_
     }
 
     let (mut slowest, mut was_time_told) = (full_rate, false);
+    let mut was_slowing_told = false;
     for _ in 0..60 {
         slowest = slowest.min(produce(&mut cluster, 5));
         let lag = cluster.replica_lag(away).unwrap();
         was_time_told |= lag.time_left().is_some();
+        was_slowing_told |= lag_in_metrics(&cluster, leader).slows_producers;
         if lag.gain_per_second.is_none() {
             break;
         }
     }
     assert!(has_logged(&cluster, leader, "producers are slowed") && was_time_told);
+    assert!(was_slowing_told && !lag_in_metrics(&cluster, leader).slows_producers);
     assert!((full_rate / 4..full_rate).contains(&slowest), "{slowest} of {full_rate}");
     assert!(cluster.replica_lag(away).unwrap().bytes < 256 << 10);
     assert_eq!(produce(&mut cluster, 5), full_rate);

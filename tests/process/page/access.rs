@@ -68,6 +68,7 @@ fn acls_decide_what_a_visitor_sees() {
     }
     let node = &bob.get("nodes?disks=true")["rows"][0];
     assert!(node["up"] == true && node["pulse"].is_null() && node["disk"].is_null(), "{node}");
+    assert!(bob.get("nodes?disks=true")["ownCache"].is_null());
     assert_eq!(bob.status("settings?topic=open"), 403);
     let reads = |topic: &str| {
         let paths = ["record?partition=0&offset=0", "records?limit=1&ranges=[[0,0,1]]"];

@@ -42,6 +42,10 @@ fn records_are_found_though_the_advertised_address_leads_nowhere() {
     }
     assert_eq!(client.produce("t", 1, one_record(10_000_000)).0, 0);
 
+    wait_until("the cache is shown", PATIENCE, || {
+        let cache = &browser.get("nodes?disks=true")["ownCache"];
+        cache["seconds"].is_u64() && cache["readers"][0]["topic"] == "(others)"
+    });
     let topic = &browser.get("topics")["rows"][0];
     assert_eq!(topic["records"], 11);
     assert!(topic["bytes"].as_u64() > Some(10_000_000), "{topic}");

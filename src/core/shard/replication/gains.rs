@@ -210,3 +210,10 @@ impl RaftGroup {
         });
     }
 }
+
+impl Gains {
+    /// Whether producers are slowed until this member gains.
+    pub fn slow_producers_for(&self, node: NodeId) -> bool {
+        self.members.get(&node).is_some_and(|gain| gain.throttle.is_some())
+    }
+}

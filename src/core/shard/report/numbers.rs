@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use hdrhistogram::Histogram;
 
-use crate::shard::counters::{AccessMetrics, ApiTraffic, FetchMetrics, Stages};
+use crate::shard::counters::{AccessMetrics, ApiTraffic, DiskReader, FetchMetrics, Stages};
 use crate::shard::log::settled::SettledMetrics;
 use crate::shard::peers::PeerMetrics;
 use crate::shard::repair::RepairMetrics;
@@ -43,6 +43,7 @@ pub struct ShardNumbers {
     /// How often each API has answered with each error.
     pub errors: Vec<ErrorCount>,
     pub fetch: FetchMetrics,
+    pub cache: CacheNumbers,
     /// How many damaged entries were found, and how many of them were repaired.
     pub repairs: RepairMetrics,
     /// How many rounds the scrub has made through all journals. `scrub_bytes` is how much it has
@@ -67,6 +68,18 @@ pub struct ShardNumbers {
     pub bucket_problems: usize,
 }
 
+/// The journal cache of a shard, and the clients that it hasn't served.
+#[derive(Clone, Debug)]
+pub struct CacheNumbers {
+    /// The size of the recent and the older entries together.
+    pub bytes: usize,
+    /// How much memory the node gives the shard for them now.
+    pub limit_bytes: usize,
+    /// All entries that the shard has appended in this time are in the cache.
+    pub covers: Duration,
+    pub disk_readers: Vec<DiskReader>,
+}
+
 /// How often the responses of an API have had an error. Both are given by their names.
 #[derive(Clone, Copy, Debug)]
 pub struct ErrorCount {
@@ -81,6 +94,11 @@ pub struct ReplicaLag {
     pub node: u32,
     /// The number of the leader's entries that aren't on the member's disk yet.
     pub entries: u64,
+    /// The bytes that the member lacks, if the leader knows that.
+    pub bytes: Option<u64>,
+    pub loses_ground: bool,
+    /// Whether producers are slowed until the member gains.
+    pub slows_producers: bool,
 }
 
 /// The numbers of one group.
@@ -96,8 +114,8 @@ pub struct GroupNumbers {
     /// Only for the leader: each node of the group, with the number of entries that aren't on its
     /// disk yet.
     pub replica_lags: Vec<ReplicaLag>,
-    /// How many bytes were read from disk and sent to members, because they lacked entries that are
-    /// no longer in the cache.
+    /// How many bytes were read from the older entries or from disk and sent to members, because
+    /// they lacked more than the recent entries.
     pub catch_up_bytes: u64,
     /// The counters of sent and received snapshots. Members need a snapshot if they lack entries
     /// that have been deleted.
@@ -182,6 +200,7 @@ impl Shard {
                 .map(|(api, error, count)| ErrorCount { api, error: error.name(), count })
                 .collect(),
             fetch: self.fetches.metrics(),
+            cache: self.cache_numbers(),
             repairs: self.repairs.metrics,
             scrub_rounds: self.repairs.scrub.rounds,
             scrub_bytes: self.repairs.scrub.bytes,
@@ -196,6 +215,16 @@ impl Shard {
                 ("total", stages.total),
             ],
             groups: self.groups.iter().map(|group| group.numbers(&self.repairs.scrub)).collect(),
+        }
+    }
+
+    fn cache_numbers(&self) -> CacheNumbers {
+        let used = self.cache_use(self.connections.now());
+        CacheNumbers {
+            bytes: used.recent_bytes + used.older_bytes,
+            limit_bytes: self.config.journal_cache_bytes + used.older_bytes_max,
+            covers: used.covers,
+            disk_readers: self.fetches.disk_readers(),
         }
     }
 
@@ -256,7 +285,17 @@ impl RaftGroup {
         let lag =
             |matched: Option<LogIndex>| last.saturating_sub(matched.map_or(0, |index| index.0));
         members
-            .map(|member| ReplicaLag { node: member.node.0, entries: lag(member.matched) })
+            .map(|member| {
+                let (node, behind) = (member.node, self.replica_lag(member.node));
+                let of_leader = (node == self.log.replica.node()).then_some(0);
+                ReplicaLag {
+                    node: node.0,
+                    entries: lag(member.matched),
+                    bytes: behind.map(|behind| behind.bytes).or(of_leader),
+                    loses_ground: behind.is_some_and(|behind| behind.loses_ground()),
+                    slows_producers: self.gains.slow_producers_for(node),
+                }
+            })
             .collect()
     }
 }

@@ -1,7 +1,7 @@
 //! Knows when the oldest record was written that `max.compaction.lag.ms` is waiting for.
 //!
 //! A block only has the time of its newest record, and so has the index of a journal. So a record's
-//! own time is noted while the record is in the journal cache. If that is too late, as after a
+//! own time is noted while the record is in a recent entry. If that is too late, as after a
 //! start, the time of the records before it is used. Compaction may then be early, but never late.
 
 use rustc_hash::FxHashMap;

@@ -14,6 +14,7 @@ impl Shard {
         let Attempt { ticket, frame, .. } = attempt;
         match request {
             Request::Fetch(request) => {
+                self.connections.note_reader(ticket, frame);
                 let (fetches, mut context) = self.fetching();
                 fetches.on_fetch(time, ticket, &request, &mut context);
                 self.fetches.hurry_followers(&mut self.groups);
@@ -88,6 +89,7 @@ impl Shard {
                 self.shares(now).describe_share_groups(ticket, &request)
             }
             Request::ShareFetch(request) => {
+                self.connections.note_reader(ticket, frame);
                 self.shares(now).share_fetch(ticket, Flags::of(&ticket.header, frame), &request);
             }
             Request::ShareAcknowledge(request) => {

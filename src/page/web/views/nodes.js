@@ -3,7 +3,7 @@
 import { get, poll } from "../api.js";
 import { badge, h, muted, say } from "../dom.js";
 import { count, duration, size, speed, UNKNOWN, visible } from "../format.js";
-import { diskRates, nodeRates } from "../history.js";
+import { diskRates, nodeRates, readerRates } from "../history.js";
 import { numbers, Table } from "../table.js";
 import { percentile } from "./latency.js";
 
@@ -54,19 +54,43 @@ function diskUsers() {
   return [table.element, show];
 }
 
+/** Returns a table of the clients that the journal cache misses, and a function to fill it. */
+function diskReaders() {
+  const [state, rates] = [muted(), readerRates()];
+  const columns = [
+    { title: "Client id", cell: (row) => visible(row.client || UNKNOWN) },
+    { title: "Topic", cell: (row) => visible(row.topic) },
+    numbers("From the disk", "rate", speed),
+  ];
+  const empty = "No client reads from the disk.";
+  const table = new Table({ title: "Journal cache", columns, tools: state, empty });
+  const show = (cache) => {
+    table.element.hidden = !cache;
+    if (!cache) return;
+    const { node, bytes, seconds, readers } = cache;
+    say(state, `Node ${node} has the last ${count(seconds)} s in ${size(bytes)}`);
+    const hidden = { rows: [], empty: "to see who reads, you need the right ALTER on the cluster" };
+    table.show(readers ? { rows: rates(cache) } : hidden);
+  };
+  show();
+  return [table.element, show];
+}
+
 export function nodes(_, signal) {
   const table = new Table({ title: "Nodes", columns: COLUMNS, empty: "No node is known yet." });
   table.element.classList.add("stacked");
   const addRates = nodeRates();
   const [disk, showDisk] = diskUsers();
+  const [cache, showCache] = diskReaders();
   const alert = poll(signal, async () => {
     const answer = await get("nodes", { disks: true }, signal);
     addRates(answer);
     table.show(answer);
     showDisk(answer.ownDisk);
+    showCache(answer.ownCache);
     return answer.mayDescribe
       ? nodeProblem(answer)
       : "the numbers need the right DESCRIBE on the cluster";
   });
-  return [h("h1", { class: "unseen" }, "Nodes"), alert, table.element, disk];
+  return [h("h1", { class: "unseen" }, "Nodes"), alert, table.element, disk, cache];
 }

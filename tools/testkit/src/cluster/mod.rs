@@ -104,7 +104,7 @@ pub struct Cluster {
     /// The connections of clients and visitors.
     pub sockets: BTreeMap<ConnectionId, Socket>,
     /// The client id of requests. The ids of classic members begin with it.
-    pub(crate) client_id: &'static str,
+    pub client_id: &'static str,
     /// Connections whose Produce request wasn't answered in time.
     late: Vec<ConnectionId>,
     /// How many shards have said that they are ready.

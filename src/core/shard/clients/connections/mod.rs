@@ -25,7 +25,7 @@ use hutong_protocol::kafka::api::{
 };
 use hutong_protocol::kafka::frame::frame_at;
 use hutong_protocol::kafka::response_errors::ErrorCodes;
-use hutong_protocol::limits::CONNECTION_UNSENT_BYTES_MAX;
+use hutong_protocol::limits::{CONNECTION_UNSENT_BYTES_MAX, METRICS_CLIENT_ID_BYTES_MAX};
 use hutong_protocol::model::ids::{ConnectionId, ListenerId};
 use hutong_protocol::model::time::Time;
 
@@ -104,6 +104,8 @@ struct Connection {
     id: ConnectionId,
     /// The client's address in the form that Kafka uses.
     host: Rc<str>,
+    /// The client id of the connection's first request for records.
+    reader_id: Option<Box<str>>,
     /// The listener to which the client has connected.
     listener: ListenerId,
     next_request: u64,
@@ -215,6 +217,25 @@ impl Connections {
     pub fn host(&self, id: ConnectionId) -> Rc<str> {
         let connection = self.by_id.get(&id).map(|slot| &self.slots[*slot]);
         connection.map_or_else(|| Rc::from(""), |connection| connection.host.clone())
+    }
+
+    /// Notes the client id of a request for records, if it is the connection's first one. The
+    /// request's frame is gone when its records have come from the disk.
+    #[inline]
+    pub(crate) fn note_reader(&mut self, ticket: Ticket, frame: &[u8]) {
+        if let Some(connection) = self.find(ticket.connection())
+            && connection.reader_id.is_none()
+        {
+            let id = ticket.header.client_id(frame).unwrap_or_default();
+            let id = &id[..id.floor_char_boundary(METRICS_CLIENT_ID_BYTES_MAX)];
+            connection.reader_id = Some(id.into());
+        }
+    }
+
+    /// The client id with which a connection reads records. It is empty once that is closed.
+    pub(crate) fn reader_id(&self, id: ConnectionId) -> &str {
+        let connection = self.by_id.get(&id).map(|slot| &self.slots[*slot]);
+        connection.and_then(|connection| connection.reader_id.as_deref()).unwrap_or_default()
     }
 
     /// The listener to which a client has connected.
@@ -565,6 +586,7 @@ impl Connection {
         Connection {
             id,
             host,
+            reader_id: None,
             listener,
             next_request: 0,
             next_answer: 0,

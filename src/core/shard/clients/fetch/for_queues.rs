@@ -12,19 +12,29 @@ use crate::shard::clients::fetch::reader::{Goal, Piece};
 use crate::shard::clients::fetch::{FetchContext, Fetches};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::{self, BatchHeader};
-use hutong_protocol::model::ids::RaftGroupId;
+use hutong_protocol::model::ids::{ConnectionId, RaftGroupId};
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::Time;
 
 /// The purpose for which a queue's records are read, which decides who gets the result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReadFor {
-    /// A ShareFetch request.
-    Call(Caller),
+    /// A ShareFetch request, and its client.
+    Call(Caller, ConnectionId),
     /// The dead letters of a queue.
     Letters(RaftGroupId, QueueId),
     /// The records are read to count them and to find their ages, for the metrics.
     Survey,
+}
+
+impl ReadFor {
+    /// The client that gets the records. `None` if the queue reads them for itself.
+    pub(super) fn connection(self) -> Option<ConnectionId> {
+        match self {
+            ReadFor::Call(_, connection) => Some(connection),
+            ReadFor::Letters(..) | ReadFor::Survey => None,
+        }
+    }
 }
 
 /// The batches that a queue needs.

@@ -23,6 +23,7 @@
 //! - `response`: the response to a fetch
 //! - `list_offsets`, `lookups`: ListOffsets and OffsetForLeaderEpoch
 //! - `for_queues`: reads for share groups, which answer by themselves
+//! - `disk_readers`: counts which clients get records from the disk
 
 use std::collections::BTreeSet;
 
@@ -36,6 +37,7 @@ use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::fetch::blocks::BlockOf;
+use crate::shard::clients::fetch::disk_readers::{BROKER, DiskReaders};
 use crate::shard::clients::fetch::ids::{JobId, PartId};
 use crate::shard::clients::fetch::incremental::Route;
 use crate::shard::clients::fetch::job::{Job, Purpose};
@@ -44,7 +46,7 @@ use crate::shard::clients::fetch::progress::{FetchPartition, Progress};
 use crate::shard::clients::fetch::response::{answer_empty, fetch_response};
 use crate::shard::clients::fetch::session_cache::SessionCache;
 use crate::shard::clients::fetch::source::RecordSource;
-use crate::shard::counters::FetchMetrics;
+use crate::shard::counters::{DiskReader, FetchMetrics};
 use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::kafka::api::FETCH_INDEX;
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -58,6 +60,7 @@ mod behind;
 pub mod blocks;
 mod chunks;
 mod context;
+mod disk_readers;
 mod for_queues;
 mod ids;
 mod incremental;
@@ -110,6 +113,7 @@ pub(crate) struct Fetches {
     pub cold: packed::ColdJobs,
     session_cache: SessionCache,
     metrics: FetchMetrics,
+    disk_readers: DiskReaders,
     /// How many reads of journals and dense files are done.
     reads_done: u64,
 }
@@ -133,6 +137,7 @@ impl Fetches {
             cold: Default::default(),
             session_cache: SessionCache::new(memory.fetch_session_partitions, seed),
             metrics: FetchMetrics::default(),
+            disk_readers: DiskReaders::default(),
         }
     }
 }
@@ -374,7 +379,7 @@ impl Fetches {
                 if let Err(code) = kept {
                     return answer_empty(fetch.ticket, code, NO_SESSION, context);
                 }
-                self.count(&job, context);
+                self.count(now, &job, fetch.ticket.connection(), context);
                 let (connection, key) = (fetch.ticket.connection(), QuotaKey::FetchedBytes);
                 if context.quotas.spend(connection, key, job.progress.taken, now) {
                     context.quotas.throttle(connection, key, now, context.connections);
@@ -387,11 +392,24 @@ impl Fetches {
                 let response = lookups.finish(job.progress.parts.iter().map(|part| part.error));
                 context.connections.respond(ticket, &response);
             }
-            Purpose::Queue(reader) => self.found.push((reader, Found::of(job.progress))),
+            Purpose::Queue(reader) => {
+                for part in &job.progress.parts {
+                    if part.reader.as_ref().is_some_and(|reader| reader.disk_bytes > 0) {
+                        self.count_disk_read(now, part, reader.connection(), context);
+                    }
+                }
+                self.found.push((reader, Found::of(job.progress)));
+            }
         }
     }
 
-    fn count(&mut self, job: &Job, context: &mut FetchContext<'_>) {
+    fn count(
+        &mut self,
+        now: Time,
+        job: &Job,
+        connection: ConnectionId,
+        context: &mut FetchContext<'_>,
+    ) {
         for part in &job.progress.parts {
             if part.preferred_replica < 0 {
                 context.connections.traffic.error(FETCH_INDEX, part.error);
@@ -404,10 +422,33 @@ impl Fetches {
             self.metrics.records += (reader.next_offset().0 - part.asked.offset.0) as u64;
             if reader.needed_disk() {
                 self.metrics.cache_misses += 1;
+                self.count_disk_read(now, part, Some(connection), context);
             } else {
                 self.metrics.cache_hits += 1;
             }
         }
+    }
+
+    /// Counts what a part has taken from the disk or the bucket, for a client or for the broker.
+    #[cold]
+    fn count_disk_read(
+        &mut self,
+        now: Time,
+        part: &FetchPartition,
+        connection: Option<ConnectionId>,
+        context: &FetchContext<'_>,
+    ) {
+        if let Some(reader) = part.reader.as_ref().filter(|reader| reader.disk_bytes > 0)
+            && let Some((topic, _)) = context.catalog.partition(reader.key)
+        {
+            let client_id = connection.map_or(BROKER, |id| context.connections.reader_id(id));
+            self.disk_readers.add(now, client_id, &topic.name, reader.disk_bytes as u64);
+        }
+    }
+
+    /// The clients that have got records from the disk or the bucket, by topic.
+    pub fn disk_readers(&self) -> Vec<DiskReader> {
+        self.disk_readers.list()
     }
 
     /// The counters, and the size of the fetch sessions.

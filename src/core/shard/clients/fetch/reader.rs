@@ -57,6 +57,8 @@ pub struct PartitionReader {
     passed: Option<Cursor>,
     /// Whether some of the records, or of the entries it went through, came from a chunk.
     used_chunks: bool,
+    /// How many of `bytes` came from the disk or the bucket.
+    pub disk_bytes: usize,
     bytes_max: usize,
     /// Whether the first batch may be larger than the limit.
     first_at_any_size: bool,
@@ -126,6 +128,7 @@ impl PartitionReader {
             crc_before_damage: None,
             passed: None,
             used_chunks: false,
+            disk_bytes: 0,
             bytes_max: usize::MAX,
             first_at_any_size: true,
             pieces: Vec::new(),
@@ -320,7 +323,7 @@ impl PartitionReader {
                 }
                 self.passed = None;
                 let place = page_at + data.start..page_at + data.end;
-                if !self.take_run(&page, place, run.last_offset, run.max_timestamp) {
+                if !self.take_from_disk(&page, place, run.last_offset, run.max_timestamp) {
                     return Step::Done;
                 }
             }
@@ -386,7 +389,8 @@ impl PartitionReader {
         let block = block.within(self.next..end);
         let place = block.batches(page.bytes());
         let Goal::Timestamp(wanted) = self.goal else {
-            return self.take_run(page, place, Offset(block.next.0 - 1), block.max_timestamp);
+            let last_offset = Offset(block.next.0 - 1);
+            return self.take_from_disk(page, place, last_offset, block.max_timestamp);
         };
         // A search by timestamp only takes the first two batches that are late enough. It needs the
         // second if the log start has cut the wanted record off the first.
@@ -395,6 +399,7 @@ impl PartitionReader {
         for (range, _) in late.take(2) {
             let (start, end) = (place.start + range.start, place.start + range.end);
             self.bytes += range.len();
+            self.disk_bytes += range.len();
             self.pieces.push(Piece { page: page.clone(), start, end });
         }
         self.next = block.next;
@@ -461,6 +466,20 @@ impl PartitionReader {
             }
         }
         Step::Done
+    }
+
+    /// Like `take_run`, for a run that was read from the disk or the bucket.
+    fn take_from_disk(
+        &mut self,
+        page: &Page,
+        place: std::ops::Range<usize>,
+        last_offset: Offset,
+        max_timestamp: i64,
+    ) -> bool {
+        let before = self.bytes;
+        let is_whole = self.take_run(page, place, last_offset, max_timestamp);
+        self.disk_bytes += self.bytes - before;
+        is_whole
     }
 
     /// Takes the wanted batches of a run. Returns false if they didn't all fit.

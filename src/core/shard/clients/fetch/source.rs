@@ -261,7 +261,7 @@ impl RecordSource {
             let journal = &group.log.journal;
             let position = journal.entry_start(ahead.position);
             // An entry that isn't flushed yet can't be read from disk. If an entry didn't fit into
-            // its segment, the flushed part of the journal may end before the cache begins.
+            // its segment, the flushed part of the journal may end before the recent entries.
             if position < journal.recent_start() && position < journal.flush_position() {
                 let bytes = self.chunks.bytes_needed(group.log.id, position);
                 let later = For::Later(ahead);

@@ -63,9 +63,9 @@ impl Sharing<'_> {
                     Some((step, batches)) => self.take_opened(call, step, &batches),
                     None => {
                         let now = self.now.time;
+                        let purpose = ReadFor::Call(caller, call.ticket.connection());
                         let (fetches, mut context) = self.fetching();
-                        match fetches.read_for_queue(now, ReadFor::Call(caller), read, &mut context)
-                        {
+                        match fetches.read_for_queue(now, purpose, read, &mut context) {
                             Some(found) => self.take_found(call, reading, found),
                             None => return Some(Phase::Reading(reading)),
                         }

@@ -220,7 +220,7 @@ impl<'a> Sharing<'a> {
         }
         for (reader, found) in self.fetches.take_found() {
             match reader {
-                ReadFor::Call(caller) => self.on_found(caller, found),
+                ReadFor::Call(caller, _) => self.on_found(caller, found),
                 ReadFor::Survey => _ = self.on_surveyed(found),
                 ReadFor::Letters(raft_group, id) => self.on_dying_found(raft_group, id, found),
             }
