@@ -41,6 +41,18 @@ groups:
           summary: "{{ $value }} replicas on node {{ $labels.node }} are minutes behind."
           runbook: docs/operate/alerts.md#hutongreplicalags
 
+      - alert: HutongReplicaLosesGround
+        expr: |
+          count by (job, namespace, node) (
+            avg_over_time(hutong_group_replica_loses_ground[5m]) > 0.5
+            and delta(hutong_group_replica_lag_bytes[5m]) > 0
+          )
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} replicas on node {{ $labels.node }} run, but fall further behind."
+          runbook: docs/operate/alerts.md#hutongreplicalosesground
+
       - alert: HutongDiskFillingUp
         expr: |
           predict_linear(hutong_data_dir_free_bytes[60m], 360 * 60) < 0
