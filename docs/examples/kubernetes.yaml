@@ -202,10 +202,10 @@ spec:
             timeoutSeconds: 3
           resources:
             limits:
-              memory: 2Gi
+              memory: 6Gi
             requests:
               cpu: 2
-              memory: 2Gi
+              memory: 6Gi
           volumeMounts:
             - {name: data, mountPath: /var/lib/hutong}
             # Without subPath, so that a node sees a new certificate.

@@ -10,10 +10,11 @@ open: false
 replicas: 3
 # Each shard takes a CPU and a port, from 9092 on.
 shards: 2
-# A node sizes its caches by the limit of memory. A limit of CPU would pause shards for tens of milliseconds.
+# A node sizes its caches by the limit of memory. With two shards, 6Gi give the journal cache about 2 GiB.
+# A limit of CPU would pause shards for tens of milliseconds.
 resources:
-  requests: {cpu: 2, memory: 2Gi}
-  limits: {memory: 2Gi}
+  requests: {cpu: 2, memory: 6Gi}
+  limits: {memory: 6Gi}
 storage:
   size: 100Gi
   className: ""
