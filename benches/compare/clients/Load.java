@@ -1,6 +1,7 @@
 import java.nio.ByteBuffer;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.List;
 import java.util.Properties;
 import java.util.Random;
@@ -71,6 +72,7 @@ public final class Load {
         long epochMillis = System.currentTimeMillis();
         start = System.nanoTime();
         consumers.forEach(Thread::start);
+        if (option("live", 0) > 0) new Thread(this::tellEachInterval).start();
         long sent = produce(producers);
         producers.forEach(KafkaProducer::close);
         for (int waited = 0; reader.equals("tail") && receivedInAll.get() < sent; waited++) {
@@ -148,7 +150,10 @@ public final class Load {
 
     private void read(KafkaConsumer<ByteBuffer, ByteBuffer> consumer, long[][] counts, long until) {
         boolean isTail = counts == received;
+        long pauseFrom = start + option("pause.from", 0) * intervalNanos;
+        long pauseUntil = start + option("pause.until", 0) * intervalNanos;
         for (long now = start; !ended && now < until; ) {
+            if (isTail && now >= pauseFrom) waitUntil(pauseUntil);
             var records = consumer.poll(Duration.ofMillis(500));
             now = System.nanoTime();
             for (var record : records) {
@@ -165,13 +170,31 @@ public final class Load {
         counts[(int) Math.min((now - start) / rowNanos, counts.length - 1)][Math.min(bucket, BUCKETS - 1)]++;
     }
 
+    private static long nanos(int bucket) {
+        return (long) Math.exp((bucket + 1) / 100.0);
+    }
+
+    private void tellEachInterval() {
+        for (int interval = 0; interval < intervals; interval++) {
+            // The consumer may still be counting the last poll of the interval when that ends.
+            waitUntil(start + (interval + 1) * intervalNanos + 100 * MILLISECOND);
+            System.out.println("live " + countAndP99(acknowledged[interval]) + " " + countAndP99(received[interval]));
+        }
+    }
+
+    private static String countAndP99(long[] buckets) {
+        long all = Arrays.stream(buckets).sum();
+        int bucket = 0;
+        for (long seen = buckets[0]; seen < 0.99 * all; ) seen += buckets[++bucket];
+        return all + " " + nanos(bucket);
+    }
+
     private void print(String tag, long[][] counts) {
         var text = new StringBuilder();
         for (int interval = 0; interval < counts.length; interval++) {
             for (int bucket = 0; bucket < BUCKETS; bucket++) {
                 if (counts[interval][bucket] == 0) continue;
-                long nanos = (long) Math.exp((bucket + 1) / 100.0);
-                text.append("count " + tag + " " + interval + " " + nanos + " " + counts[interval][bucket] + "\n");
+                text.append("count " + tag + " " + interval + " " + nanos(bucket) + " " + counts[interval][bucket] + "\n");
             }
         }
         System.out.print(text);

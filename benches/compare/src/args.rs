@@ -14,9 +14,9 @@ use crate::system::System;
     name = "hutong-compare",
     about = "Hutong, Kafka and NATS under the same load, on the same CPUs and the same disk",
     after_long_help = "Needs mvn and a JDK 17 or later (for Kafka), go (for NATS), cc and \
-                       librdkafka-dev, taskset, and 14 GB on the disk of --work-dir. Rented disks \
-                       need root, xfsprogs, libfuse3-dev and 12 GB of memory. A full run takes \
-                       about an hour.\n\
+                       librdkafka-dev, taskset, and 14 GB on the disk of --work-dir. Cloud volumes \
+                       need root, xfsprogs, libfuse3-dev and 13 GB of memory, beside that of the \
+                       broker's cache. A full run takes over an hour.\n\
                        Each row is saved when it is done, and replaces the same row of an earlier \
                        run.\n\
                        If HUTONG_BIN names a broker with hutong-load beside it, nothing is built.\n\
@@ -44,7 +44,7 @@ pub struct Args {
 
     /// Which systems
     #[arg(long, value_name = "LIST", value_delimiter = ',', value_enum)]
-    #[arg(default_value = "hutong,kafka,kafka-flush,nats,nats-always")]
+    #[arg(default_value = "hutong,hutong-memory,kafka,kafka-flush,nats,nats-always")]
     #[arg(default_value_if("tls", "true", "hutong,kafka,hutong-tls,kafka-tls"))]
     #[arg(default_value_if("transactions", "true", "hutong,hutong-two-shards,kafka,kafka-flush"))]
     pub systems: Vec<System>,

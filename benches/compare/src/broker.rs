@@ -1,11 +1,13 @@
 //! A system that runs, with one node or several, on a disk that is new.
 
-use std::net::TcpListener;
+use std::io::{Write, read_to_string};
+use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
+use nix::sys::signal::Signal;
 
 use crate::certificate::Certificate;
 use crate::child::{Process, Scratch, go_on, output_of, pinned};
@@ -50,12 +52,16 @@ impl Setup {
 pub struct Broker {
     pub setup: Setup,
     nodes: Vec<Process>,
+    /// The command of each node.
+    commands: Vec<Command>,
     /// The options that lead a tool to the broker.
     pub login: Vec<String>,
     /// Hosts and ports.
     pub at: String,
     // The disk is dropped after the processes that write to it.
     pub disk: Disk,
+    /// Those of the further nodes, if they don't share the first.
+    other_disks: Vec<Disk>,
     bucket: Option<Scratch>,
 }
 
@@ -65,24 +71,31 @@ impl Broker {
     /// # Errors
     /// A sentence with its last words.
     pub fn start(place: &Workbench, setup: Setup, bytes: u64) -> anyhow::Result<Broker> {
-        let folder = place.work.path().join("broker");
-        let disk = Disk::new(setup.disk, folder, bytes, place.args.broker_cpu)?;
-        // A new node of Hutong measures its disk.
-        disk.limit(true)?;
+        let new_disk = |index: usize| {
+            let folder = place.work.path().join(format!("broker-{index}"));
+            Disk::new(setup.disk, folder, bytes, place.args.broker_cpu)
+        };
+        let disks = if setup.disk == Kind::SlowXfs { setup.nodes } else { 1 };
+        let disk = new_disk(0)?;
+        let other_disks = (1..disks).map(new_disk).collect::<anyhow::Result<_>>()?;
         let ports = free_ports(setup.nodes)?;
         let at: Vec<String> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
         let tls = setup.system.has_tls().then(|| Certificate::below(place.work.path()));
         let mut login = vec!["--bootstrap".to_owned(), at.join(",")];
         login.extend(tls.iter().flat_map(|tls| ["--ssl-ca".to_owned(), tls.ca()]));
         let bucket = setup.has_bucket.then(|| Scratch::new(place.work.path().join("bucket")));
-        let (nodes, bucket) = (Vec::new(), bucket.transpose()?);
-        let mut broker = Broker { setup, nodes, login, at: at.join(","), disk, bucket };
+        let (nodes, commands, bucket) = (Vec::new(), Vec::new(), bucket.transpose()?);
+        let mut broker =
+            Broker { setup, nodes, commands, login, at: at.join(","), disk, other_disks, bucket };
+        // A new node of Hutong measures its disk.
+        broker.limit(true)?;
         let cpus = match setup.nodes {
             1 => place.args.broker_cpu.to_string(),
             _ => format!("{},{}", place.args.broker_cpu, place.args.load_cpu),
         };
         for index in 0..setup.nodes {
-            let (folder, tls) = (broker.disk.path(), tls.as_ref());
+            let disk = broker.disks().nth(index).unwrap_or(&broker.disk);
+            let (folder, tls) = (disk.path(), tls.as_ref());
             let command = if setup.system.is_hutong() {
                 let mut command = hutong(place, setup.system, &at, index, tls);
                 command.arg("--data-dir").arg(folder.join(format!("hutong-{index}")));
@@ -101,13 +114,63 @@ impl Broker {
                 let flushes_all = setup.system == System::KafkaFlush;
                 kafka.prepare(folder, &Node { index, ports: &ports, flushes_all, tls })?
             };
-            let mut command = pinned(&cpus, &command);
-            let log = place.work.path().join(format!("node-{index}.log"));
-            broker.nodes.push(Process::start(setup.system.title(), &mut command, &log)?);
+            broker.commands.push(pinned(&cpus, &command));
+            broker.start_next(place)?;
         }
         broker.wait_until("get ready", |broker| broker.is_ready(place))?;
-        broker.disk.limit(false)?;
+        broker.limit(false)?;
         Ok(broker)
+    }
+
+    /// Starts the first node that doesn't run.
+    ///
+    /// # Errors
+    /// A sentence: its program can't be run.
+    pub fn start_next(&mut self, place: &Workbench) -> anyhow::Result<()> {
+        let (index, title) = (self.nodes.len(), self.setup.system.title());
+        let log = place.work.path().join(format!("node-{index}.log"));
+        self.nodes.push(Process::start(title, &mut self.commands[index], &log)?);
+        Ok(())
+    }
+
+    /// Stops the last node as a deployment does, and waits until it has ended.
+    ///
+    /// # Errors
+    /// A sentence: it doesn't end.
+    pub fn stop_last(&mut self) -> anyhow::Result<()> {
+        let mut node = self.nodes.pop().context("no node runs")?;
+        node.signal(Signal::SIGTERM);
+        node.wait(TIMEOUT, |_| {}).map(drop)
+    }
+
+    fn disks(&self) -> impl Iterator<Item = &Disk> {
+        [&self.disk].into_iter().chain(&self.other_disks)
+    }
+
+    /// Sets or lifts the limits of all disks.
+    ///
+    /// # Errors
+    /// A cloud volume has ended.
+    pub fn limit(&self, is_on: bool) -> anyhow::Result<()> {
+        self.disks().try_for_each(|disk| disk.limit(is_on))
+    }
+
+    /// A series of the metrics of Hutong's first node, named with its labels or without any.
+    ///
+    /// # Errors
+    /// A sentence: the node doesn't answer, or has no such series.
+    pub fn metric(&self, series: &str) -> anyhow::Result<f64> {
+        let said = self.nodes[0].said();
+        let address =
+            said.split_once("metrics at http://").and_then(|(_, url)| url.split('/').next());
+        let mut socket = TcpStream::connect(address.context("Hutong serves no metrics")?)
+            .context("can't reach Hutong's metrics")?;
+        socket.set_read_timeout(Some(TIMEOUT))?;
+        socket.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
+        let page = read_to_string(socket).context("can't read Hutong's metrics")?;
+        let lines = page.lines().filter(|line| line.starts_with(series));
+        let values = lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok());
+        values.reduce(|sum, value| sum + value).with_context(|| format!("Hutong has no {series}"))
     }
 
     fn is_ready(&self, place: &Workbench) -> bool {
@@ -121,7 +184,15 @@ impl Broker {
         output_of(place.tools.command(tool).args(words.split(' ')).args(&self.login)).is_ok()
     }
 
-    fn wait_until(&mut self, what: &str, is_so: impl Fn(&Broker) -> bool) -> anyhow::Result<()> {
+    /// Looks until something is so. `what` is the verb for the error.
+    ///
+    /// # Errors
+    /// A sentence: a node has ended, or it took too long.
+    pub fn wait_until(
+        &mut self,
+        what: &str,
+        is_so: impl Fn(&Broker) -> bool,
+    ) -> anyhow::Result<()> {
         let deadline = Instant::now() + TIMEOUT;
         while !is_so(self) {
             go_on()?;
@@ -207,7 +278,7 @@ impl Broker {
     pub fn rest(&self, seconds: f64) -> anyhow::Result<bool> {
         let used = || (self.disk.bytes().unwrap_or_default()[1], self.cpu_seconds());
         for _ in 0..20 {
-            self.disk.sync()?;
+            self.disks().try_for_each(Disk::sync)?;
             let before = used();
             sleep(Duration::from_secs_f64(seconds));
             go_on()?;
@@ -231,7 +302,7 @@ fn hutong(
 ) -> Command {
     let mut command = place.tools.command("hutong");
     let shards = if system == System::HutongTwoShards { "2" } else { "1" };
-    command.args(["serve", "--no-page", "--shards", shards]);
+    command.args(["serve", "--no-page", "--metrics", "127.0.0.1:0", "--shards", shards]);
     if at.len() > 1 || system == System::HutongTwoShards {
         command.arg("--no-pin");
     }

@@ -26,7 +26,11 @@ pub fn main_figure(row: &Row) -> Figure {
 
 /// Hutong's figure as a multiple of the one in another system's row, if that can be claimed.
 pub fn beside(results: &Results, theirs: &Row, figure: Figure) -> Option<f64> {
-    let ours = results.row(&theirs.load, theirs.system.rival()?)?;
+    ratio(results.row(&theirs.load, theirs.system.rival()?)?, theirs, figure)
+}
+
+/// Our figure as a multiple of theirs, if that can be claimed.
+pub fn ratio(ours: &Row, theirs: &Row, figure: Figure) -> Option<f64> {
     let ratio = claim(ours.figures.get(&figure)?, theirs.figures.get(&figure)?);
     ratio.filter(|_| !ours.missed_rate && !theirs.missed_rate)
 }
@@ -63,6 +67,8 @@ pub fn worst(results: &Results) -> Option<(&Row, Figure, f64)> {
 pub struct Aim {
     pub what: &'static str,
     pub load: &'static str,
+    /// The Hutong that is judged.
+    system: System,
     figure: Figure,
     /// The figure that it is divided by.
     base: Option<(System, Figure)>,
@@ -75,24 +81,38 @@ pub enum Bound {
     AtMost(f64),
 }
 
+const fn of_hutong(what: &'static str, load: &'static str, figure: Figure, bound: Bound) -> Aim {
+    Aim { what, load, system: System::Hutong, figure, base: None, bound }
+}
+
+/// Hutong's p50 is ahead of that of another system with the same promise.
+const fn ahead(what: &'static str, load: &'static str, other: System) -> Aim {
+    Aim {
+        system: other.hutong_of_its_promise(),
+        base: Some((other, Figure::P50)),
+        ..of_hutong(what, load, Figure::P50, Bound::AtMost(1.0))
+    }
+}
+
 const fn of_kafka(what: &'static str, load: &'static str, figure: Figure, bound: Bound) -> Aim {
-    Aim { what, load, figure, base: Some((System::Kafka, figure)), bound }
+    Aim { base: Some((System::Kafka, figure)), ..of_hutong(what, load, figure, bound) }
 }
 
 const fn of_bytes(what: &'static str, figure: Figure, most: f64) -> Aim {
-    Aim { what, load: "full", figure, base: None, bound: Bound::AtMost(most) }
+    of_hutong(what, "full", figure, Bound::AtMost(most))
 }
 
 const fn of_replay(what: &'static str, figure: Figure, bound: Bound) -> Aim {
-    Aim { what, load: "replay", figure, base: None, bound }
+    of_hutong(what, "replay", figure, bound)
 }
 
 const fn of_start(what: &'static str, figure: Figure, first: Figure, bound: Bound) -> Aim {
-    Aim { what, load: "lasting", figure, base: Some((System::Hutong, first)), bound }
+    Aim { base: Some((System::Hutong, first)), ..of_hutong(what, "lasting", figure, bound) }
 }
 
-pub const AIMS: [Aim; 15] = {
+pub const AIMS: [Aim; 32] = {
     use Bound::{AtLeast, AtMost};
+    use Figure::{Back, Megabytes, NewestRead, ReadBesideScrub, Uploaded, WorstP99};
     use Figure::{Backlog, BeforeP99, ConsumerP50, ConsumerP99, ReplayRead};
     use Figure::{Cpu, FirstP99, FirstRate, Network, P99, Rate, Read, Written};
     [
@@ -104,6 +124,7 @@ pub const AIMS: [Aim; 15] = {
         of_kafka("CPU time, to Kafka's", "defaults", Cpu, AtMost(1.0 / 3.0)),
         of_start("the rate, to that of the first 8 seconds", Rate, FirstRate, AtLeast(0.9)),
         of_start("the p99, to that of the first 8 seconds", P99, FirstP99, AtMost(1.5)),
+        of_hutong("requests a second", "lasting", Rate, AtLeast(2.5e6)),
         of_kafka("bytes on the network, to Kafka's", "idle", Network, AtMost(1.5)),
         Aim {
             base: Some((System::Hutong, BeforeP99)),
@@ -114,26 +135,74 @@ pub const AIMS: [Aim; 15] = {
         Aim { load: "deadline", ..of_bytes("bytes written for a byte of records", Written, 1.15) },
         of_kafka("the p50 to the consumer, to Kafka's", "journals", ConsumerP50, AtMost(1.5)),
         of_kafka("the p99 to the consumer, to Kafka's", "journals", ConsumerP99, AtMost(1.5)),
+        of_kafka("seconds until the consumer is back, to Kafka's", "pause", Back, AtMost(1.0)),
+        of_kafka("seconds until the consumer is back, to Kafka's", "pause-40s", Back, AtMost(1.0)),
+        of_hutong("seconds until the node is in sync", "restart", Back, AtMost(120.0)),
+        of_hutong("the producers' worst p99", "restart", WorstP99, AtMost(1e9)),
+        of_kafka("GB/s, to Kafka's", "newest", NewestRead, AtLeast(0.9)),
+        of_hutong(
+            "bytes read for a byte, beside the scrub",
+            "rented",
+            ReadBesideScrub,
+            AtMost(0.1),
+        ),
+        of_hutong("MB/s", "bucket-90", Megabytes, AtLeast(90.0)),
+        // A round may end a segment short of its uploads, which is a twentieth of them.
+        Aim {
+            base: Some((System::Hutong, Megabytes)),
+            ..of_hutong("bytes uploaded for a byte", "bucket-90", Uploaded, AtLeast(0.95))
+        },
+        ahead("the p50 in memory, to Kafka's", "one", System::Kafka),
+        ahead("the p50 in memory, to that of NATS", "one", System::Nats),
+        ahead("the p50 on disk, to Kafka's when it flushes", "one", System::KafkaFlush),
+        ahead("the p50 on disk, to that of NATS when it syncs", "one", System::NatsAlways),
+        ahead("the p50 in memory, to Kafka's", "sparse", System::Kafka),
+        ahead("the p50 in memory, to that of NATS", "sparse", System::Nats),
+        ahead("the p50 on disk, to Kafka's when it flushes", "sparse", System::KafkaFlush),
+        ahead("the p50 on disk, to that of NATS when it syncs", "sparse", System::NatsAlways),
     ]
 };
+
+const RATE_MISSED: &str = "missed: the rate wasn't held";
+const TWO_RUNS: &str = "no claim: the rows are of two runs";
 
 /// How far an aim was reached.
 #[derive(Debug, PartialEq)]
 pub struct Reached {
-    pub value: f64,
-    /// The values of the least and the most favourable pair of rounds, the lower one first.
-    pub range: (f64, f64),
+    /// The value, and those of the least and the most favourable pair of rounds, the lower one
+    /// first. `None` if a system wasn't back.
+    pub measured: Option<(f64, (f64, f64))>,
     pub verdict: &'static str,
 }
 
 impl Aim {
+    /// The figure whose unit the aim has. `None` for a ratio.
+    pub fn unit(&self) -> Option<Figure> {
+        self.base.is_none().then_some(self.figure)
+    }
+
     /// `None` if a figure is missing.
     pub fn reached(&self, results: &Results) -> Option<Reached> {
-        let row = results.row(self.load, System::Hutong)?;
+        let row = results.row(self.load, self.system)?;
+        let limit = |row: &Row| {
+            let limit = row.figures.get(&Figure::NotBackAfter).map(|limit| limit.all);
+            limit.filter(|_| self.figure == Figure::Back)
+        };
+        if limit(row).is_some() {
+            return Some(Reached { measured: None, verdict: "missed: Hutong wasn't back" });
+        }
         let ours = row.figures.get(&self.figure)?;
         let (other, base) = match self.base {
             Some((system, figure)) => {
                 let other = results.row(self.load, system)?;
+                if limit(other).is_some_and(|limit| ours.all <= limit) {
+                    let verdict = match () {
+                        _ if row.missed_rate => RATE_MISSED,
+                        _ if other.run != row.run => TWO_RUNS,
+                        _ => "met: Kafka wasn't back",
+                    };
+                    return Some(Reached { measured: None, verdict });
+                }
                 (other, other.figures.get(&figure)?)
             }
             None => (row, &Measured::new(1.0, Vec::new())),
@@ -144,14 +213,14 @@ impl Aim {
             Bound::AtMost(most) => value <= most,
         };
         let verdict = match (holds(range.0), holds(range.1)) {
-            _ if row.missed_rate => "missed: the rate wasn't held",
-            _ if other.missed_rate => "no claim: Kafka didn't hold the rate",
-            _ if other.run != row.run => "no claim: the rows are of two runs",
+            _ if row.missed_rate => RATE_MISSED,
+            _ if other.missed_rate => "no claim: the other system didn't hold the rate",
+            _ if other.run != row.run => TWO_RUNS,
             (true, true) => "met",
             (false, false) => "missed",
             _ => "no claim: the rounds lie on both sides",
         };
-        Some(Reached { value: ours.all / base.all, range, verdict })
+        Some(Reached { measured: Some((ours.all / base.all, range)), verdict })
     }
 }
 
@@ -199,6 +268,30 @@ mod tests {
         repeated.rows[0].run = "tomorrow".into();
         assert_eq!(verdict(&repeated), "no claim: the rows are of two runs");
         assert_eq!(AIMS[1].reached(&repeated), None);
+    }
+
+    #[test]
+    fn a_system_that_is_not_back_has_a_verdict_but_no_number() {
+        let aim = AIMS.iter().find(|aim| aim.load == "pause").unwrap();
+        let reached = |ours, theirs| {
+            let kafka = ("pause", System::Kafka, theirs, &[50.0][..]);
+            let reached = aim.reached(&results(&[("pause", System::Hutong, ours, &[50.0]), kafka]));
+            reached.map(|reached| (reached.measured.is_some(), reached.verdict)).unwrap()
+        };
+        let (back, not_back) = (Figure::Back, Figure::NotBackAfter);
+        assert_eq!(reached(back, back), (true, "met"));
+        assert_eq!(reached(back, not_back), (false, "met: Kafka wasn't back"));
+        assert_eq!(reached(not_back, back), (false, "missed: Hutong wasn't back"));
+        assert_eq!(reached(not_back, not_back), (false, "missed: Hutong wasn't back"));
+    }
+
+    #[test]
+    fn each_aim_names_rows_that_can_be_measured() {
+        for aim in &AIMS {
+            let load = load::named(aim.load).unwrap();
+            assert!(load.is_for(aim.system), "{}", aim.what);
+            assert!(aim.base.is_none_or(|(system, _)| load.is_for(system)), "{}", aim.what);
+        }
     }
 
     #[test]

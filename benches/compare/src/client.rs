@@ -18,6 +18,9 @@
 //! - `load.ramp.ms`: the rate rises for so long, while the JVMs compile
 //! - `load.state.every`: one record of so many goes to the topic `TOPIC_state`
 //! - `load.replay.from`: in this interval, a second consumer begins at the start
+//! - `load.pause.from`, `load.pause.until`: in these intervals, the consumer doesn't poll
+//! - `load.live=1`: after each interval, it prints
+//!   `live ACKNOWLEDGED P99_NANOSECONDS RECEIVED P99_NANOSECONDS`
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -31,13 +34,18 @@ use hutong_hlog::log::LogReader;
 
 use crate::broker::Broker;
 use crate::child::{Process, output_of, pinned};
+use crate::disk::put;
 use crate::kafka::Kafka;
 use crate::load::{Client, Load, Reader, Times};
 use crate::run::Workbench;
 use crate::system::System;
 
 /// The time that a client may take to start, and to wait for its last answers.
-const GRACE: Duration = Duration::from_secs(90);
+pub const GRACE: Duration = Duration::from_secs(90);
+/// The interval log of `hutong-load`.
+const LOG: &str = "load.hlog";
+/// `hutong-load mixed` adds this to the name of its first topic.
+const OF_MIXED: &str = "-0";
 /// The heap is touched beforehand, so that page faults don't count as the broker's latency.
 const JVM_OPTIONS: [&str; 4] =
     ["-Xms512m", "-Xmx512m", "-XX:+UseParallelGC", "-XX:+AlwaysPreTouch"];
@@ -157,8 +165,35 @@ pub fn run(
     (load, times): (&Load, Times),
     meanwhile: impl FnMut(&Process),
 ) -> anyhow::Result<Report> {
+    let (mut client, command) = start(place, broker, topic, (load, times), "")?;
+    let seconds = Duration::from_millis(times.interval_ms * times.intervals() as u64);
+    let status = client.wait(seconds + GRACE, meanwhile)?;
+    let report = match load.client {
+        // A rate that was missed makes `hutong-load` fail, but its figures count.
+        Client::Own(_) => Report::of_log(&place.work.path().join(LOG), &client.said(), times).ok(),
+        _ => Report::parse(&client.said()).ok().filter(|_| status.success()),
+    };
+    let name = command.split(' ').next().unwrap_or_default();
+    match report.filter(|report| !report.counts.is_empty()) {
+        Some(report) => Ok(Report { command, ..report }),
+        None => bail!("{name} measured nothing: {}", client.last_words()),
+    }
+}
+
+/// Starts a load with `more` arguments than its own. Also returns its command, without the names of
+/// this machine.
+///
+/// # Errors
+/// A sentence: the client can't be run.
+pub fn start(
+    place: &Workbench,
+    broker: &Broker,
+    topic: &str,
+    (load, times): (&Load, Times),
+    more: &str,
+) -> anyhow::Result<(Process, String)> {
     let work = place.work.path();
-    let (words, log) = (words(load, times, broker.setup.system), work.join("load.hlog"));
+    let words = format!("{} {more}", words(load, times, broker.setup.system).trim_end());
     let (name, mut command) = match load.client {
         Client::Java => {
             let jars = place.kafka.as_ref().context("Kafka wasn't installed")?.jars();
@@ -171,24 +206,28 @@ pub fn run(
         Client::Own(_) => ("hutong-load", place.tools.command("hutong-load")),
     };
     if let Client::Own(_) = load.client {
-        command.args(words.split_whitespace()).args(["--topic", topic]).args(&broker.login);
-        command.args(["--json", "--hlog"]).arg(&log);
+        if load.client == Client::Own("mixed") {
+            // These words are the lines of a file.
+            let (file, lines) = (work.join("workload.toml"), words.split_whitespace().skip(1));
+            put(&file, &lines.collect::<Vec<_>>().join("\n"))?;
+            command.arg("mixed").arg(file).arg(format!("--interval={}ms", times.interval_ms));
+        } else {
+            command.args(words.split_whitespace());
+        }
+        command.args(["--topic", topic.trim_end_matches(OF_MIXED)]).args(&broker.login);
+        command.args(["--json", "--hlog"]).arg(work.join(LOG));
     } else {
         command.args([&broker.at, topic]).args(words.split_whitespace());
     }
     let mut command = pinned(&place.args.load_cpu.to_string(), &command);
-    let mut client = Process::start(name, &mut command, &work.join("load.log"))?;
-    let seconds = Duration::from_millis(times.interval_ms * times.intervals() as u64);
-    let status = client.wait(seconds + GRACE, meanwhile)?;
-    let report = match load.client {
-        // A rate that was missed makes `hutong-load` fail, but its figures count.
-        Client::Own(_) => Report::of_log(&log, &client.said(), times).ok(),
-        _ => Report::parse(&client.said()).ok().filter(|_| status.success()),
-    };
-    match report.filter(|report| !report.counts.is_empty()) {
-        Some(report) => Ok(Report { command: format!("{name} {}", words.trim_end()), ..report }),
-        None => bail!("{name} measured nothing: {}", client.last_words()),
-    }
+    let client = Process::start(name, &mut command, &work.join("load.log"))?;
+    Ok((client, format!("{name} {}", words.trim_end())))
+}
+
+/// The topic of a row.
+pub fn topic(load: &Load, system: System) -> String {
+    let number = if load.client == Client::Own("mixed") { OF_MIXED } else { "" };
+    format!("{}_{}{number}", load.name, system.key())
 }
 
 /// The client's arguments, without broker and topic.
@@ -208,6 +247,15 @@ fn words(load: &Load, times: Times, system: System) -> String {
         }
         return words + load.deadline.map_or("", |_| " load.state.every=1000");
     };
+    if command == "mixed" {
+        return format!(
+            "mixed partitions_per_topic={partitions} message_size={record_bytes} \
+             batch_records={records} producer_rate={} warmup_duration_minutes=0 \
+             test_duration_minutes={} {options}",
+            rate * records,
+            (ms * intervals) as f64 / 60_000.0
+        );
+    }
     let mut words = match command {
         // JetStream has no batches, so one message has all the bytes.
         _ if system.is_nats() => format!("jetstream --record-bytes {}", record_bytes * records),
@@ -217,6 +265,9 @@ fn words(load: &Load, times: Times, system: System) -> String {
         "transactions" => format!("{command} --transaction-partitions {records}"),
         _ => format!("{command} --record-bytes {record_bytes} --batch-records {records}"),
     };
+    if system == System::HutongMemory && load.has_levels() {
+        words += " --acks 2";
+    }
     if rate > 0 {
         words += &format!(" --rate {rate}");
     }

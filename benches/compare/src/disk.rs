@@ -15,6 +15,8 @@ use crate::volume::Volume;
 
 /// Bytes that a cloud volume reads and writes in a second.
 pub const LIMIT: u64 = 125_000_000;
+/// Three nodes on two CPUs can keep up with disks that read and write so many bytes a second.
+const SLOW_LIMIT: u64 = 15_000_000;
 /// Without a bound for dirty pages, a large page cache would hide the limit for a whole run.
 const DIRTY_BYTES_MAX: u64 = 256 << 20;
 
@@ -25,6 +27,8 @@ pub enum Kind {
     /// On a [`Volume`].
     RentedExt4,
     RentedXfs,
+    /// On a slow [`Volume`]. Each node has one of its own.
+    SlowXfs,
 }
 
 /// A folder on a disk. All that was made for it goes when this is dropped.
@@ -58,10 +62,11 @@ impl Disk {
             Kind::Own => &[],
             // A lazy initialization would write while the load runs.
             Kind::RentedExt4 => &["mkfs.ext4", "-qE", "lazy_itable_init=0,nodiscard"],
-            Kind::RentedXfs => &["mkfs.xfs", "-qK"],
+            Kind::RentedXfs | Kind::SlowXfs => &["mkfs.xfs", "-qK"],
         };
         if kind != Kind::Own {
-            disk.volume = Some(Volume::start(&image, bytes, cpu)?);
+            let per_second = if kind == Kind::SlowXfs { SLOW_LIMIT } else { LIMIT };
+            disk.volume = Some(Volume::start(&image, bytes, per_second, cpu)?);
             disk.mount(&image, mkfs).context("a cloud volume needs root and a loop device")?;
         }
         disk.number = device_of(&disk.path)?;

@@ -2,15 +2,17 @@
 //!
 //! `cargo run --release -p hutong-compare` gets Kafka with Maven and NATS with Go, and starts them
 //! and Hutong in turn. It saves its results in `benches/results/`, and writes from them the tables
-//! and the plot of `docs/performance.md`, and the figures of the README. That page has the method.
+//! and the plots of `docs/performance.md`, and the figures of the README. That page has the method.
 //!
-//! Read `load` first, then `run` and `measure`. `claims` says what the results allow, and `page`
-//! and `plot` show them. A load that fails for a system is written down with its reason. Processes,
-//! disks and data end with the run, also after an error or Ctrl-C.
+//! Read `load` first, then `run` and `measure`. `behind`, `newest` and `disk_alone` measure what
+//! has no even rounds. `claims` says what the results allow, and `page` and `plot` show them. A
+//! load that fails for a system is written down with its reason. Processes, disks and data end with
+//! the run, also after an error or Ctrl-C.
 //!
 //! `bench` is the program `hutong-bench`, which makes other measurements with the same parts.
 
 mod args;
+mod behind;
 pub mod bench;
 mod broker;
 mod certificate;
@@ -18,11 +20,13 @@ mod child;
 mod claims;
 mod client;
 mod disk;
+mod disk_alone;
 mod host;
 mod kafka;
 mod load;
 mod measure;
 mod nats;
+mod newest;
 mod page;
 mod plot;
 mod results;
@@ -79,7 +83,8 @@ fn compare(args: &Args) -> anyhow::Result<()> {
         };
         write(file, &page::fill(&text, &results).context(file.display().to_string())?)?;
     }
-    for (name, svg) in [("latency", plot::draw(&results)), ("replay", plot::replay(&results))] {
+    let plots = [plot::draw(&results), plot::replay(&results), plot::pause(&results)];
+    for (name, svg) in ["latency", "replay", "pause"].into_iter().zip(plots) {
         svg.map_or(Ok(()), |svg| write(&docs.join(format!("images/{name}.svg")), &svg))?;
     }
     eprintln!("{} is written", page.display());

@@ -9,7 +9,9 @@ use crate::system::System;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Table {
+    /// The loads on a cloud volume that last until Hutong settles their records.
     Rented,
+    Behind,
     Sustained,
     Latency,
     Requests,
@@ -37,6 +39,27 @@ pub enum Reader {
     Replay,
 }
 
+/// The course of a row. Times are in seconds, and begin when the lead ends.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Course {
+    /// The load runs evenly, and is measured in rounds.
+    Rounds,
+    /// The consumer doesn't poll for a time. The row ends when it is back.
+    Pause(Absence),
+    /// The last node is stopped for a time. The row ends when it is in sync.
+    Restart(Absence),
+    /// Each round writes a new topic, and then reads it.
+    Newest,
+}
+
+/// A consumer or a node is away.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Absence {
+    pub seconds: f64,
+    /// A system that needs longer than this afterwards is reported as not back.
+    pub limit: f64,
+}
+
 /// One load.
 #[derive(Clone, Copy, Debug)]
 pub struct Load {
@@ -47,7 +70,11 @@ pub struct Load {
     /// Options of `hutong-load`, or settings of the producer.
     pub options: &'static str,
     pub reader: Reader,
+    pub course: Course,
     pub disk: Kind,
+    /// The bytes of a cloud volume, if the load's rate and length would give it needlessly many.
+    /// The volume takes them from the memory that the broker's cache could use.
+    pub room: Option<u64>,
     pub nodes: usize,
     /// Options of `hutong serve`.
     pub serve: &'static str,
@@ -76,6 +103,8 @@ pub struct Load {
 const ALONE: &[System] = &[System::Hutong];
 const TWO: &[System] = &[System::Hutong, System::Kafka];
 const THREE: &[System] = &[System::Hutong, System::Kafka, System::KafkaFlush];
+const FIVE: &[System] =
+    &[System::Hutong, System::Kafka, System::KafkaFlush, System::Nats, System::NatsAlways];
 
 const JAVA: Load = Load {
     name: "",
@@ -84,7 +113,9 @@ const JAVA: Load = Load {
     client: Client::Java,
     options: "",
     reader: Reader::None,
+    course: Course::Rounds,
     disk: Kind::Own,
+    room: None,
     nodes: 1,
     serve: "",
     deadline: None,
@@ -177,6 +208,45 @@ const JOURNALS: Load = Load {
     ..RENTED
 };
 
+const BUCKET: Load = Load {
+    name: "bucket",
+    title: "45,000 records/s with a bucket, from second 70",
+    has_bucket: true,
+    rate: 45_000,
+    // Uploads come a segment at a time.
+    round: 30.0,
+    systems: ALONE,
+    by_default: false,
+    ..RENTED
+};
+
+const PAUSE: Load = Load {
+    name: "pause",
+    title: "70,000 records/s, and the consumer pauses for 10 s",
+    table: Table::Behind,
+    course: Course::Pause(Absence { seconds: 10.0, limit: 50.0 }),
+    room: Some(10_000_000_000),
+    rate: 70_000,
+    lead: 50.0,
+    ..RENTED
+};
+
+/// The batches are large, so that the padding of small writes doesn't use up the slow disks.
+const RESTART: Load = Load {
+    name: "restart",
+    title: "three nodes at two thirds of their disks' rate, and one stops for 30 s",
+    options: "load.keys=100000 load.ramp.ms=20000 linger.ms=60 batch.size=131072",
+    course: Course::Restart(Absence { seconds: 30.0, limit: 180.0 }),
+    disk: Kind::SlowXfs,
+    room: Some(4_300_000_000),
+    nodes: 3,
+    serve: "--segment-bytes 32MiB",
+    partitions: 12,
+    rate: 10_000,
+    lead: 30.0,
+    ..PAUSE
+};
+
 const THREE_NODES: Load = Load {
     name: "three",
     title: "10,000 records/s, three nodes",
@@ -212,7 +282,7 @@ const SINGLE: Load = Load {
     name: "single",
     title: "8 connections with 512 in flight each",
     options: "--connections 8 --in-flight 512",
-    systems: &System::DEFAULT,
+    systems: FIVE,
     ..REQUESTS
 };
 
@@ -289,15 +359,46 @@ pub const ALL: &[Load] = &[
     Load { name: "rate-30000", title: "30,000 records/s", rate: 30_000, ..LIBRDKAFKA },
     Load { name: "rate-100000", title: "100,000 records/s", rate: 100_000, ..LIBRDKAFKA },
     SINGLE,
-    Load { name: "one", title: "one request at a time", options: "--in-flight 1", ..SINGLE },
+    Load {
+        name: "one",
+        title: "one request at a time",
+        options: "--in-flight 1",
+        systems: &System::DEFAULT,
+        ..SINGLE
+    },
     Load {
         name: "sparse",
         title: "2,000 requests/s on 64 connections",
         options: "--connections 64",
         rate: 2000,
+        systems: &System::DEFAULT,
         ..SINGLE
     },
     BATCHES,
+    Load {
+        name: "fan-out",
+        title: "32,000 records/s, and 16 consumers that each read them all",
+        table: Table::Sustained,
+        client: Client::Own("mixed"),
+        options: "subscriptions_per_topic=16",
+        rate: 500,
+        lead: 6.0,
+        round: 3.0,
+        systems: TWO,
+        ..BATCHES
+    },
+    Load {
+        name: "newest",
+        title: "reading the newest 1.6 GB, on the machine's own disk",
+        table: Table::Behind,
+        options: "",
+        course: Course::Newest,
+        partitions: 8,
+        rate: 3000,
+        round: 8.0,
+        systems: TWO,
+        ..BATCHES
+    },
     Load {
         name: "idle",
         title: "180 records/s of 100 bytes, 2,000 partitions",
@@ -359,16 +460,22 @@ pub const ALL: &[Load] = &[
     DEADLINE,
     Load { name: "deadline-30s", title: "the same with 30 s", deadline: Some(30_000), ..DEADLINE },
     JOURNALS,
+    PAUSE,
     Load {
-        name: "bucket",
-        title: "45,000 records/s with a bucket, from second 70",
-        has_bucket: true,
-        rate: 45_000,
-        // Uploads come a segment at a time.
-        round: 30.0,
-        systems: ALONE,
-        by_default: false,
-        ..RENTED
+        name: "pause-40s",
+        title: "the same with a pause of 40 s",
+        course: Course::Pause(Absence { seconds: 40.0, limit: 60.0 }),
+        room: Some(12_500_000_000),
+        ..PAUSE
+    },
+    BUCKET,
+    Load {
+        name: "bucket-90",
+        title: "the same with 90,000 records/s",
+        // Records leave the disk. This has room for those that half of the rate would leave behind.
+        room: Some(10_000_000_000),
+        rate: 90_000,
+        ..BUCKET
     },
     Load {
         name: "replay-ext4",
@@ -386,6 +493,7 @@ pub const ALL: &[Load] = &[
         ..JOURNALS
     },
     THREE_NODES,
+    RESTART,
     TXN_ONE,
     Load {
         name: "txn-eager",
@@ -447,6 +555,11 @@ impl Load {
             }
             _ => self.systems.contains(&system),
         }
+    }
+
+    /// Whether it shows Hutong's acknowledgement levels, and the disk alone beside them.
+    pub fn has_levels(&self) -> bool {
+        self.systems.contains(&System::HutongMemory)
     }
 
     /// Its times, with rounds of `seconds` if these are given.

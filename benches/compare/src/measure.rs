@@ -10,10 +10,11 @@ use crate::broker::Broker;
 use crate::client::{self, Report};
 use crate::disk::evict;
 use crate::host::{busy_cpu_seconds, loopback_bytes};
-use crate::load::{FILL, Load, Reader, Table, Times};
+use crate::load::{Course, FILL, Load, Reader, Table, Times};
 use crate::results::{Figure, Measured, Row};
 use crate::run::Workbench;
 use crate::system::System;
+use crate::{behind, disk_alone, newest};
 
 /// Hutong settles once its journals have 1 GiB and a segment or two more.
 const JOURNAL_BYTES: f64 = 1.6e9;
@@ -22,9 +23,11 @@ const BACKLOG_BYTES: f64 = 2e9;
 /// The names of Hutong's settled files begin so.
 const SETTLED: &str = "dense-";
 /// A system that acknowledges less of a rate hasn't held it.
-const HELD: f64 = 0.97;
+pub const HELD: f64 = 0.97;
 /// A client that uses more of its CPU may be the limit.
-const CLIENT_BUSY: f64 = 0.9;
+pub const CLIENT_BUSY: f64 = 0.9;
+/// The bytes that Hutong's scrub has read.
+const SCRUB: &str = "hutong_disk_bytes_total{user=\"scrub\"}";
 
 /// The counters at one moment.
 #[derive(Clone, Copy, Debug, Default)]
@@ -50,12 +53,39 @@ pub fn measure(
     row: &mut Row,
 ) -> anyhow::Result<()> {
     let times = load.times(place.args.seconds, place.args.rounds as usize);
-    let (system, topic) = (row.system, format!("{}_{}", load.name, row.system.key()));
-    prepare(place, broker, (load, times), system, &topic)?;
-    let before = broker.disk.bytes();
+    let topic = client::topic(load, row.system);
+    if load.course == Course::Newest {
+        return newest::measure(place, broker, &topic, (load, times), row);
+    }
+    prepare(place, broker, (load, times), row.system, &topic)?;
+    match load.course {
+        Course::Pause(pause) => behind::pause(place, broker, &topic, (load, times), pause, row),
+        Course::Restart(stop) => behind::restart(place, broker, &topic, (load, times), stop, row),
+        _ => in_rounds(place, broker, &topic, (load, times), row),
+    }?;
+    broker.limit(false)?;
+    // Only a Kafka serves further rows, and none follows a restart.
+    let is_kept = row.system.is_kafka() && !matches!(load.course, Course::Restart(_));
+    if is_kept { broker.delete(place, &topic) } else { Ok(()) }
+}
+
+/// Measures a load that runs evenly.
+fn in_rounds(
+    place: &Workbench,
+    broker: &mut Broker,
+    topic: &str,
+    (load, times): (&Load, Times),
+    row: &mut Row,
+) -> anyhow::Result<()> {
+    let system = row.system;
+    let counts_scrub = system.is_hutong() && load.table == Table::Rented;
+    let scrubbed = |broker: &Broker| counts_scrub.then(|| broker.metric(SCRUB)).transpose();
+    let (before, scrubbed_before) = (broker.disk.bytes(), scrubbed(broker)?);
+    let has_disk_alone = system == System::Hutong && load.has_levels();
+    let writes_before = has_disk_alone.then(|| disk_alone::Writes::of(broker)).transpose()?;
     let (mut samples, mut settles_from) = (Vec::new(), None);
     let (began, lead, mut evicted) = (Instant::now(), times.lead as f64 * times.interval(), None);
-    let report = client::run(place, broker, &topic, (load, times), |client| {
+    let report = client::run(place, broker, topic, (load, times), |client| {
         let at = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64();
         samples.push(Sample {
             at,
@@ -76,6 +106,7 @@ pub fn measure(
     });
     broker.check()?;
     let report = report?;
+    let writes = writes_before.map(|before| before.since(broker)).transpose()?;
     if evicted.transpose()?.is_some() {
         let half = lead.min(times.rounds as f64 * times.interval());
         let seconds = (lead - half) as usize..(lead + half) as usize;
@@ -86,9 +117,14 @@ pub fn measure(
     let bytes = report.count(tag(load), 0..usize::MAX) as f64 * bytes_of_one(load);
     if let (Some(before), Some(after)) = (before, broker.disk.bytes()) {
         for (figure, at) in [(Figure::Read, 0), (Figure::Written, 1)] {
-            let all = (after[at] - before[at]) / bytes / load.nodes as f64;
-            row.figures.insert(figure, Measured::new(all, Vec::new()));
+            row.set(figure, (after[at] - before[at]) / bytes / load.nodes as f64);
         }
+        if let (Some(from), Some(to)) = (scrubbed_before, scrubbed(broker)?) {
+            row.set(Figure::ReadBesideScrub, (after[0] - before[0] - (to - from)).max(0.0) / bytes);
+        }
+    }
+    if let Some(writes) = writes {
+        disk_alone::measure(place, broker, writes, times, row)?;
     }
     let first_round = report.start + lead;
     let all = |figure| row.figures.get(&figure).map_or(0.0, |it| it.all);
@@ -101,8 +137,7 @@ pub fn measure(
     ];
     row.remarks.extend(remarks.iter().filter(|it| it.0).map(|it| it.1.to_owned()));
     (row.command, row.library, row.client_said) = (report.command, report.version, report.remarks);
-    broker.disk.limit(false)?;
-    if system.is_kafka() { broker.delete(place, &topic) } else { Ok(()) }
+    Ok(())
 }
 
 /// Makes the topic and the records that the load expects, and then limits the disk.
@@ -124,7 +159,7 @@ fn prepare(
         fill(place, broker, "fill", JOURNAL_BYTES * times.scale)?;
     }
     broker.rest(0.3 * times.scale)?;
-    broker.disk.limit(true)
+    broker.limit(true)
 }
 
 fn fill(place: &Workbench, broker: &Broker, topic: &str, mut bytes: f64) -> anyhow::Result<()> {
@@ -144,7 +179,7 @@ fn tag(load: &Load) -> &'static str {
 }
 
 /// The bytes of the values in one record, request or transaction.
-fn bytes_of_one(load: &Load) -> f64 {
+pub fn bytes_of_one(load: &Load) -> f64 {
     f64::from(load.records * load.record_bytes)
 }
 

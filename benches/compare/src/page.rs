@@ -1,13 +1,17 @@
 //! The parts of a page that come from the results. People write the rest.
 //!
-//! A part stands between a line `<!-- compare: NAME -->` and a line `<!-- end -->`.
+//! A part stands between a line `<!-- compare: NAME -->` and a line `<!-- end -->`. The parts
+//! `behind` and `levels` have tables of their own kind.
+
+mod behind;
+mod levels;
 
 use std::collections::BTreeSet;
 
 use anyhow::{Context, bail};
 use hutong_hlog::units::{count, duration};
 
-use crate::claims::{self, AIMS, Bound};
+use crate::claims::{self, AIMS, Bound, Reached};
 use crate::load::{self, Client, Table};
 use crate::results::{Figure, Results, Row};
 use crate::system::System;
@@ -17,8 +21,21 @@ const END: &str = "<!-- end -->";
 
 /// A page with all parts, and no text around them.
 pub fn bare() -> String {
-    let parts = ["Runs", "Aims", "Rented", "Sustained", "Latency", "Requests", "Transactions"];
-    let part = |name: &str| format!("\n## {name}\n\n{BEGIN}{} -->\n{END}\n", name.to_lowercase());
+    let parts = [
+        "Runs",
+        "Aims",
+        "Rented",
+        "Behind",
+        "Sustained",
+        "Latency",
+        "Requests",
+        "Levels",
+        "Transactions",
+    ];
+    let part = |name: &str| {
+        let heading = if name == "Rented" { "A cloud volume" } else { name };
+        format!("\n## {heading}\n\n{BEGIN}{} -->\n{END}\n", name.to_lowercase())
+    };
     format!("# Performance\n{}", parts.map(part).concat())
 }
 
@@ -36,6 +53,8 @@ pub fn fill(page: &str, results: &Results) -> anyhow::Result<String> {
             "runs" => runs(results),
             "aims" => aims(results),
             "rented" => table(results, Table::Rented),
+            "behind" => behind::part(results),
+            "levels" => levels::part(results),
             "sustained" => table(results, Table::Sustained),
             "latency" => table(results, Table::Latency),
             "requests" => table(results, Table::Requests),
@@ -74,12 +93,16 @@ fn runs(results: &Results) -> String {
 fn aims(results: &Results) -> String {
     let mut text = head(&["load", "Hutong's figure", "aim", "measured", ""]);
     for aim in &AIMS {
+        let number = |value| aim.unit().map_or_else(|| number(value), |unit| shown(unit, value));
         let bound = match aim.bound {
             Bound::AtLeast(least) => format!("at least {}", number(least)),
             Bound::AtMost(most) => format!("at most {}", number(most)),
         };
         let (value, verdict) = match aim.reached(results) {
-            Some(it) => (with_range(it.value, it.range, number), it.verdict),
+            Some(Reached { measured: Some((value, range)), verdict }) => {
+                (with_range(value, range, number), verdict)
+            }
+            Some(Reached { measured: None, verdict }) => (String::new(), verdict),
             None => (String::new(), "not measured"),
         };
         text += &line(&[format!("`{}`", aim.load).as_str(), aim.what, &bound, &value, verdict]);
@@ -88,14 +111,16 @@ fn aims(results: &Results) -> String {
 }
 
 fn table(results: &Results, table: Table) -> String {
-    let rows: Vec<&Row> = results.rows.iter().filter(|row| row.table == table).collect();
+    // The part `levels` has Hutong's other promise.
+    let rows = results.rows.iter().filter(|row| row.system != System::HutongMemory);
+    let rows: Vec<&Row> = rows.filter(|row| row.table == table).collect();
     if rows.is_empty() {
         return "Not measured.\n".into();
     }
     let rate = match table {
-        Table::Rented | Table::Sustained | Table::Latency => ("MB/s", Figure::Megabytes),
         Table::Requests => ("requests/s", Figure::Rate),
         Table::Transactions => ("transactions/s", Figure::Rate),
+        _ => ("MB/s", Figure::Megabytes),
     };
     let mut columns = vec![rate, ("p50", Figure::P50), ("p99", Figure::P99)];
     columns.extend([
@@ -121,10 +146,7 @@ fn table(results: &Results, table: Table) -> String {
 
 /// The figure that a row is about comes with its lowest and highest round.
 fn cell(row: &Row, figure: Figure) -> String {
-    let ranged = |figure| {
-        let measured = row.figures.get(&figure)?;
-        Some(with_range(measured.all, measured.range(), |value| shown(figure, value)))
-    };
+    let ranged = |figure| ranged(row, figure);
     let is_rate = matches!(figure, Figure::Rate | Figure::Megabytes);
     let is_main = claims::main_figure(row) == if is_rate { Figure::Rate } else { figure };
     let text = match row.figures.get(&figure) {
@@ -141,9 +163,13 @@ fn cell(row: &Row, figure: Figure) -> String {
 }
 
 fn comparison(results: &Results, row: &Row) -> String {
-    let figure = claims::main_figure(row);
     let ours = row.system.rival().and_then(|rival| results.row(&row.load, rival));
-    match (ours, claims::beside(results, row, figure)) {
+    verdict(ours, row, claims::main_figure(row))
+}
+
+/// Says how our row compares with another one in this figure.
+fn verdict(ours: Option<&Row>, row: &Row, figure: Figure) -> String {
+    match (ours, ours.and_then(|ours| claims::ratio(ours, row, figure))) {
         _ if row.missed_rate => "no claim: the rate wasn't held".into(),
         (_, Some(ratio)) => format!("{} times the {}", number(ratio), name(figure)),
         (Some(ours), _) if ours.missed_rate => "no claim".into(),
@@ -175,6 +201,8 @@ struct Headline<'a> {
     title: String,
     load: &'a str,
     figure: Figure,
+    /// The Hutong that it shows.
+    ours: System,
 }
 
 /// The figures of the README. A line is left out unless [`claims::may_headline`] allows its load.
@@ -185,32 +213,60 @@ fn headlines(results: &Results) -> String {
         ("p99 from producer to consumer, at 30 MB/s on that volume", "rented", Figure::ConsumerP99),
         ("write amplification of that load", "rented", Figure::Written),
         ("write amplification at 10 MB/s, spread over 48 journals", "journals", Figure::Written),
+        (
+            "time to catch up after a consumer's pause of 40 s, at 70 MB/s",
+            "pause-40s",
+            Figure::Back,
+        ),
         ("requests/s of one small record each, after 40 s at full speed", "lasting", Figure::Rate),
     ];
-    let chosen = chosen.map(|(title, load, figure)| Headline { title: title.into(), load, figure });
+    let ours = System::Hutong;
+    let chosen =
+        chosen.map(|(title, load, figure)| Headline { title: title.into(), load, figure, ours });
+    let in_memory = results.row("sparse", System::HutongMemory).filter(|row| !row.missed_rate);
+    let in_memory = in_memory.map(|row| Headline {
+        title: "p50 of 2,000 requests/s, if Hutong also answers from memory (`acks=2`)".into(),
+        load: &row.load,
+        figure: Figure::P50,
+        ours: row.system,
+    });
     let worst = claims::worst(results).map(|(row, figure, _)| Headline {
         title: format!("Kafka's largest lead: the {} with {}", name(figure), row.title),
         load: &row.load,
         figure,
+        ours,
     });
     let mut text = head(&["", "client", "Hutong, on disk", "Kafka, in memory"]);
-    for Headline { title, load, figure } in chosen.into_iter().chain(worst) {
+    for Headline { title, load, figure, ours } in chosen.into_iter().chain(in_memory).chain(worst) {
         if !claims::may_headline(results, load) {
             continue;
         }
-        let cell = |system| match results.row(load, system).and_then(|row| row.figures.get(&figure))
-        {
-            Some(measured) => shown(figure, measured.all),
-            None => "not measured".into(),
+        let cell = |system| {
+            let text = results.row(load, system).and_then(|row| plain(row, figure));
+            text.unwrap_or_else(|| "not measured".into())
         };
         let client = match load::named(load).map(|known| known.client) {
             Some(Client::Java) => "Java",
             Some(Client::Librdkafka) => "librdkafka",
             _ => "`hutong-load`",
         };
-        text += &line(&[title, client.into(), cell(System::Hutong), cell(System::Kafka)]);
+        text += &line(&[title, client.into(), cell(ours), cell(System::Kafka)]);
     }
     text
+}
+
+/// A figure with its lowest and highest round.
+fn ranged(row: &Row, figure: Figure) -> Option<String> {
+    let measured = row.figures.get(&figure)?;
+    Some(with_range(measured.all, measured.range(), |value| shown(figure, value)))
+}
+
+/// A figure without its rounds. A system that wasn't back gets no number for that.
+fn plain(row: &Row, figure: Figure) -> Option<String> {
+    match row.figures.get(&Figure::NotBackAfter) {
+        Some(limit) if figure == Figure::Back => Some(format!("not back within {} s", limit.all)),
+        _ => Some(shown(figure, row.figures.get(&figure)?.all)),
+    }
 }
 
 fn name(figure: Figure) -> &'static str {
@@ -228,6 +284,8 @@ fn shown(figure: Figure, value: f64) -> String {
     use Figure::{BeforeP99, ConsumerP50, ConsumerP99, FirstP99, P50, P99, P999};
     match figure {
         P50 | P99 | P999 | ConsumerP50 | ConsumerP99 | FirstP99 | BeforeP99 => duration(value),
+        Figure::WorstP99 | Figure::DiskP50 | Figure::DiskP99 => duration(value),
+        Figure::Back | Figure::NotBackAfter => format!("{value:.0} s"),
         _ => number(value),
     }
 }

@@ -3,7 +3,7 @@
 use hutong_hlog::units::{count, tick};
 
 use crate::load::{self, Table};
-use crate::results::{Figure, Results, Row};
+use crate::results::{BEFORE_PAUSE, Figure, Results, Row};
 use crate::system::System;
 
 const LEFT: f64 = 70.0;
@@ -72,6 +72,40 @@ pub fn replay(results: &Results) -> Option<String> {
         let line = (-half(row)..).zip(&row.seconds).filter_map(|(at, ns)| Some((x(at), y((*ns)?))));
         svg += &legend(nth, row.system, colour);
         svg += &path(&line.collect::<Vec<_>>(), colour, " stroke-width=\"2.5\"");
+    }
+    Some(svg + "</svg>\n")
+}
+
+/// The p99 of each second around both pauses of the consumer. `None` if none was measured.
+pub fn pause(results: &Results) -> Option<String> {
+    let loads = [("pause-40s", ""), ("pause", " stroke-dasharray=\"6 4\"")];
+    let rows = |system| {
+        loads
+            .into_iter()
+            .filter_map(move |(load, dashes)| Some((results.row(load, system)?, dashes)))
+    };
+    let all_rows = || LINES.iter().flat_map(|(system, _)| rows(*system)).map(|(row, _)| row);
+    let all = || all_rows().flat_map(|row| row.seconds.iter().flatten().copied());
+    let title = "The consumer's p99 in each second, with a pause of 10 s (dashed) and 40 s (solid)";
+    let below = "seconds since the pause began";
+    let (mut svg, y) = frame(title, below, all().reduce(f64::min)?, all().reduce(f64::max)?);
+    let most = all_rows().map(|row| row.seconds.len()).max()?;
+    let x = |index: usize| LEFT + index as f64 / most as f64 * (RIGHT - LEFT);
+    for index in (0..=most).step_by(10) {
+        svg += &mark(x(index), &(index as i64 - BEFORE_PAUSE as i64).to_string());
+    }
+    let shown = LINES.into_iter().filter(|(system, _)| rows(*system).next().is_some());
+    for (nth, (system, colour)) in (0..).zip(shown) {
+        svg += &legend(nth, system, colour);
+        for (row, dashes) in rows(system) {
+            let points = row.seconds.iter().enumerate();
+            let points: Vec<_> = points.map(|(index, ns)| Some((x(index), y((*ns)?)))).collect();
+            // The line has a gap while the consumer gets nothing.
+            for part in points.split(Option::is_none).filter(|part| !part.is_empty()) {
+                let part: Vec<_> = part.iter().flatten().copied().collect();
+                svg += &path(&part, colour, &format!(" stroke-width=\"2.5\"{dashes}"));
+            }
+        }
     }
     Some(svg + "</svg>\n")
 }

@@ -15,6 +15,9 @@ use crate::system::System;
 /// The name of the file.
 pub const FILE: &str = "compare.json";
 
+/// The seconds before a pause that a row keeps for the plot.
+pub const BEFORE_PAUSE: usize = 10;
+
 /// The newest row of each load and system, and the runs that they come from.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Results {
@@ -51,7 +54,8 @@ pub struct Row {
     pub library: Option<String>,
     /// Empty if the row failed.
     pub figures: BTreeMap<Figure, Measured>,
-    /// The p99 to the consumer in each second, of which half are before a replay.
+    /// The p99 to the consumer in each second, of which half are before a replay. With a
+    /// pause, the first [`BEFORE_PAUSE`] are before it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub seconds: Vec<Option<f64>>,
     /// Sentences that the page shows with the row.
@@ -86,9 +90,22 @@ pub enum Figure {
     BeforeP99,
     /// Bytes that the disk has read for a byte of the replay.
     ReplayRead,
+    /// Seconds from the end of a pause or a stop until the consumer or the node is back.
+    Back,
+    /// In place of `Back`: the seconds after which the row gave up.
+    NotBackAfter,
+    /// The producers' p99 in their worst second, from the pause or the stop on.
+    WorstP99,
+    /// GB of the newest records that were read in a second.
+    NewestRead,
+    /// Durable writes without a broker, at the pace and of the size of the journal's.
+    DiskP50,
+    DiskP99,
     /// Bytes of one node's disk for a byte of records.
     Written,
     Read,
+    /// `Read` without the bytes that Hutong counts for its scrub.
+    ReadBesideScrub,
     /// CPU seconds of all nodes for a GB of records.
     Cpu,
     /// MB on the loopback in a second.
@@ -138,6 +155,11 @@ impl Row {
             remarks: Vec::new(),
             client_said: Vec::new(),
         }
+    }
+
+    /// Adds a figure that has no rounds.
+    pub fn set(&mut self, figure: Figure, value: f64) {
+        self.figures.insert(figure, Measured::new(value, Vec::new()));
     }
 }
 

@@ -1,14 +1,14 @@
 //! A whole run: which rows it has, in which order, and on which broker.
 
 use std::process::Command;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use crate::args::Args;
 use crate::broker::{Broker, Setup};
 use crate::certificate::Certificate;
 use crate::child::{Scratch, go_on, output_of, stop_on_signal};
 use crate::kafka::{self, Kafka};
-use crate::load::{Client, Load, Times};
+use crate::load::{Client, Course, Load, Times};
 use crate::measure::measure;
 use crate::nats::{self, Nats};
 use crate::results::{Results, Row, Run};
@@ -42,13 +42,17 @@ pub fn run(
     results.begin(run);
     let mut warm = None;
     for (load, system) in rows {
-        let mut row = Row::new(&date, load, system);
+        let (mut row, row_began) = (Row::new(&date, load, system), Instant::now());
+        let mut starting = Duration::ZERO;
         // Only Kafka serves several rows, because it takes a minute to warm up.
         let setup = Setup::of(load, system);
-        let kept = warm.take().filter(|it: &Broker| it.setup == setup && system.is_kafka());
+        let kept = warm.take().filter(|broker: &Broker| broker.setup == setup);
         let outcome = kept.map_or_else(|| place.start(load, setup), Ok).and_then(|mut broker| {
+            starting = row_began.elapsed();
             measure(&place, &mut broker, load, &mut row)?;
-            warm = Some(broker);
+            // The end of any other broker is part of this row's time.
+            let has_restarted = matches!(load.course, Course::Restart(_));
+            warm = (system.is_kafka() && !has_restarted).then_some(broker);
             Ok(())
         });
         go_on()?;
@@ -58,6 +62,8 @@ pub fn run(
         }
         let seconds = began.elapsed().as_secs();
         eprintln!("{}:{:02} {}", seconds / 60, seconds % 60, page::progress(&row));
+        let (took, starting) = (row_began.elapsed().as_secs(), starting.as_secs());
+        eprintln!("  this row took {took} s, {starting} s of them to start and warm up the broker");
         results.put(row);
         save(results)?;
     }
@@ -115,21 +121,26 @@ impl<'a> Workbench<'a> {
     /// Starts a broker, and warms it up if it is Kafka.
     fn start(&self, load: &Load, setup: Setup) -> anyhow::Result<Broker> {
         let most = 1.1 * disk::LIMIT as f64;
-        let written = |load: &Load| {
+        // A backlog comes on top, and so do Hutong's spare segments.
+        let with_spare = |bytes: f64| bytes as u64 + 4_000_000_000;
+        let room = |load: &Load| {
             let times = load.times(self.args.seconds, self.args.rounds as usize);
             let offered = f64::from(load.rate * load.record_bytes);
             // A cloud volume takes memory, so it gets little to spare.
             let rate = if load.rate > 0 { 1.1 * offered } else { most };
-            times.interval() * times.intervals() as f64 * rate
+            load.room.unwrap_or(with_spare(times.interval() * times.intervals() as f64 * rate))
         };
         let here = || self.args.loads().filter(|it| it.disk == setup.disk);
+        // Three nodes are warmed up at a low rate, which their own load has room for.
+        let warm_up = if setup.nodes == 1 { with_spare(self.args.warmup / 2.0 * most) } else { 0 };
         // Kafka serves all loads of this disk.
         let bytes = match setup.system.is_kafka() {
-            true => here().map(written).fold(self.args.warmup / 2.0 * most, f64::max),
-            false => written(load),
+            true => here()
+                .filter(|load| load.is_for(setup.system))
+                .map(room)
+                .fold(warm_up.max(room(load)), u64::max),
+            false => room(load),
         };
-        // A backlog comes on top, and so do Hutong's spare segments.
-        let bytes = bytes as u64 + 4_000_000_000;
         let mut broker = Broker::start(self, setup, bytes)?;
         if setup.system.is_kafka() {
             let with_librdkafka = here().any(|it| it.client == Client::Librdkafka);
@@ -157,11 +168,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_default_run_warms_one_kafka_for_each_disk_and_one_cluster() {
+    fn a_default_run_warms_one_kafka_for_each_disk_and_each_cluster() {
         let rows = order(&Args::parse_from([""]));
         let mut setups: Vec<Setup> = rows.iter().map(|(load, it)| Setup::of(load, *it)).collect();
         setups.dedup();
-        assert_eq!(setups.iter().filter(|setup| setup.system.is_kafka()).count(), 4);
+        assert_eq!(setups.iter().filter(|setup| setup.system.is_kafka()).count(), 5);
         let of_nats = rows.iter().filter(|(_, system)| system.is_nats());
         assert!(of_nats.into_iter().all(|(load, _)| load.client == Client::Own("produce")));
     }

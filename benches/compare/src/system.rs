@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize};
 pub enum System {
     /// Every acknowledged record is on disk
     Hutong,
+    /// Hutong with acks=2: acknowledged records are in memory, as those of Kafka and NATS
+    HutongMemory,
     /// Hutong with two shards on one CPU; each transaction needs both
     HutongTwoShards,
     /// Kafka as it comes: acknowledged records are in memory
@@ -29,12 +31,21 @@ pub enum System {
 
 impl System {
     /// The systems that run unless others are named.
-    pub const DEFAULT: [System; 5] =
-        [System::Hutong, System::Kafka, System::KafkaFlush, System::Nats, System::NatsAlways];
+    pub const DEFAULT: [System; 6] = [
+        System::Hutong,
+        System::HutongMemory,
+        System::Kafka,
+        System::KafkaFlush,
+        System::Nats,
+        System::NatsAlways,
+    ];
 
     /// Whether it is Hutong, with whatever settings.
     pub fn is_hutong(self) -> bool {
-        matches!(self, System::Hutong | System::HutongTwoShards | System::HutongTls)
+        matches!(
+            self,
+            System::Hutong | System::HutongMemory | System::HutongTwoShards | System::HutongTls
+        )
     }
 
     /// Whether its clients come by TLS.
@@ -63,10 +74,21 @@ impl System {
         (!self.is_hutong()).then_some(rival)
     }
 
+    /// Whether it acknowledges a record that is only in memory.
+    pub const fn answers_from_memory(self) -> bool {
+        matches!(self, System::HutongMemory | System::Kafka | System::KafkaTls | System::Nats)
+    }
+
+    /// The Hutong whose acknowledgement promises the same.
+    pub const fn hutong_of_its_promise(self) -> System {
+        if self.answers_from_memory() { System::HutongMemory } else { System::Hutong }
+    }
+
     /// Its name for people.
     pub fn title(self) -> &'static str {
         match self {
             System::Hutong => "Hutong",
+            System::HutongMemory => "Hutong, acks=2",
             System::HutongTwoShards => "Hutong, two shards",
             System::Kafka => "Kafka",
             System::KafkaFlush => "Kafka, flushing",

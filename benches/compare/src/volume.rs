@@ -9,7 +9,7 @@ use anyhow::{Context, bail};
 use nix::sys::signal::{Signal, kill};
 
 use crate::child::{Process, go_on, output_of, pinned};
-use crate::disk::{LIMIT, put, unmount};
+use crate::disk::{put, unmount};
 
 /// The operations a second of Amazon's gp3.
 const OPERATIONS: u64 = 3000;
@@ -23,11 +23,11 @@ pub struct Volume {
 }
 
 impl Volume {
-    /// Serves it on this CPU, without limits at first.
+    /// Serves it on this CPU, without limits at first. Its limit of bytes is `per_second`.
     ///
     /// # Errors
     /// A sentence on what is missing.
-    pub fn start(file: &Path, bytes: u64, cpu: usize) -> anyhow::Result<Volume> {
+    pub fn start(file: &Path, bytes: u64, per_second: u64, cpu: usize) -> anyhow::Result<Volume> {
         let [source, program, log] = ["c", "run", "log"].map(|it| file.with_extension(it));
         put(&source, include_str!("../rented-disk.c"))?;
         let build = r#"cc -O2 -o "$0" "$1" -lm $(pkg-config --cflags --libs fuse3)"#;
@@ -37,7 +37,7 @@ impl Volume {
         // A disk doesn't wait for a CPU.
         let mut serve = Command::new("chrt");
         serve.args(["--fifo", "10"]).arg(program).arg(file);
-        let numbers = [bytes.next_multiple_of(1 << 20), LIMIT, OPERATIONS, MICROSECONDS];
+        let numbers = [bytes.next_multiple_of(1 << 20), per_second, OPERATIONS, MICROSECONDS];
         let mut serve = pinned(&cpu.to_string(), serve.args(numbers.map(|it| it.to_string())));
         let mut process = Process::start("the cloud volume", &mut serve, &log)?;
         while fs::metadata(file).is_ok_and(|it| it.len() == 0) {

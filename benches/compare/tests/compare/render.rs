@@ -62,8 +62,12 @@ fn the_manual_has_the_figures_of_the_saved_results() {
         folder.write(file, &published(file));
     }
     assert!(folder.render(&[]).status.success());
-    for file in [PAGE, "README.md", "docs/dev/benches.md", "docs/images/latency.svg"] {
+    for file in [PAGE, "README.md", "docs/dev/benches.md"] {
         assert!(folder.read(file) == published(file), "{file} needs hutong-compare --render");
+    }
+    for plot in fs::read_dir(folder.0.join("docs/images")).unwrap() {
+        let file = format!("docs/images/{}", plot.unwrap().file_name().display());
+        assert!(folder.read(&file) == published(&file), "{file} needs hutong-compare --render");
     }
 }
 
@@ -94,6 +98,26 @@ fn rows_claim_only_what_their_rounds_allow_and_tell_what_failed() {
         "<!-- end -->\nbelow\n",
     ];
     assert_eq!(folder.read(PAGE), wanted.join("\n"));
+}
+
+#[test]
+fn a_consumer_that_is_not_back_gets_no_number_and_a_plot_with_a_gap() {
+    let paused = |system, figure: &str, seconds| {
+        let mut row = row(system, [0.0, 0.0]);
+        (row["load"], row["table"]) = (json!("pause"), json!("behind"));
+        row["figures"] = json!({figure: {"all": seconds, "rounds": []}});
+        row["seconds"] = json!([1e7, 1e7, null, 1e10, 1e9]);
+        row
+    };
+    let rows = [paused("hutong", "not_back_after", 50.0), paused("kafka", "back", 7.0)];
+    let folder = Folder::new("behind");
+    folder.write("out/benchmarks/compare.json", &json!({"runs": [], "rows": rows}).to_string());
+    assert!(folder.render(&["--out", "out"]).status.success());
+    let page = folder.read("out/performance.md");
+    for wanted in ["Hutong | not back within 50 s |", "Kafka | 7 s |", "(images/pause.svg)"] {
+        assert!(page.contains(wanted), "{wanted} in {page}");
+    }
+    assert_eq!(folder.read("out/images/pause.svg").matches("stroke-dasharray").count(), 4);
 }
 
 #[test]
