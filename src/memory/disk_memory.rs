@@ -356,7 +356,7 @@ mod tests {
             };
             let is_all =
                 |buffer: &DiskBuffer, byte| buffer.bytes().iter().all(|found| *found == byte);
-            let kept = [filled(4096), filled(3 << 20)];
+            let kept = [filled(4096), filled((4 << 20) - 4096)];
             for (looks, byte) in [(IDLE_LOOKS - 1, 7), (IDLE_LOOKS, 0)] {
                 drop(filled(8 << 20));
                 (0..looks).for_each(|_| release_idle_memory());

@@ -1,7 +1,8 @@
 //! Lets another thread read a thread's buffers, without a copy.
 //!
-//! The buffers stay with their thread, in a [`Lender`]. The other thread gets a [`Loan`]. The lender
-//! can recall the loan at any time, so a slow reader keeps no memory that is needed elsewhere.
+//! The buffers stay with their thread, in a [`Lender`]. The other thread gets a [`Loan`]. The
+//! lender can recall the loan at any time, so a slow reader keeps no memory that is needed
+//! elsewhere.
 
 use std::ops::Range;
 use std::rc::Rc;

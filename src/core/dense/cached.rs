@@ -7,7 +7,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use crate::dense::{Block, Storage};
+use crate::dense::block::Block;
+use crate::dense::storage::Storage;
 use crate::journal::lent::LentEntries;
 use crate::partition::older_runs::CachedRun;
 use hutong_protocol::kafka::record_batch;

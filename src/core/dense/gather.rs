@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-use crate::dense::Block;
+use crate::dense::block::Block;
 use crate::dense::format::ReadAt;
 use crate::journal::format::{checksum, u32_at};
 use crate::journal::page::{Page, align_up};

@@ -1,10 +1,10 @@
 //! Finds the place of an offset in the journal.
 //!
 //! Runs in the recent entries of the journal cache are all listed, so that a consumer at the tail
-//! gets slices of pages without a search. For earlier runs, a few landmarks suffice. So memory grows
-//! with the bytes of a partition and not with the number of its batches. Settled records aren't in
-//! the index: `dense` finds them. `older_runs` lists the earlier runs that are still in the cache,
-//! settled or not.
+//! gets slices of pages without a search. For earlier runs, a few landmarks suffice. So memory
+//! grows with the bytes of a partition and not with the number of its batches. Settled records
+//! aren't in the index: `dense` finds them. `older_runs` lists the earlier runs that are still in
+//! the cache, settled or not.
 
 use std::collections::{VecDeque, vec_deque};
 use std::ops::Range;
@@ -119,7 +119,8 @@ impl Index {
     }
 
     /// The cache now begins at `cache_start`, and its recent entries at `recent_start`. Runs before
-    /// the latter get landmarks. This call may come late, since readers know where the cache begins.
+    /// the latter get landmarks. This call may come late, since readers know where the cache
+    /// begins.
     pub(crate) fn follow_cache(&mut self, cache_start: Position, recent_start: Position) {
         self.older.evict_before(cache_start);
         while self.recent.front().is_some_and(|run| run.entry < recent_start) {

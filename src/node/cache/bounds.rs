@@ -35,8 +35,10 @@ impl CacheBounds {
         }
         let of_host =
             (host_bytes / HOST_DIVISOR).saturating_sub(shards * JOURNAL_CACHE_BYTES_DEFAULT);
-        // A limit may be higher than what the machine has.
-        let bytes = config.spare_memory.map_or(of_host, |spare| spare.min(host_bytes) / 4 * 3);
+        // A limit that is higher than the machine's memory says nothing about this node's part.
+        let is_binding = config.limits.memory.is_some_and(|limit| limit <= host_bytes as u64);
+        let spare = config.spare_memory.filter(|_| is_binding);
+        let bytes = spare.map_or(of_host, |spare| spare / 4 * 3);
         let node_bytes = bytes - bytes % REGION_BYTES;
         CacheBounds { node_bytes, shard_bytes: node_bytes, age: Some(JOURNAL_CACHE_AGE) }
     }
@@ -83,7 +85,7 @@ mod tests {
         assert_eq!(bounds("shards = 1", Some(1024)), (0, 0, true));
         let (node, shard, _) = bounds("shards = 1", Some(8192));
         assert!(node == shard && (4096..6144).contains(&node), "{node}");
-        assert_eq!(bounds("shards = 1", Some(1 << 20)).0, 18 << 10);
+        assert_eq!(bounds("", Some(1 << 20)), bounds("", None));
     }
 
     #[test]

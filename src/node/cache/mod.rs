@@ -1,8 +1,8 @@
 //! Gives the shards memory for the older entries of their journal caches, and takes it back when
 //! the machine or the container needs it.
 //!
-//! One thread watches the memory and the shards, and decides. Another one, of low priority, gets new
-//! memory ready, since the first use of a page would hold up a shard. A shard only writes a few
+//! One thread watches the memory and the shards, and decides. Another one, of low priority, gets
+//! new memory ready, since the first use of a page would hold up a shard. A shard only writes a few
 //! atomics for this, and is told its limit by mail.
 //!
 //! - `bounds`: the most memory that the cache may take

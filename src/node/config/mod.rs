@@ -121,7 +121,8 @@ pub struct Config {
     pub bucket: Option<hutong_bucket::Address>,
     /// The size of a shard's journal cache if an option gives one, or else of its recent entries.
     pub journal_cache_bytes: usize,
-    /// What a memory limit leaves beside all that the node needs under load. `None` without a limit.
+    /// What a memory limit leaves beside all that the node needs under load. `None` without a
+    /// limit.
     pub spare_memory: Option<usize>,
     pub memory: MemorySizes,
     /// The limits of the node's container. `Config::with_shards` and `Config::fit_memory` apply

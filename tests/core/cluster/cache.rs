@@ -112,20 +112,25 @@ fn a_follower_that_lacks_trimmed_entries_gets_them_from_the_cache_and_leads_from
 
 #[test]
 fn a_follower_that_lacks_more_than_the_cache_has_gets_a_snapshot_partly_from_it() {
-    let ((mut cluster, leader, [away, _]), count) = (with_roles(cluster(3)), count_of(LARGE));
-    cluster.kill(away);
-    cluster.limit_caches(4 << 20, None);
-    fill(&mut cluster, 0..count, LARGE);
-    cluster.run_ms(11_000);
-    cluster.restart(away);
-    cluster.run_ms(15_000);
-    assert!(cluster.log_of(leader).iter().any(|line| line.contains("goes on from the snapshot")));
-    let (jobs_read, _) = cluster.take_job_bytes(leader);
-    assert_eq!(cluster.read_bytes(leader), 0);
-    assert!((1..3 << 20).contains(&jobs_read), "{jobs_read}");
-    cluster.kill(leader);
-    cluster.run_ms(1500);
-    read(&mut cluster, TOPICS, count);
+    let bytes_read = |cache_bytes| {
+        let ((mut cluster, leader, [away, _]), count) = (with_roles(cluster(3)), count_of(LARGE));
+        cluster.kill(away);
+        cluster.limit_caches(cache_bytes, None);
+        fill(&mut cluster, 0..count, LARGE);
+        cluster.run_ms(11_000);
+        cluster.restart(away);
+        cluster.run_ms(15_000);
+        assert!(
+            cluster.log_of(leader).iter().any(|line| line.contains("goes on from the snapshot"))
+        );
+        let of_journal_and_files = (cluster.read_bytes(leader), cluster.take_job_bytes(leader).0);
+        cluster.kill(leader);
+        cluster.run_ms(1500);
+        read(&mut cluster, TOPICS, count);
+        of_journal_and_files
+    };
+    let (with, without) = (bytes_read(4 << 20), bytes_read(0));
+    assert!(with.0 == 0 && without.0 > 0 && with.1 < without.1 / 3 * 2, "{with:?}, {without:?}");
 }
 
 #[test]

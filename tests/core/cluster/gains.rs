@@ -4,7 +4,9 @@ use crate::cluster::{Roles, with_roles};
 use hutong_core::shard::boundary::disk_user::DiskUser;
 use hutong_core::shard::output::Output;
 use hutong_core::shard::report::numbers::ReplicaLag;
-use hutong_testkit::{Cluster, Outcome};
+use hutong_protocol::kafka::record_batch::{Producer, build_batch};
+use hutong_testkit::Cluster;
+use hutong_testkit::requests::produce_batch;
 
 /// A producer sends this many bytes, and then rests until `PERIOD_MS` have passed. That is about
 /// 700 kB a second.
@@ -13,7 +15,11 @@ const PERIOD_MS: u64 = 45;
 
 /// Three nodes with small caches. The first follower has missed three megabytes, and doesn't run.
 fn with_absent_follower() -> Roles {
-    let cluster = Cluster::with_topic_and(3, |_, config| config.journal_cache_bytes = 256 << 10);
+    let cluster = Cluster::with_topic_and(3, |_, config| {
+        config.journal_cache_bytes = 256 << 10;
+        // A follower confirms the entries that wait in its memory, too.
+        config.memory.unwritten = 2 << 20;
+    });
     let (mut cluster, leader, followers) = with_roles(cluster);
     cluster.run_ms(100);
     cluster.kill(followers[0]);
@@ -26,8 +32,9 @@ fn produce(cluster: &mut Cluster, seconds: u64) -> u64 {
     let (until, mut count) = (cluster.now_ms() + 1000 * seconds, 0);
     while cluster.now_ms() < until {
         let next = cluster.now_ms() + PERIOD_MS;
-        let outcome = cluster.produce_value(cluster.leader(), "t", -1, VALUE);
-        assert!(matches!(outcome, Outcome::At(_)), "{outcome:?}");
+        let batch = build_batch(&[(None, VALUE)], cluster.clocks().wallclock.0, Producer::NONE);
+        let answer = cluster.call_within(cluster.leader(), 11, &produce_batch("t", 0, batch), 1000);
+        assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
         cluster.run_ms(next.saturating_sub(cluster.now_ms()));
         count += 1;
     }

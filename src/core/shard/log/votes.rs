@@ -87,7 +87,7 @@ impl Log {
         }
         self.vote_file.flushed = self.journal.flush_position();
         let (at, slot) = self.vote_file.next(vote);
-        Some((at, Page::build(slot.len(), |into| into.copy_from_slice(&slot))))
+        Some((at, Page::copy_of(&slot)))
     }
 
     /// The write of the vote file is done.

@@ -1,9 +1,9 @@
 //! Brings members up to date that lack more than the leader's recent entries.
 //!
-//! Raft's own messages only carry recent entries. For earlier ones, the leader asks the member where
-//! its journal ends. It reads its own journal from there on, from the cache or else from disk, and
-//! sends the entries in messages like Raft's. Once the member reaches the recent entries, Raft's own
-//! messages take over.
+//! Raft's own messages only carry recent entries. For earlier ones, the leader asks the member
+//! where its journal ends. It reads its own journal from there on, from the cache or else from
+//! disk, and sends the entries in messages like Raft's. Once the member reaches the recent entries,
+//! Raft's own messages take over.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

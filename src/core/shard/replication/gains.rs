@@ -1,4 +1,4 @@
-//! Measures on the leader how far each member is behind, and makes sure that it gains.
+//! Makes sure that a member which is behind gains. `member_lags` measures how far behind it is.
 //!
 //! Reads for a member normally get what producers leave of the leader's disk. If that is less than
 //! producers write, the member never returns, and the group stays one failure from an outage. So a
@@ -9,10 +9,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::shard::boundary::output::LogLevel;
-use crate::shard::replication::RaftGroup;
-use crate::shard::replication::catch_up::CatchUpWork;
-use hutong_protocol::kafka::replica_lag::ReplicaLag;
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::position::{Position, Term};
 use hutong_protocol::model::time::Time;
@@ -34,28 +30,29 @@ const RATE_DIVISOR_MAX: u64 = 4;
 /// The other members of a group that this node leads.
 #[derive(Debug, Default)]
 pub(crate) struct Gains {
-    members: BTreeMap<NodeId, Gain>,
+    pub(super) members: BTreeMap<NodeId, Gain>,
     /// The term in which this node leads.
-    term: Term,
+    pub(super) term: Term,
 }
 
 /// One member, at one moment.
 #[derive(Clone, Copy, Debug)]
-struct Sample {
-    time: Time,
-    lag_bytes: u64,
+pub(super) struct Sample {
+    pub time: Time,
+    pub lag_bytes: u64,
     /// The end of the leader's journal.
-    append: Position,
+    pub append: Position,
     /// The bytes that producers have written, as the write throttle counts them.
-    produced_bytes: u64,
-    waits_for_disk: bool,
+    pub produced_bytes: u64,
+    pub waits_for_disk: bool,
 }
 
+/// The progress of one member.
 #[derive(Debug, Default)]
-struct Gain {
+pub(super) struct Gain {
     /// Where the member's journal was last known to end.
-    end: Option<Position>,
-    lag_bytes: Option<u64>,
+    pub end: Option<Position>,
+    pub lag_bytes: Option<u64>,
     /// The beginning of the current period. `None` while Raft's own messages serve the member, or
     /// none reach it.
     began: Option<Sample>,
@@ -63,11 +60,19 @@ struct Gain {
     /// In how many of those samples the member waited for this node's disk.
     waiting_samples: u32,
     /// By how many bytes a second the lag has shrunk in the last periods.
-    bytes_per_second: Option<i64>,
+    pub bytes_per_second: Option<i64>,
     /// Since when the member has waited for this node's disk without a gain.
     losing_since: Option<Sample>,
     outranks_producers: bool,
     throttle: Option<Throttle>,
+}
+
+/// The steps that a leader takes for a member that doesn't gain, in their order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Help {
+    None,
+    ReadsFirst,
+    SlowProducers,
 }
 
 /// A limit on the bytes that producers write in a second.
@@ -78,7 +83,7 @@ struct Throttle {
 }
 
 impl Sample {
-    /// Whether the lag has shrunk since an earlier sample, by this many percent of what was written.
+    /// Whether the lag has shrunk since an earlier sample, by this many percent of the writes.
     fn has_gained(&self, earlier: &Sample, percent: i64) -> bool {
         let written = self.append.0 as i64 - earlier.append.0 as i64;
         earlier.lag_bytes as i64 - self.lag_bytes as i64 > written / 100 * percent
@@ -86,8 +91,22 @@ impl Sample {
 }
 
 impl Gain {
+    /// Whether the member is being brought up to date.
+    pub fn is_measured(&self) -> bool {
+        self.began.is_some()
+    }
+
+    /// How far the leader has gone for the member.
+    pub fn help(&self) -> Help {
+        match (self.outranks_producers, self.throttle) {
+            (false, _) => Help::None,
+            (true, None) => Help::ReadsFirst,
+            (true, Some(_)) => Help::SlowProducers,
+        }
+    }
+
     /// Adds a sample of a member that is being brought up to date.
-    fn note(&mut self, now: Sample) {
+    pub fn note(&mut self, now: Sample) {
         let began = *self.began.get_or_insert(now);
         self.samples += 1;
         self.waiting_samples += u32::from(now.waits_for_disk);
@@ -103,7 +122,8 @@ impl Gain {
         self.bytes_per_second = Some(smoothed);
 
         if self.outranks_producers {
-            let produced = per_second((now.produced_bytes - began.produced_bytes) as i64) as u64;
+            let produced =
+                per_second(now.produced_bytes.saturating_sub(began.produced_bytes) as i64) as u64;
             if is_disk_too_busy && !now.has_gained(&began, GAIN_PERCENT) {
                 self.slow_producers(produced);
             } else if !is_disk_too_busy || now.has_gained(&began, AMPLE_PERCENT) {
@@ -143,77 +163,14 @@ impl Gains {
     pub fn outrank_producers(&self) -> bool {
         self.members.values().any(|gain| gain.outranks_producers)
     }
-}
 
-impl RaftGroup {
-    /// How far a member is behind, if this node leads and knows that.
-    pub fn replica_lag(&self, node: NodeId) -> Option<ReplicaLag> {
-        let gain = self.gains.members.get(&node).filter(|_| self.log.replica.is_leader())?;
-        Some(ReplicaLag { bytes: gain.lag_bytes?, gain_per_second: gain.bytes_per_second })
-    }
-
-    /// Samples the lag of each member, with each tick. Returns lines for the log.
-    pub(crate) fn watch_gains(&mut self, now: Time) -> Vec<CatchUpWork> {
-        let replica = &self.log.replica;
-        let mut gains = std::mem::take(&mut self.gains);
-        let leads_on = std::mem::replace(&mut gains.term, replica.term()) == replica.term();
-        let members = replica.group_members();
-        gains.members.retain(|node, _| leads_on && replica.is_leader() && members.has(*node));
-        let mut notes = Vec::new();
-        let all = members.voters.iter().chain(&members.learners).copied();
-        for node in all.filter(|node| replica.is_leader() && *node != replica.node()) {
-            let gain = gains.members.entry(node).or_default();
-            let before = (gain.outranks_producers, gain.throttle.is_some());
-            self.sample(node, gain, now);
-            let cure = match (before, (gain.outranks_producers, gain.throttle.is_some())) {
-                ((false, _), (true, _)) => "its reads now come before all other work",
-                ((_, false), (_, true)) => "producers are slowed until it gains",
-                _ => continue,
-            };
-            let line = format!(
-                "node {node} is {} MB behind and doesn't gain, since this node's disk is busy: \
-                 {cure}. More memory for the journal cache, or a faster disk, would avoid that",
-                gain.lag_bytes.unwrap_or(0).div_ceil(1_000_000)
-            );
-            notes.push(CatchUpWork::Note(LogLevel::Warn, line));
-        }
-        let rates = gains.members.values().filter_map(|gain| gain.throttle);
-        self.log.settled.write_throttle.set_for_members(rates.map(|limit| limit.rate).min());
-        self.gains = gains;
-        notes
-    }
-
-    fn sample(&self, node: NodeId, gain: &mut Gain, now: Time) {
-        let append = self.log.journal.append_position();
-        let fed = self.catch_ups.feeding(node);
-        let matched = self.log.replica.matched_end(node);
-        let end = matched.or(fed.map(|(end, _)| end)).or(gain.end);
-        let in_snapshot = self.snapshot_lag(node);
-        let behind = end.map(|end| append.0.saturating_sub(end.0));
-        let lag_bytes = in_snapshot.map(|(bytes, _)| bytes).or(behind);
-        // A member is asked anew now and then, and isn't sent anything for that moment.
-        let is_served = in_snapshot.is_some()
-            || fed.is_some()
-            || (matched.is_none() && gain.began.is_some() && self.log.replica.hears(node));
-        let Some(lag_bytes) = lag_bytes.filter(|_| is_served) else {
-            return *gain = Gain { end, lag_bytes, ..Gain::default() };
-        };
-        (gain.end, gain.lag_bytes) = (end, Some(lag_bytes));
-        let is_reading = |state: Option<bool>| state == Some(true);
-        gain.note(Sample {
-            time: now,
-            lag_bytes,
-            append,
-            produced_bytes: self.log.settled.write_throttle.charged_bytes(),
-            waits_for_disk: is_reading(in_snapshot.map(|(_, reads)| reads))
-                || is_reading(fed.map(|(_, reads)| reads)),
-        });
-    }
-}
-
-impl Gains {
     /// Whether producers are slowed until this member gains.
     pub fn slow_producers_for(&self, node: NodeId) -> bool {
         self.members.get(&node).is_some_and(|gain| gain.throttle.is_some())
+    }
+
+    /// The bytes a second that producers may write, if they are slowed for any member.
+    pub(super) fn producers_rate(&self) -> Option<u64> {
+        self.members.values().filter_map(|gain| gain.throttle).map(|limit| limit.rate).min()
     }
 }

@@ -9,7 +9,8 @@
 //! - `lineage`: tells the entries of the log from stale ones that the disk returns
 //! - `feed`: reads the journal for a member that is behind
 //! - `catch_up`: the leader sends entries to a follower that needs more than the recent ones
-//! - `gains`: how far each follower is behind, and what the leader does if one loses ground
+//! - `member_lags`, `gains`: how far each follower is behind, and what the leader does if one
+//!   loses ground
 //! - `snapshot_transfer/`: the leader sends a snapshot to a follower that needs trimmed entries.
 //!   `send` is the leader's side and `transfers` its state, `fill` is the follower's side,
 //!   and `relief` decides when a snapshot helps a follower with a full disk
@@ -41,10 +42,11 @@ pub mod counting;
 mod feed;
 pub mod fitness;
 pub mod follow;
-pub mod gains;
+mod gains;
 pub mod groups;
 mod in_sync;
 pub(crate) mod lineage;
+mod member_lags;
 mod readers;
 mod slow_disk;
 pub mod snapshot_transfer;

@@ -408,7 +408,7 @@ impl PackCache {
             let Some(extent) = extent.filter(|extent| of.block.is_intact(of.key, extent)) else {
                 return true;
             };
-            let page = Page::build(bytes, |into| into.copy_from_slice(extent));
+            let page = Page::copy_of(extent);
             self.put(of, Cached::Intact(page), self.now + RESERVED_FOR);
             false
         });

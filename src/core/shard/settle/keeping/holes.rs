@@ -12,7 +12,7 @@ use crate::shard::settle::context::Context;
 use crate::shard::settle::pauses::PAUSE;
 use hutong_protocol::model::position::Position;
 
-/// So many passes in a row stop at a hole, before the next one goes around it.
+/// How many passes in a row must stop at a hole before the next one goes around it.
 const STOPS_MIN: u32 = 2;
 /// The pause before a pass tries a damaged part of the journal again after the disk has failed to
 /// read it. A disk may recover from that.

@@ -138,7 +138,7 @@ impl RaftGroup {
                 self.filling_mut().answers.push(piece.reply);
                 return Err(format!("an entry lies at position {}, where none is due", piece.at));
             }
-            let page = Page::build(piece.bytes.len(), |into| into.copy_from_slice(&piece.bytes));
+            let page = Page::copy_of(&piece.bytes);
             self.log.journal.copy(piece.at, page, piece.last.crc);
             let filling = self.filling_mut();
             filling.waiting_bytes -= piece.bytes.len();

@@ -1,0 +1,77 @@
+//! Measures on the leader how many bytes each member lacks, and acts on what `gains` decides.
+
+use crate::shard::boundary::output::LogLevel;
+use crate::shard::replication::RaftGroup;
+use crate::shard::replication::catch_up::CatchUpWork;
+use crate::shard::replication::gains::{Gain, Help, Sample};
+use hutong_protocol::kafka::replica_lag::ReplicaLag;
+use hutong_protocol::model::ids::NodeId;
+use hutong_protocol::model::time::Time;
+
+impl RaftGroup {
+    /// How far a member is behind, if this node leads and knows that.
+    pub fn replica_lag(&self, node: NodeId) -> Option<ReplicaLag> {
+        let gain = self.gains.members.get(&node).filter(|_| self.log.replica.is_leader())?;
+        Some(ReplicaLag { bytes: gain.lag_bytes?, gain_per_second: gain.bytes_per_second })
+    }
+
+    /// Samples the lag of each member, with each tick. Returns lines for the log.
+    pub(crate) fn watch_gains(&mut self, now: Time) -> Vec<CatchUpWork> {
+        let replica = &self.log.replica;
+        let mut gains = std::mem::take(&mut self.gains);
+        let leads_on = std::mem::replace(&mut gains.term, replica.term()) == replica.term();
+        let members = replica.group_members();
+        gains.members.retain(|node, _| leads_on && replica.is_leader() && members.has(*node));
+        let mut notes = Vec::new();
+        let all = members.voters.iter().chain(&members.learners).copied();
+        for node in all.filter(|node| replica.is_leader() && *node != replica.node()) {
+            let gain = gains.members.entry(node).or_default();
+            let before = gain.help();
+            self.sample(node, gain, now);
+            let cure = match gain.help() {
+                Help::ReadsFirst if before < Help::ReadsFirst => {
+                    "its reads now come before all other work"
+                }
+                Help::SlowProducers if before < Help::SlowProducers => {
+                    "producers are slowed until it gains"
+                }
+                _ => continue,
+            };
+            let line = format!(
+                "node {node} is {} MB behind and doesn't gain, since this node's disk is busy: \
+                 {cure}. More memory for the journal cache, or a faster disk, would avoid that",
+                gain.lag_bytes.unwrap_or(0).div_ceil(1_000_000)
+            );
+            notes.push(CatchUpWork::Note(LogLevel::Warn, line));
+        }
+        self.log.settled.write_throttle.set_for_members(gains.producers_rate());
+        self.gains = gains;
+        notes
+    }
+
+    fn sample(&self, node: NodeId, gain: &mut Gain, now: Time) {
+        let append = self.log.journal.append_position();
+        let (fed, in_snapshot) = (self.catch_ups.feeding(node), self.snapshot_lag(node));
+        let matched = self.log.replica.matched_end(node);
+        // A member is asked anew now and then, and isn't sent anything for that moment.
+        let is_served = in_snapshot.is_some()
+            || fed.is_some()
+            || (matched.is_none() && gain.is_measured() && self.log.replica.hears(node));
+        let end = matched.or(fed.map(|(end, _)| end)).or(gain.end);
+        if !is_served {
+            *gain = Gain::default();
+        }
+        let behind = end.map(|end| append.0.saturating_sub(end.0));
+        gain.end = end;
+        gain.lag_bytes = in_snapshot.map(|(bytes, _)| bytes).or(behind);
+        let Some(lag_bytes) = gain.lag_bytes.filter(|_| is_served) else { return };
+        gain.note(Sample {
+            time: now,
+            lag_bytes,
+            append,
+            produced_bytes: self.log.settled.write_throttle.charged_bytes(),
+            waits_for_disk: matches!(fed, Some((_, true)))
+                || matches!(in_snapshot, Some((_, true))),
+        });
+    }
+}
