@@ -8,6 +8,7 @@
 mod blocked_log;
 mod broker;
 mod bystander;
+mod cgroup;
 mod disk;
 mod group_members;
 mod mirror;
@@ -45,6 +46,7 @@ mod full_disk;
 #[cfg(feature = "glommio")]
 mod glommio;
 mod journal;
+mod journal_cache;
 mod kills;
 mod logins;
 mod lost_files;

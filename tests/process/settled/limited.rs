@@ -1,59 +1,22 @@
 //! Tests a node under a memory limit. This needs root and the memory controller of cgroups; without
 //! them the test is skipped.
 
-use std::fs;
-use std::io::Write;
-use std::path::{Path, PathBuf};
-use std::time::Duration;
-
 use super::PATIENCE;
 use super::files::wait_until_trimmed;
 use super::stream::{COMPACTED, Client, PER_BATCH, Stream};
 use crate::broker::Broker;
+use crate::cgroup::Cgroup;
 use crate::raw::{FETCH, RawClient, fetch, frame_of, list_offsets};
 use crate::waiting::wait_until;
 use hutong_testkit::or_skip;
 
 const TOPICS: [&str; 4] = ["a", "b", "c", "d"];
 
-/// A control group with a memory limit and no swap. It is removed when this is dropped.
-struct Cgroup(PathBuf);
-
-impl Cgroup {
-    fn with_memory(bytes: u64) -> Result<Cgroup, String> {
-        let (top, limit, swap) = match Path::new("/sys/fs/cgroup/memory").is_dir() {
-            true => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes", "memory.swappiness"),
-            false => ("/sys/fs/cgroup", "memory.max", "memory.swap.max"),
-        };
-        let path = Path::new(top).join(format!("hutong-test-{}", std::process::id()));
-        let failed = |error| format!("{}: {error}", path.display());
-        fs::create_dir(&path).map_err(failed)?;
-        let group = Cgroup(path.clone());
-        let mut file = fs::File::options().write(true).open(path.join(limit)).map_err(failed)?;
-        file.write_all(bytes.to_string().as_bytes()).map_err(failed)?;
-        // A kernel without swap has no such file.
-        let _ = fs::write(path.join(swap), "0");
-        Ok(group)
-    }
-}
-
-impl Drop for Cgroup {
-    fn drop(&mut self) {
-        // The threads of a killed process leave a moment after it has ended.
-        for _ in 0..100 {
-            if fs::remove_dir(&self.0).is_ok() {
-                return;
-            }
-            std::thread::sleep(Duration::from_millis(50));
-        }
-    }
-}
-
 #[test]
 fn a_node_takes_settles_compacts_and_serves_more_than_its_memory_limit() {
     let Some(cgroup) = or_skip("a memory limit", Cgroup::with_memory(200 << 20)) else { return };
     // Its segments have the default size, so a whole one doesn't fit beside the usual caches.
-    let mut node = Broker::start_in_cgroup(&cgroup.0, &["--journal-bytes", "128MiB"]);
+    let mut node = Broker::start_in_cgroup(&cgroup.path, &["--journal-bytes", "128MiB"]);
     let address = node.address();
     let client = &mut Client::new(&address);
     let keyed = Stream::keyed(client, "keyed", &COMPACTED);
