@@ -15,8 +15,8 @@ pub struct RaftGroups {
     shard: ShardId,
     shards: u16,
     groups: Vec<RaftGroup>,
-    /// The index of each group in `groups`. It has a place for every group that belongs to this
-    /// shard, even if this node has no replica of it.
+    /// The index of each group in `groups`. The group's id is the place in this list, so that a
+    /// request finds its group without a division.
     places: Vec<Option<u32>>,
 }
 
@@ -50,7 +50,7 @@ impl RaftGroups {
     fn find_places(&mut self) {
         self.places.clear();
         for (at, group) in self.groups.iter().enumerate() {
-            self.places.resize((group.log.id.0 / u32::from(self.shards)) as usize, None);
+            self.places.resize(group.log.id.0 as usize, None);
             self.places.push(Some(at as u32));
         }
     }
@@ -58,10 +58,7 @@ impl RaftGroups {
     /// The index of a group among those of this shard. `None` if it doesn't run here.
     #[inline]
     pub fn index(&self, group: RaftGroupId) -> Option<GroupIndex> {
-        let shards = u32::from(self.shards);
-        let place = *self.places.get((group.0 / shards) as usize)?;
-        let at = place?;
-        (group.0 % shards == u32::from(self.shard.0)).then_some(GroupIndex(at as usize))
+        self.places.get(group.0 as usize)?.map(|at| GroupIndex(at as usize))
     }
 
     /// The indexes of all groups. They borrow nothing, so the shard may change in between.
