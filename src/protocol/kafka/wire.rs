@@ -103,7 +103,7 @@ impl<'a> KafkaFields<'a> {
     }
 
     /// Reads the count of an array as it is: -1 for null, and possibly other negative numbers.
-    #[inline]
+    #[inline(always)]
     pub(super) fn count(&mut self, flexible: bool) -> Result<i64, DecodeError> {
         Ok(if flexible { i64::from(self.unsigned_varint()?) - 1 } else { i64::from(self.i32()?) })
     }
