@@ -38,7 +38,8 @@ impl Cgroup {
         static MADE: AtomicU32 = AtomicU32::new(0);
         let names = if Path::new(VERSION_1.top).is_dir() { &VERSION_1 } else { &VERSION_2 };
         let number = MADE.fetch_add(1, Ordering::Relaxed);
-        let path = Path::new(names.top).join(format!("hutong-test-{}-{number}", std::process::id()));
+        let path =
+            Path::new(names.top).join(format!("hutong-test-{}-{number}", std::process::id()));
         let failed = |error| format!("{}: {error}", path.display());
         fs::create_dir(&path).map_err(failed)?;
         let group = Cgroup { path: path.clone(), names };

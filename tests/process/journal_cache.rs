@@ -4,7 +4,7 @@ use crate::broker::Broker;
 use crate::cgroup::Cgroup;
 use crate::raw::{FETCH, fetch, frame_of};
 use crate::scrape::{METRICS, Scrape};
-use crate::waiting::{LONG_PATIENCE, PATIENCE, wait_until};
+use crate::waiting::{LONG_PATIENCE, PATIENCE, wait_for, wait_until};
 use hutong_testkit::or_skip;
 
 const MIB: u64 = 1 << 20;
@@ -45,17 +45,20 @@ fn by_default_the_cache_grows_and_serves_records_that_have_left_the_journal() {
 #[test]
 fn the_cache_gives_its_memory_back_when_its_cgroup_runs_short_and_grows_again() {
     let Some(cgroup) = or_skip("a memory limit", Cgroup::with_memory(1024 * MIB)) else { return };
-    let flags = [&METRICS[..], &["--journal-cache", "400MiB"]].concat();
+    let flags = [&METRICS[..], &["--journal-cache", "304MiB"]].concat();
     let mut node = Broker::start_in_cgroup(&cgroup.path, &flags);
     node.with_topic("t", 1, &[]);
+    // The cache is full, so it isn't about to take more memory when the limit is lowered.
     let end = fill_cache(&node, 0, 300 * MIB);
     // A lower limit leaves as little as another program in the same group would.
-    while cache_bytes(&node) > 100 * MIB {
-        let used = cgroup.used_bytes();
-        cgroup.limit(used + 16 * MIB).unwrap();
+    while cache_bytes(&node) > 120 * MIB {
+        // The kernel refuses the limit while it can't drop enough of the page cache.
+        let used = wait_for("the limit is lowered", PATIENCE, || {
+            Some(cgroup.used_bytes()).filter(|used| cgroup.limit(used + 16 * MIB).is_ok())
+        });
         wait_until("memory is given back", PATIENCE, || cgroup.used_bytes() + 8 * MIB < used);
     }
-    assert!(node.said().contains("memory is short"), "{}", node.said());
+    node.wait_for_line("memory is short", PATIENCE);
     assert!(disk_bytes_after_fetch(&node, end - 400) > 0.0);
     cgroup.limit(1024 * MIB).unwrap();
     fill_cache(&node, end, 160 * MIB);

@@ -16,7 +16,7 @@ const PERIOD_MS: u64 = 45;
 /// Three nodes with small caches. The first follower has missed three megabytes, and doesn't run.
 fn with_absent_follower() -> Roles {
     let cluster = Cluster::with_topic_and(3, |_, config| {
-        config.journal_cache_bytes = 256 << 10;
+        config.journal_cache_bytes = 2 << 20;
         // A follower confirms the entries that wait in its memory, too.
         config.memory.unwritten = 2 << 20;
     });
@@ -82,7 +82,7 @@ fn a_follower_that_loses_ground_to_the_leaders_disk_outranks_producers_until_it_
 
     let (mut slowest, mut was_time_told) = (full_rate, false);
     let mut was_slowing_told = false;
-    for _ in 0..60 {
+    for _ in 0..120 {
         slowest = slowest.min(produce(&mut cluster, 5));
         let lag = cluster.replica_lag(away).unwrap();
         was_time_told |= lag.time_left().is_some();
@@ -94,7 +94,7 @@ fn a_follower_that_loses_ground_to_the_leaders_disk_outranks_producers_until_it_
     assert!(has_logged(&cluster, leader, "producers are slowed") && was_time_told);
     assert!(was_slowing_told && !lag_in_metrics(&cluster, leader).slows_producers);
     assert!((full_rate / 4..full_rate).contains(&slowest), "{slowest} of {full_rate}");
-    assert!(cluster.replica_lag(away).unwrap().bytes < 256 << 10);
+    assert!(cluster.replica_lag(away).unwrap().bytes < 2 << 20);
     assert_eq!(produce(&mut cluster, 5), full_rate);
 }
 

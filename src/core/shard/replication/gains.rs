@@ -53,6 +53,8 @@ pub(super) struct Gain {
     /// Where the member's journal was last known to end.
     pub end: Option<Position>,
     pub lag_bytes: Option<u64>,
+    /// When the member was last seen being brought up to date.
+    pub served_at: Option<Time>,
     /// The beginning of the current period. `None` while Raft's own messages serve the member, or
     /// none reach it.
     began: Option<Sample>,
@@ -91,11 +93,6 @@ impl Sample {
 }
 
 impl Gain {
-    /// Whether the member is being brought up to date.
-    pub fn is_measured(&self) -> bool {
-        self.began.is_some()
-    }
-
     /// How far the leader has gone for the member.
     pub fn help(&self) -> Help {
         match (self.outranks_producers, self.throttle) {

@@ -1,5 +1,7 @@
 //! Measures on the leader how many bytes each member lacks, and acts on what `gains` decides.
 
+use std::time::Duration;
+
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::catch_up::CatchUpWork;
@@ -7,6 +9,10 @@ use crate::shard::replication::gains::{Gain, Help, Sample};
 use hutong_protocol::kafka::replica_lag::ReplicaLag;
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::time::Time;
+
+/// A member that is being brought up to date is asked anew now and then, and gets nothing
+/// meanwhile. Only after this time does it count as gone.
+const UNSERVED_MAX: Duration = Duration::from_secs(5);
 
 impl RaftGroup {
     /// How far a member is behind, if this node leads and knows that.
@@ -53,10 +59,12 @@ impl RaftGroup {
         let append = self.log.journal.append_position();
         let (fed, in_snapshot) = (self.catch_ups.feeding(node), self.snapshot_lag(node));
         let matched = self.log.replica.matched_end(node);
-        // A member is asked anew now and then, and isn't sent anything for that moment.
-        let is_served = in_snapshot.is_some()
-            || fed.is_some()
-            || (matched.is_none() && gain.is_measured() && self.log.replica.hears(node));
+        if in_snapshot.is_some() || fed.is_some() {
+            gain.served_at = Some(now);
+        } else if matched.is_some() {
+            gain.served_at = None;
+        }
+        let is_served = gain.served_at.is_some_and(|time| now.since(time) < UNSERVED_MAX);
         let end = matched.or(fed.map(|(end, _)| end)).or(gain.end);
         if !is_served {
             *gain = Gain::default();
