@@ -40,6 +40,13 @@ impl Meter {
     }
 }
 
+/// The state of the memory where it is scarcest.
+pub(super) struct FreeBytes {
+    pub supply: Supply,
+    /// How much is left until the kernel kills a process, including the reserve.
+    pub available: u64,
+}
+
 /// Reads the memory that this process may still take.
 pub(super) struct FreeMemory {
     /// The folders of the cgroups that have a memory limit.
@@ -58,17 +65,21 @@ impl FreeMemory {
         }
     }
 
-    /// The state of the memory where it is scarcest. If the host's can't be read, the cache doesn't
+    /// Reads the memory of the host and the cgroups. If the host's can't be read, the cache doesn't
     /// grow.
-    pub fn supply(&mut self) -> Supply {
+    pub fn read(&mut self) -> FreeBytes {
         if self.searched.elapsed() >= SEARCH_INTERVAL {
             *self = FreeMemory::of_process();
         }
         let meminfo = text("/proc/meminfo");
-        let of_host = host(&meminfo).map_or(Supply::Enough { spare: 0 }, Meter::supply);
+        let of_host = host(&meminfo).unwrap_or(Meter { total: 0, available: 0 });
         let committed = commit_limit(&meminfo).filter(|_| self.is_overcommit_off);
         let others = self.limited.iter().filter_map(|folder| cgroup(folder)).chain(committed);
-        others.map(Meter::supply).fold(of_host, Supply::scarcer)
+        let first = FreeBytes { supply: of_host.supply(), available: of_host.available };
+        others.fold(first, |least, meter| FreeBytes {
+            supply: least.supply.scarcer(meter.supply()),
+            available: least.available.min(meter.available),
+        })
     }
 }
 

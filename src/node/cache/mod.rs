@@ -25,13 +25,17 @@ pub use shard_side::ShardCache;
 use crate::mail::{Mailbox, ShardMail};
 use crate::os::disk_memory::{REGION_BYTES, ReadyRegion};
 use crate::os::host;
-use free_memory::FreeMemory;
+use free_memory::{FreeBytes, FreeMemory};
 use hutong_core::shard::boundary::cache::CacheLimit;
 use shard_side::Demand;
 use shares::{Shares, Supply};
 
 /// How often the memory and the shards are checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// Between two checks the free memory is read often enough for a program that takes this many bytes
+/// a second, but not more often than `GLANCE_PAUSE_MIN` allows.
+const BURST_BYTES_PER_SECOND: f64 = (16_u64 << 30) as f64;
+const GLANCE_PAUSE_MIN: Duration = Duration::from_millis(5);
 /// The log tells of a shortage of memory at most this often.
 const NOTE_PAUSE: Duration = Duration::from_secs(600);
 
@@ -90,16 +94,18 @@ struct Watch {
 
 impl Watch {
     fn run(mut self, deliveries: &flume::Receiver<Option<ReadyRegion>>) {
-        let mut next_check = Instant::now();
+        let (mut next_check, mut next_glance) = (Instant::now(), Instant::now());
         loop {
-            match deliveries.recv_deadline(next_check) {
+            match deliveries.recv_deadline(next_check.min(next_glance)) {
                 Ok(region) => self.on_region(region),
                 Err(flume::RecvTimeoutError::Timeout) => {}
                 Err(flume::RecvTimeoutError::Disconnected) => return,
             }
             if Instant::now() >= next_check {
-                self.check();
                 next_check = Instant::now() + CHECK_INTERVAL;
+                next_glance = Instant::now() + self.check();
+            } else if Instant::now() >= next_glance {
+                next_glance = Instant::now() + self.glance();
             }
             if self.ordered_for.is_none() {
                 self.ordered_for =
@@ -108,18 +114,32 @@ impl Watch {
         }
     }
 
-    fn check(&mut self) {
+    /// Follows the shards' needs and the free memory. Returns how soon the memory must be read
+    /// again.
+    fn check(&mut self) -> Duration {
         let needs = self.demands.iter().map(|demand| demand.read()).collect();
         // A node whose cache is empty reads no files.
         if !self.shares.is_needed(needs) {
-            return;
+            return CHECK_INTERVAL;
         }
-        let supply = self.free_memory.supply();
-        let before: usize = self.shares.regions().sum();
-        for shard in self.shares.check(supply) {
-            self.grant(shard, None);
+        self.read_memory(Shares::check)
+    }
+
+    /// Follows the free memory alone, between two checks.
+    fn glance(&mut self) -> Duration {
+        self.read_memory(Shares::glance)
+    }
+
+    fn read_memory(&mut self, decide: fn(&mut Shares, Supply)) -> Duration {
+        let FreeBytes { supply, available } = self.free_memory.read();
+        let before: Vec<usize> = self.shares.regions().collect();
+        decide(&mut self.shares, supply);
+        for (shard, regions) in self.shares.regions().enumerate() {
+            if regions < before[shard] {
+                self.grant(shard, None);
+            }
         }
-        let after: usize = self.shares.regions().sum();
+        let (before, after) = (before.iter().sum::<usize>(), self.shares.regions().sum::<usize>());
         if matches!(supply, Supply::Short { .. })
             && after < before
             && self.noted.is_none_or(|noted| noted.elapsed() >= NOTE_PAUSE)
@@ -130,6 +150,11 @@ impl Watch {
                  again when memory is free",
                 (before * REGION_BYTES) >> 20
             );
+        }
+        match after {
+            0 => CHECK_INTERVAL,
+            _ => Duration::from_secs_f64(available as f64 / BURST_BYTES_PER_SECOND)
+                .clamp(GLANCE_PAUSE_MIN, CHECK_INTERVAL),
         }
     }
 

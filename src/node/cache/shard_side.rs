@@ -66,9 +66,13 @@ impl ShardCache {
         }
     }
 
-    /// Reports the cache's state at the end of a turn, once in each tick.
+    /// Is called at the end of each turn. Reports the cache's state once in each tick.
     #[inline]
-    pub(crate) fn report(&mut self, cache_use: impl FnOnce() -> CacheUse) {
+    pub(crate) fn end_turn(&mut self, cache_use: impl FnOnce() -> CacheUse) {
+        // Right after the limit was lowered, the memory may be needed before the next tick.
+        if self.shrinking_ticks == SHRINKING_TICKS {
+            release_surplus();
+        }
         if !std::mem::take(&mut self.is_report_due) {
             return;
         }

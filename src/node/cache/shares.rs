@@ -72,12 +72,20 @@ pub(super) struct Shares {
     spare_regions: usize,
     /// For how many more checks the cache doesn't grow.
     calm_checks: u32,
+    /// The shortage for which regions were taken back since the last check, in bytes.
+    covered_shortage: usize,
 }
 
 impl Shares {
     /// No shard has any memory at first.
     pub fn new(bounds: CacheBounds, shards: usize) -> Shares {
-        Shares { bounds, shares: vec![Share::default(); shards], spare_regions: 0, calm_checks: 0 }
+        Shares {
+            bounds,
+            shares: vec![Share::default(); shards],
+            spare_regions: 0,
+            calm_checks: 0,
+            covered_shortage: 0,
+        }
     }
 
     /// The number of regions of each shard.
@@ -94,10 +102,9 @@ impl Shares {
         self.shares.iter().any(|share| share.regions > 0 || share.wanted > 0)
     }
 
-    /// Takes regions back that are needed elsewhere, or not at all. Returns the shards that have
-    /// lost some.
-    pub fn check(&mut self, supply: Supply) -> Vec<usize> {
-        let before: Vec<usize> = self.regions().collect();
+    /// Takes regions back that are needed elsewhere, or not at all.
+    pub fn check(&mut self, supply: Supply) {
+        self.covered_shortage = 0;
         self.calm_checks = self.calm_checks.saturating_sub(1);
         for share in &mut self.shares {
             // One spare region stays, so that a light load doesn't get a new one for each entry.
@@ -112,10 +119,18 @@ impl Shares {
                 self.spare_regions = spare / REGION_BYTES;
                 self.even_out();
             }
-            // Twice the shortage is given back, since the program that causes it may still grow.
-            Supply::Short { by } => self.give_back((2 * by).div_ceil(REGION_BYTES)),
+            Supply::Short { .. } => self.glance(supply),
         }
-        (0..before.len()).filter(|shard| self.shares[*shard].regions < before[*shard]).collect()
+    }
+
+    /// Takes regions back if memory has become shorter since the last check. The shards need a
+    /// moment to free what they have already lost.
+    pub fn glance(&mut self, supply: Supply) {
+        let Supply::Short { by } = supply else { return };
+        // Twice the shortage is given back, since the program that causes it may still grow.
+        let regions = (2 * by.saturating_sub(self.covered_shortage)).div_ceil(REGION_BYTES);
+        self.covered_shortage += regions * REGION_BYTES / 2;
+        self.give_back(regions);
     }
 
     fn give_back(&mut self, regions: usize) {
@@ -243,8 +258,12 @@ mod tests {
         let sum = |regions: Vec<usize>| regions.iter().sum::<usize>();
         assert_eq!(sum(node.run(1000, PLENTY)), 100);
         assert_eq!(sum(node.run(1, Supply::Short { by: 10 * REGION_BYTES })), 80);
-        assert_eq!(sum(node.run(CALM_CHECKS - 1, PLENTY)), 80);
-        assert!(sum(node.run(100, Supply::Enough { spare: REGION_BYTES - 1 })) <= 80);
+        for (regions_short, left) in [(10, 80), (7, 80), (15, 70), (15, 70)] {
+            node.shares.glance(Supply::Short { by: regions_short * REGION_BYTES });
+            assert_eq!(node.shares.regions().sum::<usize>(), left);
+        }
+        assert_eq!(sum(node.run(CALM_CHECKS - 1, PLENTY)), 70);
+        assert!(sum(node.run(100, Supply::Enough { spare: REGION_BYTES - 1 })) <= 70);
         assert_eq!(sum(node.run(1000, PLENTY)), 100);
         assert_eq!(node.run(1, Supply::Short { by: 1 << 40 }), [0, 0]);
         assert!(!node.shares.grow(0));

@@ -150,7 +150,7 @@ pub(crate) async fn drive(io: Rc<ShardIo>, mut core: impl Core, mut tell: impl F
         // in the next report.
         if let Some(shard) = core.shard() {
             io.answer(shard);
-            io.cache.borrow_mut().report(|| shard.cache_use(now.time));
+            io.cache.borrow_mut().end_turn(|| shard.cache_use(now.time));
             io.access.borrow_mut().follow(shard);
         }
         busy += io.end_outputs(now.time, core.released() - released);
