@@ -161,11 +161,11 @@ part_mixed_backups() {
 
 part_leaders() {
     three_nodes
-    says 'fewer groups than there are nodes' cluster status
+    says 'fewer groups than there are shards' cluster status
     follow said 'cluster add-groups'
     follow said 'topic alter' t --partitions 9
     await is_well
-    if says 'fewer groups than there are nodes' cluster status; then fail "the advice hasn't helped"; fi
+    if says 'fewer groups than there are shards' cluster status; then fail "the advice hasn't helped"; fi
     spread t 31 60
     has t 1 60
     hutong cluster balance --help >help

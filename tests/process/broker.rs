@@ -167,6 +167,12 @@ impl Broker {
         Broker::new(addresses[number], Scratch::new(), flags)
     }
 
+    /// Its process will have so many shards.
+    pub fn with_shards(mut self, shards: u16) -> Broker {
+        self.shards = shards;
+        self
+    }
+
     /// Its process will run in this network namespace.
     pub fn in_namespace(mut self, namespace: Namespace) -> Broker {
         self.namespace = Some(namespace);

@@ -45,6 +45,7 @@ mod founding;
 mod full_disk;
 #[cfg(feature = "glommio")]
 mod glommio;
+mod growth;
 mod journal;
 mod journal_cache;
 mod kills;

@@ -1,5 +1,5 @@
 //! The advice in `hutong cluster status` on how a healthy cluster could do better. It is about
-//! racks, the numbers of brokers and journals, and topics that can't use all nodes.
+//! racks, the numbers of brokers and journals, and topics that can't use all shards.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,6 +12,7 @@ use super::found::{Found, Led, list};
 use hutong_client::cluster::Cluster as Client;
 use hutong_client::connection::Connection;
 use hutong_core::metadata::layout::Layout;
+use hutong_core::metadata::layout::growth::Supply;
 use hutong_core::metadata::placement::JOURNALS_PER_NODE;
 use hutong_protocol::kafka::partition_group::group_of;
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId};
@@ -48,15 +49,18 @@ impl Cluster<'_> {
         }
         let Some(layout) = &found.layout else { return all };
         let journals = self.journals_per_node(found);
-        if layout.count_members() == 1 && journals.is_none() {
+        if layout.count_members() == 1 && brokers == 1 && journals.is_none() {
             return all;
         }
         // If the topics can't be read, the rest of the status is still worth showing.
         let topics = self.topics().unwrap_or_default();
+        let supply = self.loads(found).ok().flatten().and_then(|told| told.supply);
         if layout.count_members() > 1 {
             all.extend(of_racks(found, layout));
-            all.extend(of_topics(layout, found.level, &topics));
+            all.extend(of_catalog(layout, found.level, &topics));
         }
+        all.extend(supply.as_ref().and_then(|supply| of_supply(supply, journals, &topics)));
+        all.extend(of_topics(layout, found.level, supply.as_ref(), &topics));
         all.extend(journals.and_then(|journals| of_journals(layout, journals, brokers, &topics)));
         all
     }
@@ -166,42 +170,67 @@ fn at_present(found: &Found) -> String {
     )
 }
 
-fn of_topics(layout: &Layout, level: Option<FeatureLevel>, topics: &Topics) -> Vec<String> {
-    let nodes = layout.count_members();
-    let named = |is_meant: &dyn Fn(&TopicSpread) -> bool| {
-        let names = topics.iter().filter(|(_, topic)| is_meant(topic));
-        Some(list(&Vec::from_iter(names.map(|(name, _)| name)))).filter(|names| !names.is_empty())
-    };
+/// The names of some topics as a list. `None` if there is no such topic.
+fn named(topics: &Topics, is_meant: impl Fn(&TopicSpread) -> bool) -> Option<String> {
+    let names = topics.iter().filter(|(_, topic)| is_meant(topic));
+    Some(list(&Vec::from_iter(names.map(|(name, _)| name)))).filter(|names| !names.is_empty())
+}
+
+/// Advice for the topics with partitions in group 0.
+fn of_catalog(layout: &Layout, level: Option<FeatureLevel>, topics: &Topics) -> Option<String> {
     let are_spared = level.is_some_and(|level| layout.spares_catalog(level));
-    let catalog_matters = are_spared || nodes > REPLICAS_USUAL;
-    let in_catalog = named(&|topic| catalog_matters && topic.groups.contains(&CATALOG_GROUP));
-    let in_catalog = in_catalog.map(|names| {
-        let cure = match (are_spared, level < Some(FeatureLevel::ZONES)) {
-            (true, _) => "",
-            (_, true) => " after 'hutong cluster upgrade'",
-            _ => " after 'hutong cluster add-groups'",
-        };
-        format!(
-            "these topics have partitions in group 0, which every node has a copy of: {names}; to \
-             end that, copy each into a new topic{cure}"
-        )
-    });
-    let cramped = named(&|topic| (1..topic.partitions.min(nodes)).contains(&topic.groups.len()));
-    let is_spared = |group: RaftGroupId| are_spared && group == CATALOG_GROUP;
+    let matters = are_spared || layout.count_members() > REPLICAS_USUAL;
+    let names = named(topics, |topic| matters && topic.groups.contains(&CATALOG_GROUP))?;
+    let cure = match (are_spared, level < Some(FeatureLevel::ZONES)) {
+        (true, _) => "",
+        (_, true) => " after 'hutong cluster upgrade'",
+        _ => " after 'hutong cluster add-groups'",
+    };
+    Some(format!(
+        "these topics have partitions in group 0, which every node has a copy of: {names}; to end \
+         that, copy each into a new topic{cure}"
+    ))
+}
+
+/// The reason why the cluster has fewer groups than shards, if a topic could use more of them.
+fn of_supply(supply: &Supply, journals: Option<usize>, topics: &Topics) -> Option<String> {
+    // `of_journals` speaks of the limit that the setting makes.
+    let is_said = supply.lacking == 0 && journals.is_some();
+    let matters = topics.values().any(|topic| topic.partitions > supply.open as usize);
+    (supply.obstacle.is_some() && matters && !is_said).then(|| printable(&supply.sentence()))
+}
+
+/// Advice for the topics that more partitions would spread over more shards. Without the `supply`,
+/// only nodes are counted.
+fn of_topics(
+    layout: &Layout,
+    level: Option<FeatureLevel>,
+    supply: Option<&Supply>,
+    topics: &Topics,
+) -> Option<String> {
+    let nodes = layout.count_members();
+    let shards = supply.map_or(0, |supply| supply.shards.min(supply.open + supply.lacking));
+    let names = named(topics, |topic| {
+        // Topics with another number of replicas only have a group for each node.
+        let is_usual =
+            |group: &RaftGroupId| layout.holders(*group).len() == nodes.min(REPLICAS_USUAL);
+        let width = if topic.groups.iter().any(is_usual) { shards as usize } else { 0 };
+        (1..topic.partitions.min(width.max(nodes))).contains(&topic.groups.len())
+    })?;
+    let is_spared = |group: RaftGroupId| {
+        group == CATALOG_GROUP && level.is_some_and(|level| layout.spares_catalog(level))
+    };
     let usable =
         layout.group_ids().filter(|group| !layout.is_given_up(*group) && !is_spared(*group));
-    let cramped = cramped.map(|names| {
-        let first = match nodes.saturating_sub(usable.count()) {
-            0 => String::new(),
-            lacking => format!("run 'hutong cluster add-groups {lacking}', and "),
-        };
-        format!(
-            "these topics lie in fewer groups than there are nodes, so some nodes can't lead any \
-             of their partitions: {names}; {first}give them more partitions with 'hutong topic \
-             alter'"
-        )
-    });
-    in_catalog.into_iter().chain(cramped).collect()
+    let first = match (supply, nodes.saturating_sub(usable.count())) {
+        (Some(Supply { lacking: 0, .. }), _) | (None, 0) => String::new(),
+        (Some(_), _) => "once the cluster has more groups, ".to_owned(),
+        (None, lacking) => format!("run 'hutong cluster add-groups {lacking}', and "),
+    };
+    Some(format!(
+        "these topics lie in fewer groups than there are shards, so some shards can't lead any of \
+         their partitions: {names}; {first}give them more partitions with 'hutong topic alter'"
+    ))
 }
 
 #[cfg(test)]
@@ -221,11 +250,23 @@ mod tests {
             topic("wide", 8, &[1, 2]),
             topic("small", 1, &[1]),
         ]);
-        let said = of_topics(&layout, Some(FeatureLevel::ZONES), &topics);
-        assert!(said[0].contains("has a copy of: old; to end"), "{said:?}");
-        assert!(
-            said[1].contains("partitions: wide; run 'hutong cluster add-groups 2'"),
-            "{said:?}"
-        );
+        let level = Some(FeatureLevel::ZONES);
+        let said = of_catalog(&layout, level, &topics).unwrap();
+        assert!(said.contains("has a copy of: old; to end"), "{said}");
+        let said = of_topics(&layout, level, None, &topics).unwrap();
+        assert!(said.contains("partitions: wide; run 'hutong cluster add-groups 2'"), "{said}");
+    }
+
+    #[test]
+    fn a_topic_on_all_nodes_is_named_if_it_could_use_more_shards() {
+        let layout = Layout::formed(13, &[1, 2, 3].map(NodeId));
+        let spread = TopicSpread { partitions: 48, groups: (1..=6).map(RaftGroupId).collect() };
+        let topics = Topics::from([("t".to_owned(), spread)]);
+        let said = |open| {
+            let supply = Supply { shards: 12, open, lacking: 0, obstacle: None };
+            of_topics(&layout, Some(FeatureLevel::ZONES), Some(&supply), &topics)
+        };
+        assert!(said(12).unwrap().contains("partitions: t; give them more partitions"));
+        assert_eq!(said(6), None, "the disks serve no more journals");
     }
 }

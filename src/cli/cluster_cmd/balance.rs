@@ -6,7 +6,9 @@ use clap::Args;
 
 use super::change::{Cluster, PASSING, PAUSE, WaitArgs, repeated};
 use super::found::Found;
-use crate::cli::output::{plural, print, table};
+use super::loads;
+use crate::cli::output::{human_bytes, plural, print, table};
+use hutong_core::metadata::layout::loads::Loads;
 use hutong_core::metadata::layout::{Layout, NodeState, balance};
 use hutong_core::shard::peers::visit::{Change, Visit};
 use hutong_core::shard::peers::wire::{self, Request};
@@ -16,9 +18,11 @@ use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 #[command(
     about = "Spread leaders and replicas evenly over all racks and shards",
     long_about = "Spread leaders and replicas evenly over all racks and shards.\n\n\
-                  It first shows what moves. A new cluster is balanced by itself. Run this after \
-                  an upgrade to level 3, and after a node was started with another rack or number \
-                  of shards. All nodes must run. Clients lose no more than a retry. A replica that \
+                  It first shows what moves. Groups with partitions are weighed by their bytes and \
+                  their traffic, and small differences move nothing. Run this when some nodes are \
+                  fuller or busier than others, after an upgrade to level 3, and after a node was \
+                  started with another rack or number of shards. \
+                  All nodes must run. Clients lose no more than a retry. A replica that \
                   moves is copied to its new node before the old one is deleted. A leader that \
                   was chosen with 'hutong cluster transfer' may move, too.\n\n\
                   Examples:\n\n  hutong cluster balance --dry-run\n  hutong cluster balance"
@@ -35,6 +39,7 @@ pub struct BalanceArgs {
 struct Plan {
     now: Layout,
     next: Layout,
+    loads: Loads,
 }
 
 impl Cluster<'_> {
@@ -66,12 +71,18 @@ impl Cluster<'_> {
         let is_up = |id: NodeId| {
             found.nodes.iter().any(|node| node.id == id.0 as i32 && node.problem.is_none())
         };
-        let plan = Plan { next: now.balanced(is_up).map_err(|why| anyhow!(why))?, now };
+        let told = loads::ask(&mut node)?.map(|told| told.loads);
+        let change = match told.clone() {
+            Some(loads) => Change::BalanceLoads { epoch: now.epoch, loads },
+            None => Change::Balance { epoch: now.epoch },
+        };
+        let loads = told.unwrap_or_default();
+        let plan =
+            Plan { next: now.balanced(is_up, &loads).map_err(|why| anyhow!(why))?, now, loads };
         print(&plan.text(dry_run))?;
         if dry_run || plan.moved().next().is_none() {
             return Ok(None);
         }
-        let change = Change::Balance { epoch: plan.now.epoch };
         node.visit(Visit::Change(change))?.map_err(|why| anyhow!(why))?;
         Ok(Some(plan))
     }
@@ -104,12 +115,40 @@ impl Plan {
         let leaders = self.moved().filter(|group| self.changes_leader(*group)).count();
         let replicas = self.moved().map(|group| self.copies(group)).sum();
         format!(
-            "{}\n{} and {} {}\n",
+            "{}\n{}{} and {} {}\n",
             table(0, &["GROUP", "LEADING NODE", "NODES WITH A REPLICA"], rows),
+            self.loads_of_nodes(),
             plural(leaders, "leader"),
             plural(replicas, "replica"),
             if dry_run { "would move; nothing was changed" } else { "will move" }
         )
+    }
+
+    /// A table of each node's load before and after the moves, which says why they are made. It is
+    /// empty if there are no partitions.
+    fn loads_of_nodes(&self) -> String {
+        if self.loads.0.iter().all(|load| load.partitions == 0) {
+            return String::new();
+        }
+        let rows = self.now.nodes.keys().map(|node| {
+            let [now, next] = [&self.now, &self.next].map(|layout| self.load_of(layout, *node));
+            let cells = now.into_iter().zip(next).map(|(now, next)| change(now, &next));
+            Vec::from_iter([node.to_string()].into_iter().chain(cells))
+        });
+        table(0, &["NODE", "PARTITIONS", "BYTES", "WRITES A SECOND", "OF THESE AS LEADER"], rows)
+            + "\n"
+    }
+
+    fn load_of(&self, layout: &Layout, node: NodeId) -> [String; 4] {
+        let held = || layout.group_ids().filter(|group| layout.holders(*group).contains(&node));
+        let led = held().filter(|group| layout.first(*group) == Some(node));
+        let traffic = |group| self.loads.of(group).bytes_per_second;
+        [
+            held().map(|group| u64::from(self.loads.of(group).partitions)).sum::<u64>().to_string(),
+            human_bytes(held().map(|group| self.loads.of(group).bytes).sum()),
+            human_bytes(held().map(traffic).sum()),
+            human_bytes(led.map(traffic).sum()),
+        ]
     }
 
     /// A table cell that shows a change of nodes, as in `1, 2 -> 1, 3`, or only `1, 2` if the nodes
@@ -118,7 +157,7 @@ impl Plan {
         let [now, next] = [&self.now, &self.next].map(|layout| {
             nodes(layout).iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ")
         });
-        if now == next { now } else { format!("{now} -> {next}") }
+        change(now, &next)
     }
 
     fn is_done(&self, found: &Found) -> bool {
@@ -134,6 +173,11 @@ impl Plan {
     }
 }
 
+/// A table cell such as `1 -> 2`, or only `1` if the value stays.
+fn change(now: String, next: &str) -> String {
+    if now == next { now } else { format!("{now} -> {next}") }
+}
+
 /// The nodes that should hold a group, in ascending order.
 fn holders(layout: &Layout, group: RaftGroupId) -> Vec<NodeId> {
     let mut nodes = layout.holders(group).to_vec();
@@ -144,6 +188,7 @@ fn holders(layout: &Layout, group: RaftGroupId) -> Vec<NodeId> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use hutong_core::metadata::layout::loads::GroupLoad;
 
     #[test]
     fn a_plan_shows_the_groups_that_move_and_no_others() {
@@ -156,6 +201,13 @@ mod tests {
                      1      2 -> 3        2, 3, 4\n\
                      2      3             1, 3, 4 -> 2, 3, 4\n\n\
                      1 leader and 1 replica would move; nothing was changed\n";
-        assert_eq!(Plan { now, next }.text(true), shown);
+        let mut plan = Plan { now, next, loads: Loads::default() };
+        assert_eq!(plan.text(true), shown);
+        plan.loads = Loads(vec![GroupLoad { partitions: 2, ..GroupLoad::default() }; 4]);
+        let shown = plan.text(true);
+        assert!(
+            shown.contains("\n1     6 -> 4  ") && shown.contains("\n2     6 -> 8  "),
+            "{shown}"
+        );
     }
 }

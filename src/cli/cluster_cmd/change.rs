@@ -52,8 +52,8 @@ pub struct WaitArgs {
                   Start it with an empty data directory and --join; it waits until it is added. It \
                   first gets all there is of its groups, without a vote; then it gets its votes, \
                   and those whose places it takes go. Groups that have fewer copies than they \
-                  should get one more. New topics spread over the groups there are: 'hutong \
-                  cluster add-groups' gives more to a cluster that has grown. Give each node a \
+                  should get one more. The cluster then adds groups for the new shards, so that \
+                  new topics use them. Give each node a \
                   number that was never used. Named again with another address, a node has \
                   moved.\n\n\
                   Example, the first on the new host, the second anywhere:\n\n  \
@@ -133,14 +133,19 @@ pub struct TransferArgs {
     about = "Give more groups to a cluster that has grown",
     long_about = "Give more groups to a cluster that has grown.\n\n\
                   A group is a journal and a leader: as many as nodes times shards, and one for \
-                  the catalog, keep all of them busy. Partitions stay where they are; new ones \
-                  go where there are fewest.\n\n\
-                  Example:\n\n  hutong cluster add-groups 2"
+                  the catalog, keep all of them busy. A cluster adds these by itself, unless that \
+                  is turned off or its disks are too slow. Partitions stay where they are; new \
+                  ones go where there are fewest. A group can't be removed.\n\n\
+                  Examples:\n\n  hutong cluster add-groups --dry-run\n  hutong cluster add-groups 2"
 )]
 pub struct AddGroupsArgs {
     /// How many
-    #[arg(value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
-    count: u32,
+    #[arg(value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..),
+          required_unless_present = "dry_run")]
+    count: Option<u32>,
+    /// Change nothing, only say whether the cluster lacks groups, and why it doesn't add them
+    #[arg(long, conflicts_with_all = ["count", "replicas"])]
+    dry_run: bool,
     /// Copies of each [default: 3, or one on each node if there are fewer]
     #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
     replicas: u16,
@@ -161,6 +166,7 @@ impl Cluster<'_> {
     pub fn add(&self, args: &AddArgs) -> anyhow::Result<()> {
         self.check_address(&args.node)?;
         let Peer { node, host, port } = args.node.clone();
+        let before = self.query_state().ok().filter(|_| args.wait.wait > 0);
         self.change(Change::Add { node, host, port })?;
         print(&format!("node {node} added; it gets its groups\n"))?;
         let mut good_checks = 0;
@@ -174,6 +180,7 @@ impl Cluster<'_> {
             good_checks = if has_all { good_checks + 1 } else { 0 };
             good_checks == 2
         })?;
+        before.map_or(Ok(()), |before| self.wait_for_growth(&before))?;
         let problems =
             self.query_state().map(|found| super::bucket::problems(&found)).unwrap_or_default();
         for (problem, _) in problems.iter().filter(|(_, nodes)| nodes.contains(&(node.0 as i32))) {
@@ -310,9 +317,10 @@ impl Cluster<'_> {
 
     /// Runs the command `hutong cluster add-groups`.
     pub fn add_groups(&self, args: &AddGroupsArgs) -> anyhow::Result<()> {
+        let Some(count) = args.count else { return self.show_supply() };
         let before = self.query_state()?.groups.len();
-        self.change(Change::AddGroups { count: args.count, copies: args.replicas })?;
-        let count = args.count as usize;
+        self.change(Change::AddGroups { count, copies: args.replicas })?;
+        let count = count as usize;
         print(&format!("{} more\n", plural(count, "group")))?;
         self.wait(&args.wait, "each has a leader", |found| {
             found.groups.len() >= before + count

@@ -11,6 +11,7 @@ mod change;
 mod config;
 mod found;
 mod grow;
+mod loads;
 pub(super) mod query;
 mod recover;
 mod upgrade;

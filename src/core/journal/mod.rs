@@ -518,6 +518,11 @@ impl Journal {
         self.recent.bytes_max()
     }
 
+    /// Changes the limit for the recent entries. It holds from the next eviction on.
+    pub(crate) fn limit_recent(&mut self, bytes_max: usize) {
+        self.recent.limit(bytes_max);
+    }
+
     /// Where the recent entries begin.
     pub fn recent_start(&self) -> Position {
         self.recent.start().unwrap_or(self.append)

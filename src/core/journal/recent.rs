@@ -52,6 +52,11 @@ impl RecentEntries {
         self.bytes_max
     }
 
+    /// Changes the limit.
+    pub fn limit(&mut self, bytes_max: usize) {
+        self.bytes_max = bytes_max;
+    }
+
     /// Adds the newest entry.
     pub fn push(&mut self, entry: RecentEntry) {
         if let Some(last) = self.entries.back() {

@@ -11,7 +11,7 @@ use super::broker_config::{self, EXACT_FACTOR, FETCH_SESSION_SLOTS, RETENTION_HO
 use super::broker_facts::is_fact;
 use super::group_config::GROUP_SETTINGS;
 use super::other_names;
-use super::placement::JOURNALS_PER_NODE;
+use super::placement::{ADDS_GROUPS, JOURNALS_PER_NODE};
 use super::setting::{
     ConfigChange, ConfigError, Rule, SETTING_NAME_BYTES_MAX, Setting, Tables, change_one,
     change_settings, find,
@@ -106,6 +106,7 @@ impl Asked {
             let needed = match name.as_str() {
                 FETCH_SESSION_SLOTS => FeatureLevel::SETTINGS_WITHOUT_EFFECT,
                 JOURNALS_PER_NODE => FeatureLevel::SHARED_DISKS,
+                ADDS_GROUPS => FeatureLevel::GROWTH_SETTING,
                 EXACT_FACTOR => FeatureLevel::THIRD_REPLICA,
                 RETENTION_HOLD => FeatureLevel::SAFE_RESTORES,
                 _ if without_effect::of_brokers(name).is_some() => FeatureLevel::FIRST,

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::broker_facts::BrokerFacts;
-use super::placement::JOURNALS_PER_NODE;
+use super::placement::{ADDS_GROUPS, JOURNALS_PER_NODE};
 use super::setting::{
     ConfigChange, ConfigError, ConfigKind, ConfigSource, DefaultValue, DescribedConfig, Rule,
     Setting, Tables, Value, boolean, change_settings, find, int, text,
@@ -75,7 +75,7 @@ pub(super) fn at(level: FeatureLevel) -> Tables<'static> {
 }
 
 /// How many tables at the front of [`OF_ALL_TABLES`] only clusters from level 5 on have.
-const TABLES_NEW_IN_LEVEL_5: usize = 2;
+const TABLES_NEW_IN_LEVEL_5: usize = 3;
 
 /// The tables of broker settings in a cluster at level 4.
 const OF_LEVEL_4_TABLES: Tables<'static> = OF_ALL_TABLES.split_at(TABLES_NEW_IN_LEVEL_5).1;
@@ -84,6 +84,7 @@ const OF_LEVEL_4_TABLES: Tables<'static> = OF_ALL_TABLES.split_at(TABLES_NEW_IN_
 const OF_ALL_TABLES: Tables<'static> = &[
     ALL_DEFAULT_SIZES,
     REPLICA_SETTINGS,
+    GROWTH_SETTINGS,
     FOR_ALL_TOPICS,
     BROKER_SETTINGS,
     TRANSACTION_SETTINGS,
@@ -125,6 +126,12 @@ const REPLICA_SETTINGS: &[Setting] = &[boolean(EXACT_FACTOR, false).about(
     "Whether a new topic with replication factor 2 gets two replicas, and so stops when either \
      stops. Otherwise it gets three if there are three nodes. It is true by default in a cluster \
      that was formed below level 5.",
+)];
+
+/// The settings for a cluster that grows. Below level 5, they are refused.
+const GROWTH_SETTINGS: &[Setting] = &[boolean(ADDS_GROUPS, true).about(
+    "Whether the cluster adds Raft groups when it gets more nodes or shards. It adds none while a \
+     node runs with --groups.",
 )];
 
 /// The broker settings that every release knows, in the order in which they are described.
@@ -253,6 +260,8 @@ pub struct BrokerConfig {
     pub has_exact_factors: Option<bool>,
     /// Whether `hutong.retention.hold` is on, so that retention deletes nothing.
     pub holds_retention: bool,
+    /// Whether `hutong.raft.groups.auto` is off.
+    pub has_fixed_groups: bool,
     pub bucket: BucketConfig,
     /// The settings of consumer groups.
     pub consumer_groups: ConsumerGroupConfig,
@@ -288,6 +297,7 @@ impl BrokerConfig {
                 (AUTO_CREATE, Value::Boolean(enabled)) => config.auto_create_topics = Some(enabled),
                 (EXACT_FACTOR, Value::Boolean(exact)) => config.has_exact_factors = Some(exact),
                 (RETENTION_HOLD, Value::Boolean(holds)) => config.holds_retention = holds,
+                (ADDS_GROUPS, Value::Boolean(adds)) => config.has_fixed_groups = !adds,
                 (TIMEOUT_MAX, Value::Number(ms)) => config.transactions.timeout_ms_max = ms,
                 (ID_EXPIRATION, Value::Number(ms)) => config.transactions.id_expiration_ms = ms,
                 (name, Value::Number(number)) => config.consumer_groups.set(name, number),
@@ -332,7 +342,12 @@ impl BrokerConfig {
     /// How many journals of each node take new partitions (`hutong.journals.per.node`). `None` if
     /// all do.
     pub(crate) fn journals_per_node(&self) -> Option<usize> {
-        self.raw.get(JOURNALS_PER_NODE)?.trim().parse().ok().filter(|journals| *journals > 0)
+        self.journals_set().filter(|journals| *journals > 0)
+    }
+
+    /// The value of `hutong.journals.per.node`, if it is set.
+    pub(crate) fn journals_set(&self) -> Option<usize> {
+        self.raw.get(JOURNALS_PER_NODE)?.trim().parse().ok()
     }
 
     /// All settings of a broker, with their values. A setting that Hutong accepts but ignores is

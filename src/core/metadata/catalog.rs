@@ -217,6 +217,11 @@ impl Catalog {
         self.layout.groups.len() as u32
     }
 
+    /// The number of partitions in a group.
+    pub fn partitions_in(&self, group: RaftGroupId) -> u32 {
+        self.loads.get(group.0 as usize).copied().unwrap_or(0)
+    }
+
     /// The topics that have partitions in a group.
     pub fn topics_in(&self, group: RaftGroupId) -> impl Iterator<Item = &Topic> {
         self.topics()

@@ -38,6 +38,11 @@ pub const REPLICAS_DEFAULT: usize = 3;
 
 /// The setting that says how many journals of a node take new partitions.
 pub const JOURNALS_PER_NODE: &str = "hutong.journals.per.node";
+/// The setting that says whether the cluster adds Raft groups for new shards.
+pub const ADDS_GROUPS: &str = "hutong.raft.groups.auto";
+/// However slow its disk is, each node leads at least this many Raft groups with partitions. So a
+/// cluster of twice the nodes still has one to lead for each.
+pub const LED_MIN: usize = 2;
 
 /// Chooses the groups for `count` more partitions of a topic. `on` has the groups of its existing
 /// partitions.

@@ -28,6 +28,7 @@ use crate::shard::cluster::catalog_control::CatalogControl;
 use crate::shard::cluster::catalog_lag::CatalogLag;
 use crate::shard::cluster::confirmations::Confirmations;
 use crate::shard::cluster::links::Links;
+use crate::shard::cluster::reports::Reports;
 use crate::shard::counters::ShardMetrics;
 use crate::shard::log::append::Workspace;
 use crate::shard::log::clocks::Clocks;
@@ -90,10 +91,14 @@ pub struct Shard {
     cache: CacheUpkeep,
     gate: Gate,
     clocks: Clocks,
-    /// Only shard 0 uses `confirmations`, `catalog_lag` and `links`.
+    /// Only shard 0 uses `confirmations`, `catalog_lag`, `links`, `reports` and `growth`.
     confirmations: Confirmations,
     catalog_lag: CatalogLag,
     links: Links,
+    reports: Reports,
+    growth: turn::growth::Growth,
+    /// When this shard next reports the sizes of its groups.
+    next_report: Time,
     /// When other nodes are next told about this one.
     next_news: Time,
     steps: turn::steps::Steps,
@@ -139,6 +144,7 @@ impl Shard {
         source: &mut dyn SegmentSource,
         now: Now,
     ) -> Result<Shard, String> {
+        let holdings = Holdings::new(config.journal_cache_bytes);
         config.journal_cache_bytes /= files.len().max(1);
         let mut groups = Vec::with_capacity(files.len());
         let mut catalog = Catalog::new(config.groups, &config.formed, config.formed_level);
@@ -179,6 +185,9 @@ impl Shard {
             confirmations: Confirmations::default(),
             catalog_lag: CatalogLag::default(),
             links: Links::default(),
+            reports: Reports::default(),
+            growth: Default::default(),
+            next_report: now.time,
             next_news: now.time,
             steps: Default::default(),
             random: Random::new(config.seed),
@@ -190,7 +199,7 @@ impl Shard {
             next_tick: now.time + RAFT_TICK,
             leadership: Leadership::new(now.time),
             backups: Default::default(),
-            holdings: Holdings::default(),
+            holdings,
             level: LevelChanges::default(),
             serving: Serving::default(),
             events: Vec::new(),

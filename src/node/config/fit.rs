@@ -144,6 +144,7 @@ impl Config {
         self.spare_memory = Some(demand.spare(&shares, limit as usize));
         self.settling.compaction_keys = shares.compaction / COMPACTION_KEY_BYTES;
         self.memory = shares.sizes;
+        self.room.by_memory = Some(demand.groups_within(&shares, limit as usize));
         // The kernel's limit is a number of pages, which needn't be round.
         let shown = ByteSize(limit - limit % MIB as u64);
         if demand.least_limit() > limit as usize {

@@ -9,7 +9,7 @@
 //! entries (`cache/bounds`).
 
 use hutong_protocol::limits::{
-    COMPACTION_KEY_BYTES, COMPACTION_KEYS_DEFAULT, FETCHED_PARTITION_BYTES,
+    COMPACTION_KEY_BYTES, COMPACTION_KEYS_DEFAULT, FETCHED_PARTITION_BYTES, GROUPS_MAX,
     JOURNAL_CACHE_BYTES_DEFAULT, MemorySizes, PARTITIONS_FRAME_BYTES_MAX, READ_CHUNK_BYTES,
     READ_CHUNKS_KEPT,
 };
@@ -76,6 +76,14 @@ impl Demand {
     /// shrink.
     pub fn spare(&self, shares: &Shares, limit: usize) -> usize {
         if shares.percent < 100 { 0 } else { limit - self.limit_for(shares) }
+    }
+
+    /// How many groups a node of a cluster can hold with these sizes. The groups for which the
+    /// sizes were chosen always fit.
+    pub fn groups_within(&self, shares: &Shares, limit: usize) -> u16 {
+        let with = |groups| Demand { groups, is_alone: false, ..*self }.limit_for(shares);
+        let more = (self.groups + 1..=GROUPS_MAX as usize).take_while(|all| with(*all) <= limit);
+        more.last().unwrap_or(self.groups) as u16
     }
 
     /// The smallest limit into which the node fits.

@@ -34,6 +34,7 @@ use crate::config::memory::JOURNAL_CACHE_BYTES_MIN;
 use crate::config::peers::Peer;
 use crate::config::security::{PASSWORD_VARIABLE, Security};
 use crate::config::settling::Settling;
+use hutong_core::metadata::layout::growth::Room;
 use hutong_protocol::limits::{
     ENTRY_ALIGN_BYTES, GROUPS_MAX, JOURNAL_CACHE_BYTES_DEFAULT, MemorySizes, NODE_ID_MAX,
     RACK_BYTES_MAX, SCRUB_BYTES_PER_SECOND_DEFAULT, SEGMENT_BYTES_MAX, SEGMENT_BYTES_MIN,
@@ -110,6 +111,8 @@ pub struct Config {
     /// The number of Raft groups. `None` means the number in the data directory, or the default if
     /// the directory is new.
     pub groups: Option<u32>,
+    /// The node's room for more journals. Its limits are found at the start.
+    pub room: Room,
     /// The feature level of a new cluster. `None` means the level in the data directory, or the
     /// newest if the directory is new.
     pub cluster_level: Option<FeatureLevel>,
@@ -215,6 +218,7 @@ impl Config {
             listeners,
             shards,
             groups: groups(raw.groups)?,
+            room: Room { is_fixed: raw.groups.is_some(), ..Room::default() },
             cluster_level: cluster_level(raw.cluster_level)?,
             cpus,
             segment_bytes: segment_bytes(raw.segment_bytes)?,

@@ -2,15 +2,12 @@
 //! otherwise. All its nodes must compute the same numbers.
 
 use super::{Config, ConfigError, ContainerLimits, RawConfig};
+use hutong_core::metadata::layout::growth::GROUPS_UNASKED_MAX;
 use hutong_core::metadata::placement::REPLICAS_DEFAULT;
 use hutong_protocol::limits::{
     GROUPS_MAX, JOURNAL_BYTES_DEFAULT, SEGMENT_BYTES_DEFAULT, SEGMENT_BYTES_MIN,
 };
 use hutong_protocol::model::release::FeatureLevel;
-
-/// The most Raft groups of a new cluster by default. It leaves room for the groups that topics with
-/// other replication factors add later.
-const GROUPS_DEFAULT_MAX: u32 = 512;
 
 impl Config {
     /// The number of shards and the segment size of a new node without options.
@@ -31,7 +28,7 @@ impl Config {
         self.groups.unwrap_or(match nodes > 1 && self.level_of_new_dir() >= FeatureLevel::ZONES {
             // Raft group 0 gets no partitions. Each node gets at least two other groups, so that a
             // cluster of twice the size still has one to lead for each node.
-            true => (1 + nodes * shards.max(2)).min(GROUPS_DEFAULT_MAX),
+            true => (1 + nodes * shards.max(2)).min(GROUPS_UNASKED_MAX),
             false => (nodes * shards).min(GROUPS_MAX),
         })
     }

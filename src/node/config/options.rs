@@ -122,8 +122,9 @@ pub struct RawConfig {
     #[arg(long, value_name = "N")]
     pub shards: Option<u16>,
 
-    /// Groups (journals) of the cluster; fixed when it is made, and the same for all nodes. More
-    /// groups than shards let nodes grow onto more CPUs later [default: one for each shard
+    /// Groups (journals) of a new cluster, the same for all nodes. More groups than shards let old
+    /// topics grow onto more CPUs later. While a node runs with this option, the cluster adds no
+    /// groups by itself [default: one for each shard
     /// of the cluster, at least two for each node, and one for the catalog; at most 512. A node
     /// that is alone has one for each shard]
     #[arg(long, value_name = "N")]

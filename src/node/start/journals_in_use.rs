@@ -1,4 +1,5 @@
-//! Decides for a new cluster how many journals of a node take partitions.
+//! Decides for a new cluster how many journals of a node take partitions, and finds out for how
+//! many more a disk has room.
 //!
 //! Each busy journal keeps a write in flight. So on a disk with few operations a second, each
 //! further journal only makes all of them wait longer.
@@ -12,17 +13,15 @@ use std::time::{Duration, Instant};
 
 use crate::config::Config;
 use crate::data_dir::DataDir;
+use crate::disk::disk_room::free_bytes;
 use crate::os::aligned::{AlignedMemory, open_direct};
-use hutong_core::metadata::placement::{JOURNALS_PER_NODE, REPLICAS_DEFAULT};
-use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
+use hutong_core::metadata::placement::{JOURNALS_PER_NODE, LED_MIN, REPLICAS_DEFAULT};
+use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, GROUPS_MAX, SEGMENTS_AHEAD};
 use hutong_protocol::model::release::FeatureLevel;
 
 /// The disk operations a second that each busy journal should have. A write then waits for 2 ms at
 /// most.
 const JOURNAL_OPERATIONS: u32 = 500;
-/// Each node leads at least this many Raft groups with partitions, so that a cluster of twice the
-/// nodes still has one to lead for each.
-const LED_MIN: usize = 2;
 
 /// The disk's writes are counted in slices of this length. The first slice is ignored, since it
 /// uses up the burst that the disk has saved.
@@ -51,7 +50,7 @@ pub(super) fn decide(config: &mut Config, dir: &DataDir) {
         None => measure(dir.path(), journals * JOURNAL_OPERATIONS),
     };
     let used = match found {
-        Ok(limit) => ((limit + JOURNAL_OPERATIONS / 2) / JOURNAL_OPERATIONS).clamp(least, journals),
+        Ok(limit) => journals_for(limit).clamp(least, journals),
         Err(_) => journals,
     };
     let why = match found {
@@ -67,12 +66,46 @@ pub(super) fn decide(config: &mut Config, dir: &DataDir) {
     }
 }
 
-/// Measures the disk's limit of small writes a second. The error says why no limit was found.
-fn measure(data_dir: &Path, enough: u32) -> Result<u32, String> {
+/// Notes the disk's room for more journals. The disk is only measured if the node has too few
+/// journals for its shards, as after it has joined, or has got more shards.
+pub(super) fn find_room(config: &mut Config, dir: &DataDir) -> anyhow::Result<()> {
+    let shards = u32::from(config.with_shards(dir.facts().shards).shards);
+    let is_alone = dir.facts().is_alone(dir.known_nodes());
+    let nodes = dir.known_nodes().map_or(dir.facts().nodes.len(), <[_]>::len);
+    let wanted = shards * nodes.min(REPLICAS_DEFAULT) as u32;
+    let journals = (dir.groups_here()?.len() as u32).saturating_sub(u32::from(!is_alone));
+    let lacking = if config.room.is_fixed { 0 } else { wanted.saturating_sub(journals) };
+    let needed = u64::from(lacking) * (1 + SEGMENTS_AHEAD) * dir.facts().segment_bytes;
+    config.room.lacks_space = lacking > 0 && free_bytes(dir.path()) < needed;
+    let mut operations = config.disk_limits.operations;
+    if operations.is_none() && lacking > 0 {
+        // Groups can't be removed, so a disk that is only disturbed counts as slow here. The next
+        // start measures it again.
+        let enough = shards * REPLICAS_DEFAULT as u32 * JOURNAL_OPERATIONS;
+        let rates = probe(dir.path(), enough).ok().filter(|rates| rates.len() == SLICES);
+        operations = rates.map(|rates| median(&rates[1..]));
+    }
+    config.room.by_disk = operations.map(|limit| journals_for(limit).min(GROUPS_MAX) as u16);
+    Ok(())
+}
+
+/// How many busy journals a disk with so many operations a second serves.
+fn journals_for(operations: u32) -> u32 {
+    operations.saturating_add(JOURNAL_OPERATIONS / 2) / JOURNAL_OPERATIONS
+}
+
+/// Calls `count_writes` with a file that is removed afterwards.
+fn probe(data_dir: &Path, enough: u32) -> io::Result<Vec<u32>> {
     let path = data_dir.join("probe.tmp");
     let rates = open_direct(&path, true, 0).and_then(|file| count_writes(&file, enough));
     let _ = fs::remove_file(&path);
-    let rates = rates.map_err(|error| format!("the disk can't be measured ({error})"))?;
+    rates
+}
+
+/// Measures the disk's limit of small writes a second. The error says why no limit was found.
+fn measure(data_dir: &Path, enough: u32) -> Result<u32, String> {
+    let rates =
+        probe(data_dir, enough).map_err(|error| format!("the disk can't be measured ({error})"))?;
     if rates.len() < SLICES {
         return Err(format!("the disk does over {enough} operations a second"));
     }
@@ -119,11 +152,15 @@ fn count_writes(file: &File, enough: u32) -> io::Result<Vec<u32>> {
 /// The median of the disk's measured rates, if all but two are within 5 % of it. Partitions never
 /// move to other journals, so a disk that is only disturbed must not be taken for slow.
 fn steady(rates: &[u32]) -> Option<u32> {
-    let mut sorted = rates.to_vec();
-    sorted.sort_unstable();
-    let median = sorted[sorted.len() / 2];
+    let median = median(rates);
     let far = rates.iter().filter(|rate| rate.abs_diff(median) > median / 20);
     (median > 0 && far.count() <= 2).then_some(median)
+}
+
+fn median(rates: &[u32]) -> u32 {
+    let mut sorted = rates.to_vec();
+    sorted.sort_unstable();
+    sorted[sorted.len() / 2]
 }
 
 #[cfg(test)]

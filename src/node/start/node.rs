@@ -148,6 +148,7 @@ pub fn run(asked: &Config, beside: impl FnOnce(Started)) -> Result<()> {
     if is_new {
         journals_in_use::decide(&mut asked, dir);
     }
+    journals_in_use::find_room(&mut asked, dir)?;
     let config = &fit_limits(&asked, dir)?;
     check_first_start(dir, config, &security.tls)?;
     let bound_sockets = bind_listeners(config)?;
@@ -187,8 +188,12 @@ fn with_stored_shards(asked: &Config) -> Config {
 fn fit_limits(asked: &Config, dir: &DataDir) -> Result<Config> {
     let mut config = asked.with_shards(dir.facts().shards);
     let is_alone = dir.facts().is_alone(dir.known_nodes());
-    // A node that has just joined has yet to get its groups.
-    let expected = if is_alone { 1 } else { REPLICAS_DEFAULT * usize::from(config.shards) };
+    // A node that has just joined has yet to get its groups, and so has one with more shards.
+    let expected = match is_alone {
+        true if config.room.is_fixed => 1,
+        true => usize::from(config.shards),
+        false => REPLICAS_DEFAULT * usize::from(config.shards),
+    };
     match config.fit_memory(dir.groups_here()?.len().max(expected), is_alone) {
         Ok(Some(line)) => tracing::info!("{line}"),
         Ok(None) => {}
@@ -433,6 +438,7 @@ fn shard_config(
         shard,
         shards: config.shards,
         groups: dir.facts().groups,
+        room: config.room,
         cluster_id: dir.facts().cluster_id.clone(),
         formed: dir.facts().formed(),
         nodes,

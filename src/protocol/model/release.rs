@@ -85,6 +85,8 @@ impl FeatureLevel {
     pub const ALL_SIZES: FeatureLevel = FeatureLevel(5);
     /// The first level at which a topic that asks for two replicas may get three.
     pub const THIRD_REPLICA: FeatureLevel = FeatureLevel(5);
+    /// The first level with a setting that keeps the cluster from adding Raft groups.
+    pub const GROWTH_SETTING: FeatureLevel = FeatureLevel(5);
 
     /// The newest level that this program supports.
     pub const NEWEST: FeatureLevel = FeatureLevel(5);

@@ -20,6 +20,7 @@ mod fetch_sessions;
 mod full_disks;
 mod full_follower;
 mod gains;
+mod growth;
 mod kept;
 mod last_copy;
 mod last_node;

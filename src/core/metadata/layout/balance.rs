@@ -1,15 +1,20 @@
 //! The planner, which places replicas and leaders for every change of the cluster.
 //!
-//! Its goals, in this order: the replicas of a group are in different racks; all shards hold
-//! equally many groups, and so do all nodes; all shards lead equally many groups, and so do all
-//! nodes. So a node with more shards gets more groups. A replica is costly to move, so each change
-//! says which replicas may. Leaders may always move.
+//! Its goals, in this order: the replicas of a group are in different racks; all shards hold equal
+//! shares, and so do all nodes; all shards lead equal shares, and so do all nodes. So a node with
+//! more shards gets more groups. A replica is costly to move, so each change says which replicas
+//! may. Leaders may always move.
+//!
+//! Groups with partitions are placed first, by their loads. The empty ones then even out the
+//! numbers of groups, so that the next topic is spread, too.
 //!
 //! The catalog stores the planner's results and never calls it, so a later release may plan in
 //! another way. Below level 3 the layout has no numbers of shards, and each node counts as
 //! one shard.
 
+use super::loads::Loads;
 use super::spread::{Duty, MayMove};
+use super::weigh::{NARROW_GAP, WIDE_GAP};
 use super::{Layout, NodeState};
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::release::FeatureLevel;
@@ -42,7 +47,11 @@ impl Layout {
     /// # Errors
     /// If a node is down, because it could neither give nor take a group. Or if its number of
     /// shards isn't known.
-    pub fn balanced(&self, is_up: impl Fn(NodeId) -> bool) -> Result<Layout, String> {
+    pub fn balanced(
+        &self,
+        is_up: impl Fn(NodeId) -> bool,
+        loads: &Loads,
+    ) -> Result<Layout, String> {
         if let Some(id) = self.staying().find(|id| !is_up(*id)) {
             return Err(format!(
                 "node {id} can't be reached, and a balance needs all nodes: start it, or remove it"
@@ -59,12 +68,12 @@ impl Layout {
             ));
         }
         let mut next = self.next();
-        next.plan(self, &|_, _, _| true);
+        next.plan_from_gap(self, loads, &|_, _, _| true, WIDE_GAP);
         // A search with racks may miss a chain of moves that it finds from another start.
         let mut before = self.clone();
         while next.has_racks() && next.groups != before.groups {
             before = next.clone();
-            next.plan(&before, &|_, _, _| true);
+            next.plan_from_gap(&before, loads, &|_, _, _| true, WIDE_GAP);
         }
         Ok(next)
     }
@@ -81,6 +90,7 @@ impl Layout {
         &self,
         seen: impl Fn(NodeId) -> Option<(u16, &'a str)>,
         is_formed_so: bool,
+        loads: impl FnOnce() -> Loads,
     ) -> Option<Layout> {
         let is_news =
             |id| seen(id).is_some_and(|facts| facts != (self.nodes[&id].shards, self.rack_of(id)));
@@ -101,10 +111,10 @@ impl Layout {
         };
         let misjudged: Vec<NodeId> = self.staying().filter(was_misjudged).collect();
         if is_first && is_formed_so {
-            next.plan(self, &|_, _, _| true);
+            next.plan(self, &loads(), &|_, _, _| true);
         } else if !is_first && !misjudged.is_empty() {
             let up: Vec<NodeId> = self.staying().filter(|id| seen(*id).is_some()).collect();
-            next.plan(self, &|_, from, to| {
+            next.plan(self, &loads(), &|_, from, to| {
                 misjudged.contains(&to) || misjudged.contains(&from) && up.contains(&to)
             });
         }
@@ -119,15 +129,27 @@ impl Layout {
     }
 
     /// Spreads the replicas that may move, and then the leaders.
-    pub(super) fn plan(&mut self, before: &Layout, may_move: MayMove<'_>) {
+    pub(super) fn plan(&mut self, before: &Layout, loads: &Loads, may_move: MayMove<'_>) {
+        self.plan_from_gap(before, loads, may_move, NARROW_GAP);
+    }
+
+    /// Like `plan`, but groups with partitions stay unless their loads differ by `gap` (`weigh`).
+    fn plan_from_gap(&mut self, before: &Layout, loads: &Loads, may_move: MayMove<'_>, gap: f64) {
         self.separate(may_move);
-        self.spread(Duty::Holds, before, may_move);
-        self.plan_leaders(before);
+        let has_moved = self.weigh(Duty::Holds, loads, may_move, gap);
+        let is_free = |group, from, to| !loads.weighs(group) && may_move(group, from, to);
+        self.spread(Duty::Holds, before, &is_free);
+        self.plan_leaders_from_gap(before, loads, if has_moved { NARROW_GAP } else { gap });
     }
 
     /// Spreads the leaders, and moves no replica.
-    pub(super) fn plan_leaders(&mut self, before: &Layout) {
-        self.spread(Duty::Leads, before, &|_, _, _| true);
+    pub(super) fn plan_leaders(&mut self, before: &Layout, loads: &Loads) {
+        self.plan_leaders_from_gap(before, loads, NARROW_GAP);
+    }
+
+    fn plan_leaders_from_gap(&mut self, before: &Layout, loads: &Loads, gap: f64) {
+        self.weigh(Duty::Leads, loads, &|_, _, _| true, gap);
+        self.spread(Duty::Leads, before, &|group, _, _| !loads.weighs(group));
     }
 
     pub(super) fn knows_shards(&self) -> bool {
@@ -141,7 +163,7 @@ impl Layout {
     }
 
     /// The nodes that may hold groups.
-    pub(super) fn staying(&self) -> impl Iterator<Item = NodeId> {
+    pub(crate) fn staying(&self) -> impl Iterator<Item = NodeId> {
         self.nodes.iter().filter(|(_, node)| node.state != NodeState::Leaving).map(|(id, _)| *id)
     }
 }

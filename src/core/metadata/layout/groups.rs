@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 
+use super::loads::Loads;
 use super::{GroupPlace, Layout};
 use crate::metadata::placement;
 use hutong_protocol::limits::GROUPS_MAX;
@@ -70,6 +71,13 @@ impl Layout {
         groups
     }
 
+    /// How many groups with so many replicas give each node about `journals` of them, and one to
+    /// lead. All releases must compute the same result.
+    pub(super) fn groups_for(&self, journals: usize, copies: usize) -> usize {
+        let nodes = self.count_members();
+        (journals * nodes).div_ceil(copies.max(1)).max(nodes)
+    }
+
     /// Chooses the Raft groups that take partitions: so many of `groups` that each node has about
     /// `journals` of them. They are spread over nodes and shards, and groups that have partitions
     /// according to `loads` come first. Groups that were added to the cluster are always chosen.
@@ -81,8 +89,7 @@ impl Layout {
         journals: usize,
         loads: &[u32],
     ) -> Vec<RaftGroupId> {
-        let nodes = self.count_members();
-        let wanted = (journals * nodes).div_ceil(copies.max(1)).max(nodes);
+        let wanted = self.groups_for(journals, copies);
         let formed = groups.partition_point(|group| group.0 < self.formed_groups);
         if formed <= wanted {
             return groups;
@@ -144,6 +151,7 @@ impl Layout {
     }
 
     /// The layout with more groups. They are placed on running nodes if there are enough of them.
+    /// Groups are counted and not weighed here, since the next topic will use all of them alike.
     ///
     /// # Errors
     /// Says that there would be too many groups, or that there are too few nodes.
@@ -155,7 +163,7 @@ impl Layout {
     ) -> Result<Layout, String> {
         let mut next = self.with_groups_by_shard(count, copies, &is_up)?;
         let known = self.groups.len();
-        next.plan(self, &|group, _, to| group.0 as usize >= known && is_up(to));
+        next.plan(self, Loads::NONE, &|group, _, to| group.0 as usize >= known && is_up(to));
         next.groups[known..].iter_mut().for_each(|place| place.born.clone_from(&place.nodes));
         Ok(next)
     }

@@ -4,9 +4,10 @@
 //! group's leader changes them step by step until they match the layout.
 //!
 //! `plan` computes the new layout when nodes are added, and `removal` when one is removed.
-//! `groups` finds or creates groups for topics. `balance` is the planner that they all use, and
-//! `spread` its search. `racks` keeps the replicas of a group apart. `earlier` has the rules by
-//! which old commands are replayed. This file has the layout itself.
+//! `groups` finds or creates groups for topics, and `growth` adds groups for new shards. `balance`
+//! is the planner that they all use. Its searches are `weigh`, by the `loads` of groups, and
+//! `spread`, by their number. `racks` keeps the replicas of a group apart. `earlier` has the rules
+//! by which old commands are replayed. This file has the layout itself.
 //!
 //! [`Members`]: crate::replica::Members
 
@@ -22,10 +23,13 @@ use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 pub mod balance;
 mod earlier;
 mod groups;
+pub mod growth;
+pub mod loads;
 mod plan;
 mod racks;
 mod removal;
 mod spread;
+mod weigh;
 
 /// Part of the refusal to remove a node twice. Commands of all releases look for these words.
 pub const BEING_REMOVED: &str = "is being removed already";

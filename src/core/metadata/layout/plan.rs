@@ -1,6 +1,7 @@
 //! Computes the new layout when nodes are added or changed. It only computes: the caller proposes
 //! the result.
 
+use super::loads::Loads;
 use super::{GroupPlace, Layout, LayoutNode, NodeState, no_such};
 use hutong_protocol::limits::{HOST_BYTES_MAX, NODE_ID_MAX, NODES_FORGOTTEN_MAX, NODES_MAX};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
@@ -12,7 +13,13 @@ impl Layout {
     ///
     /// # Errors
     /// Why that isn't possible.
-    pub(crate) fn with_node(&self, id: NodeId, host: &str, port: u16) -> Result<Layout, String> {
+    pub(crate) fn with_node(
+        &self,
+        id: NodeId,
+        host: &str,
+        port: u16,
+        loads: &Loads,
+    ) -> Result<Layout, String> {
         check_numbers(id, host, port)?;
         let address = Some((host.to_owned(), port));
         let mut next = self.next();
@@ -43,7 +50,7 @@ impl Layout {
         // In a cluster with racks, the new node gets its share of the groups once it has told its
         // rack.
         if !self.has_racks() {
-            next.plan(self, &|_, _, to| to == id);
+            next.plan(self, loads, &|_, _, to| to == id);
         }
         Ok(next)
     }
@@ -87,7 +94,7 @@ impl Layout {
     ///
     /// # Errors
     /// Why that isn't possible.
-    pub fn draining(&self, id: NodeId, drains: bool) -> Result<Layout, String> {
+    pub fn draining(&self, id: NodeId, drains: bool, loads: &Loads) -> Result<Layout, String> {
         let mut next = self.next();
         let node = next.nodes.get_mut(&id).ok_or_else(|| no_such(id))?;
         let wanted = if drains { NodeState::Draining } else { NodeState::Member };
@@ -112,7 +119,7 @@ impl Layout {
                  them lead again first, with 'hutong cluster drain NODE --undo'"
             ));
         }
-        next.plan_leaders(self);
+        next.plan_leaders(self, loads);
         Ok(next)
     }
 
@@ -182,7 +189,7 @@ pub(super) mod tests {
     }
 
     fn add(layout: &Layout, id: u32) -> Layout {
-        let layout = layout.with_node(NodeId(id), "localhost", 9092).unwrap();
+        let layout = layout.with_node(NodeId(id), "localhost", 9092, Loads::NONE).unwrap();
         layout.check().unwrap();
         layout
     }
@@ -207,8 +214,8 @@ pub(super) mod tests {
         let loads: Vec<usize> = layout.nodes.keys().map(held).collect();
         assert_eq!(loads.iter().sum::<usize>(), 6, "as many copies as before");
         assert!(loads.iter().max().unwrap() - loads.iter().min().unwrap() <= 1, "{loads:?}");
-        assert!(layout.with_node(NodeId(4), "localhost", 9092).is_err());
-        let moved = layout.with_node(NodeId(4), "otherhost", 9092).unwrap();
+        assert!(layout.with_node(NodeId(4), "localhost", 9092, Loads::NONE).is_err());
+        let moved = layout.with_node(NodeId(4), "otherhost", 9092, Loads::NONE).unwrap();
         assert_eq!(moved.groups, layout.groups);
     }
 
@@ -229,13 +236,16 @@ pub(super) mod tests {
 
     #[test]
     fn a_removed_node_is_replaced_and_its_copies_come_back_with_the_next() {
-        let layout = add(&three(), 4).without_node(NodeId(3), |_| true, none).unwrap();
+        let layout = add(&three(), 4).without_node(NodeId(3), |_| true, none, Loads::NONE).unwrap();
         layout.check().unwrap();
         assert!(layout.groups.iter().all(|place| !place.nodes.contains(&NodeId(3))));
         assert_eq!(sorted(&layout, 0), nodes(&[1, 2, 4]));
         assert!(layout.groups.iter().all(|place| place.nodes.len() == 3));
-        assert!(layout.without_node(NodeId(3), |_| true, none).is_err(), "twice");
-        assert!(layout.with_node(NodeId(3), "localhost", 1).is_err(), "its id is used");
+        assert!(layout.without_node(NodeId(3), |_| true, none, Loads::NONE).is_err(), "twice");
+        assert!(
+            layout.with_node(NodeId(3), "localhost", 1, Loads::NONE).is_err(),
+            "its id is used"
+        );
         let four = add(&three(), 4);
         let groups = (0..3).map(RaftGroupId);
         let on_three = groups.filter(|group| four.holders(*group).contains(&NodeId(3)));
@@ -247,15 +257,20 @@ pub(super) mod tests {
         for used in [3, 5] {
             // A removed node's id can't be used again. Catalogs of earlier releases have no list of
             // such ids, and then only the ids of the first members of Raft groups are refused.
-            let mut without = add(&three(), 5).without_node(NodeId(used), |_| true, none).unwrap();
+            let mut without =
+                add(&three(), 5).without_node(NodeId(used), |_| true, none, Loads::NONE).unwrap();
             without = without.forgetting(NodeId(used)).unwrap();
-            let refused = without.with_node(NodeId(used), "localhost", 9092).unwrap_err();
+            let refused =
+                without.with_node(NodeId(used), "localhost", 9092, Loads::NONE).unwrap_err();
             assert!(refused.contains("an id that was never used"), "{refused}");
             without.forgotten.clear();
-            assert_eq!(without.with_node(NodeId(used), "localhost", 9092).is_err(), used == 3);
+            assert_eq!(
+                without.with_node(NodeId(used), "localhost", 9092, Loads::NONE).is_err(),
+                used == 3
+            );
         }
 
-        let fewer = three().without_node(NodeId(3), |_| true, none).unwrap();
+        let fewer = three().without_node(NodeId(3), |_| true, none, Loads::NONE).unwrap();
         assert!(fewer.groups.iter().all(|place| place.nodes.len() == 2));
         let back = add(&fewer, 5);
         assert!(back.groups.iter().all(|place| place.nodes.len() == 3));
@@ -265,10 +280,13 @@ pub(super) mod tests {
     fn who_drains_is_not_the_first() {
         let layout = three();
         let first = layout.first(RaftGroupId(1)).unwrap();
-        let drained = layout.draining(first, true).unwrap();
+        let drained = layout.draining(first, true, Loads::NONE).unwrap();
         assert_ne!(drained.first(RaftGroupId(1)), Some(first));
-        assert!(drained.draining(first, true).is_err());
-        assert_eq!(drained.draining(first, false).unwrap().first(RaftGroupId(1)), Some(first));
+        assert!(drained.draining(first, true, Loads::NONE).is_err());
+        assert_eq!(
+            drained.draining(first, false, Loads::NONE).unwrap().first(RaftGroupId(1)),
+            Some(first)
+        );
         assert!(drained.preferring(RaftGroupId(1), first).unwrap_err().contains("drained"));
         let to = NodeId(1);
         assert_eq!(layout.preferring(RaftGroupId(1), to).unwrap().first(RaftGroupId(1)), Some(to));
@@ -278,22 +296,38 @@ pub(super) mod tests {
     #[test]
     fn the_last_that_may_lead_a_group_is_not_drained() {
         let one = Layout::formed(1, &nodes(&[1]));
-        assert!(one.draining(NodeId(1), true).unwrap_err().contains("no other node may lead"));
-        let two = three().draining(NodeId(1), true).unwrap().draining(NodeId(2), true).unwrap();
-        assert!(two.draining(NodeId(3), true).unwrap_err().contains("may lead group 0"));
+        assert!(
+            one.draining(NodeId(1), true, Loads::NONE)
+                .unwrap_err()
+                .contains("no other node may lead")
+        );
+        let two = three()
+            .draining(NodeId(1), true, Loads::NONE)
+            .unwrap()
+            .draining(NodeId(2), true, Loads::NONE)
+            .unwrap();
+        assert!(
+            two.draining(NodeId(3), true, Loads::NONE).unwrap_err().contains("may lead group 0")
+        );
         // Three of the five nodes hold group 1. A group without other replicas stays where it is.
         let five = Layout::formed(5, &nodes(&[1, 2, 3, 4, 5])).with_groups(5, 1, |_| true).unwrap();
-        let two = five.draining(NodeId(2), true).unwrap().draining(NodeId(3), true).unwrap();
-        assert!(two.draining(NodeId(4), true).unwrap_err().contains("may lead group 1"));
-        assert!(two.draining(NodeId(5), true).is_ok());
+        let two = five
+            .draining(NodeId(2), true, Loads::NONE)
+            .unwrap()
+            .draining(NodeId(3), true, Loads::NONE)
+            .unwrap();
+        assert!(
+            two.draining(NodeId(4), true, Loads::NONE).unwrap_err().contains("may lead group 1")
+        );
+        assert!(two.draining(NodeId(5), true, Loads::NONE).is_ok());
     }
 
     #[test]
     fn a_node_that_could_be_no_broker_is_refused() {
         let layout = three();
-        assert!(layout.with_node(NodeId(NODE_ID_MAX), "h", u16::MAX).is_ok());
+        assert!(layout.with_node(NodeId(NODE_ID_MAX), "h", u16::MAX, Loads::NONE).is_ok());
         for (id, port) in [(NODE_ID_MAX + 1, 9092), (u32::MAX, 9092), (4, 0)] {
-            let refused = layout.with_node(NodeId(id), "h", port).unwrap_err();
+            let refused = layout.with_node(NodeId(id), "h", port, Loads::NONE).unwrap_err();
             assert!(refused.contains("from 0 to 2000000, and a port"), "{refused}");
         }
     }
@@ -309,10 +343,10 @@ pub(super) mod tests {
     fn a_layout_comes_back_as_it_was() {
         use hutong_protocol::model::codec::Reader;
         let layout = add(&three(), 4).with_directory(NodeId(4), 77).unwrap();
-        let layout = layout.without_node(NodeId(2), |_| true, none).unwrap();
+        let layout = layout.without_node(NodeId(2), |_| true, none, Loads::NONE).unwrap();
         let layout = layout.forgetting(NodeId(2)).unwrap();
         let layout = layout.with_shards(|node| Some(node.0 as u16 * 100), false).unwrap();
-        let layout = add(&layout, 5).draining(NodeId(3), true).unwrap();
+        let layout = add(&layout, 5).draining(NodeId(3), true, Loads::NONE).unwrap();
         let mut bytes = Vec::new();
         layout.encode(&mut bytes);
         assert_eq!(Layout::decode(&mut Reader::new(&bytes)), Ok(layout));

@@ -118,13 +118,14 @@ mod tests {
     use proptest::prelude::*;
 
     use super::super::balance::tests::{add, by_node, formed, held, is_even, remove};
+    use super::super::loads::Loads;
     use super::*;
 
     /// Notes the racks of these nodes. All have two shards.
     fn seen(layout: &Layout, racks: &[(u32, &'static str)]) -> Layout {
         let told =
             |node: NodeId| racks.iter().find(|(id, _)| *id == node.0).map(|(_, rack)| (2, *rack));
-        layout.with_facts(told, true).unwrap()
+        layout.with_facts(told, true, Loads::default).unwrap()
     }
 
     fn cluster(racks: &[&'static str]) -> Layout {
@@ -166,7 +167,7 @@ mod tests {
     fn a_group_within_one_of_two_racks_is_told_to_be_balanced() {
         let added = cluster(&["a", "a", "a", "b"]).with_groups(1, 3, |node| node.0 < 4).unwrap();
         assert!(added.rack_warning().unwrap().contains("'hutong cluster balance'"));
-        let balanced = added.balanced(|_| true).unwrap();
+        let balanced = added.balanced(|_| true, Loads::NONE).unwrap();
         assert!(balanced.groups.iter().all(|place| place.nodes.contains(&NodeId(4))));
         assert!(balanced.rack_warning().unwrap().ends_with("until there are three racks"));
     }
@@ -177,7 +178,7 @@ mod tests {
         let named = seen(&plain, &[(1, "a"), (2, "a"), (3, "b"), (4, "b"), (5, "c"), (6, "c")]);
         assert_eq!((&named.groups, plain.rack_warning()), (&plain.groups, None));
         assert!(named.rack_warning().unwrap().contains("'hutong cluster balance'"));
-        assert_eq!(named.balanced(|_| true).unwrap().rack_warning(), None);
+        assert_eq!(named.balanced(|_| true, Loads::NONE).unwrap().rack_warning(), None);
     }
 
     #[test]
@@ -203,15 +204,15 @@ mod tests {
                 let node = layout.staying().nth(number % layout.count_members()).unwrap();
                 layout = match change {
                     0 => Ok(join(&layout, id, name(number))),
-                    1 => layout.without_node(node, |_| true, |_| Vec::new()),
-                    _ => layout.draining(node, layout.is_member(node)),
+                    1 => layout.without_node(node, |_| true, |_| Vec::new(), Loads::NONE),
+                    _ => layout.draining(node, layout.is_member(node), Loads::NONE),
                 }.unwrap_or(layout);
                 let mut apart = layout.clone();
                 apart.separate(&|_, _, _| true);
                 prop_assert_eq!(&apart, &layout);
             }
-            let once = layout.balanced(|_| true).unwrap();
-            prop_assert_eq!(&once.balanced(|_| true).unwrap().groups, &once.groups);
+            let once = layout.balanced(|_| true, Loads::NONE).unwrap();
+            prop_assert_eq!(&once.balanced(|_| true, Loads::NONE).unwrap().groups, &once.groups);
             let (racks, counts) = (once.stopped_by_rack(), by_node(&held(&once)));
             for (rack, stopped) in &racks {
                 prop_assert!(racks.len() < 3 || stopped.iter().all(|group| group.0 == 0));

@@ -1,5 +1,6 @@
 //! Computes what happens to a node's groups when it is removed. Like `plan`, it only computes.
 
+use super::loads::Loads;
 use super::{BEING_REMOVED, Layout, LayoutNode, NodeState, no_such};
 use hutong_protocol::limits::NODES_FORGOTTEN_MAX;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
@@ -23,6 +24,7 @@ impl Layout {
         id: NodeId,
         is_up: impl Fn(NodeId) -> bool,
         topics_in: impl Fn(RaftGroupId) -> Vec<String>,
+        loads: &Loads,
     ) -> Result<Layout, String> {
         let mut next = self.next();
         let node = next.nodes.get_mut(&id).ok_or_else(|| no_such(id))?;
@@ -56,7 +58,9 @@ impl Layout {
                 )
             })?;
         }
-        next.plan(self, &|group, from, to| !self.holders(group).contains(&from) && is_up(to));
+        next.plan(self, loads, &|group, from, to| {
+            !self.holders(group).contains(&from) && is_up(to)
+        });
         Ok(next)
     }
 
@@ -136,12 +140,16 @@ mod tests {
 
     #[test]
     fn a_majority_is_not_given_up() {
-        let refused = three().without_node(NodeId(3), |node| node != NodeId(2), none).unwrap_err();
+        let refused = three()
+            .without_node(NodeId(3), |node| node != NodeId(2), none, Loads::NONE)
+            .unwrap_err();
         assert!(refused.contains("group 0 would lie on node 1, 2"), "{refused}");
         // The dead node can be removed.
-        three().without_node(NodeId(3), |node| node != NodeId(3), none).unwrap();
+        three().without_node(NodeId(3), |node| node != NodeId(3), none, Loads::NONE).unwrap();
         let one = Layout::formed(1, &nodes(&[1]));
-        assert!(one.without_node(NodeId(1), |_| true, none).unwrap_err().contains("last"));
+        assert!(
+            one.without_node(NodeId(1), |_| true, none, Loads::NONE).unwrap_err().contains("last")
+        );
     }
 
     #[test]
@@ -157,19 +165,21 @@ mod tests {
                 true => ["a", "b", "c", "d", "e"].map(str::to_owned).to_vec(),
                 false => Vec::new(),
             };
-            let refused = layout.without_node(NodeId(3), is_up, topics_in).unwrap_err();
+            let refused =
+                layout.without_node(NodeId(3), is_up, topics_in, Loads::NONE).unwrap_err();
             assert!(refused.starts_with(&format!("group {alone} lies on node ")), "{refused}");
             assert!(refused.contains("that is no majority"), "{refused}");
             assert!(refused.contains("delete these (a, b, c and 2 more)"), "{refused}");
             // While the node runs, others can copy its groups.
-            layout.without_node(NodeId(3), |_| true, topics_in).unwrap();
+            layout.without_node(NodeId(3), |_| true, topics_in, Loads::NONE).unwrap();
         }
     }
 
     #[test]
     fn a_group_that_is_lost_with_a_node_goes_if_nothing_is_in_it() {
         let layout = three().with_groups(3, 1, |_| true).unwrap();
-        let next = layout.without_node(NodeId(3), |node| node != NodeId(3), none).unwrap();
+        let next =
+            layout.without_node(NodeId(3), |node| node != NodeId(3), none, Loads::NONE).unwrap();
         next.check().unwrap();
         let given_up = |layout: &Layout| {
             let groups = (0..layout.groups.len() as u32).map(RaftGroupId);
@@ -178,7 +188,7 @@ mod tests {
         assert_eq!((given_up(&layout), given_up(&next)), (0, 1));
         assert_eq!(next.groups_of(1, &[], false).len(), 2);
         // The group stays given up, because the node that had it may come back.
-        let grown = next.with_node(NodeId(4), "h", 9092).unwrap();
+        let grown = next.with_node(NodeId(4), "h", 9092, Loads::NONE).unwrap();
         assert_eq!(given_up(&grown), 1);
         let mut bytes = Vec::new();
         next.encode(&mut bytes);
@@ -188,7 +198,8 @@ mod tests {
     #[test]
     fn the_last_node_has_all_that_there_is_and_others_can_come() {
         let layout = three().with_groups(3, 1, |_| true).unwrap();
-        let given_up = layout.without_node(NodeId(3), |node| node != NodeId(3), none).unwrap();
+        let given_up =
+            layout.without_node(NodeId(3), |node| node != NodeId(3), none, Loads::NONE).unwrap();
         let alone = given_up.with_only(NodeId(2)).unwrap();
         alone.check().unwrap();
         for (before, after) in given_up.groups.iter().zip(&alone.groups) {
@@ -198,10 +209,10 @@ mod tests {
         assert!(alone.with_only(NodeId(2)).unwrap_err().contains("of its own already"));
         assert!(layout.with_only(NodeId(7)).is_err());
         for id in [1, 3] {
-            let refused = alone.with_node(NodeId(id), "h", 9092).unwrap_err();
+            let refused = alone.with_node(NodeId(id), "h", 9092, Loads::NONE).unwrap_err();
             assert!(refused.contains("never used"), "{refused}");
         }
-        let grown = alone.with_node(NodeId(4), "h", 9092).unwrap();
+        let grown = alone.with_node(NodeId(4), "h", 9092, Loads::NONE).unwrap();
         assert_eq!(grown.holders(RaftGroupId(0)), nodes(&[2, 4]));
     }
 
@@ -211,10 +222,10 @@ mod tests {
         // were added.
         let mut one = Layout::formed(2, &nodes(&[7]));
         one.groups[1].copies = 1;
-        let three = one.with_node(NodeId(8), "h", 9092).unwrap();
-        let three = three.with_node(NodeId(9), "h", 9092).unwrap();
+        let three = one.with_node(NodeId(8), "h", 9092, Loads::NONE).unwrap();
+        let three = three.with_node(NodeId(9), "h", 9092, Loads::NONE).unwrap();
         let is_up = |node| node != NodeId(7);
-        let refused = three.without_node(NodeId(7), is_up, none).unwrap_err();
+        let refused = three.without_node(NodeId(7), is_up, none, Loads::NONE).unwrap_err();
         assert!(refused.contains("group 1 lies on node 7, of which 0"), "{refused}");
         assert!(refused.contains("can't be given up"), "{refused}");
     }
@@ -223,7 +234,7 @@ mod tests {
     fn groups_go_to_nodes_that_can_be_reached() {
         let five = Layout::formed(5, &nodes(&[1, 2, 3, 4, 5]));
         let is_up = |node: NodeId| node.0 > 1;
-        let next = five.without_node(NodeId(5), is_up, none).unwrap();
+        let next = five.without_node(NodeId(5), is_up, none, Loads::NONE).unwrap();
         for (before, after) in five.groups.iter().zip(&next.groups) {
             let has_come = after.nodes.iter().filter(|node| !before.nodes.contains(node));
             assert!(has_come.copied().all(is_up), "{before:?} {after:?}");

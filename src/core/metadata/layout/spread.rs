@@ -123,6 +123,28 @@ impl Layout {
         }
     }
 
+    /// The nodes that have a duty for a group, and could pass it on.
+    pub(super) fn on_duty(&self, duty: Duty, group: RaftGroupId) -> Vec<NodeId> {
+        let place = &self.groups[group.0 as usize];
+        match duty {
+            // The catalog's group is on all nodes, so there is nothing to spread.
+            Duty::Holds if place.copies == 0 => Vec::new(),
+            Duty::Holds => place.nodes.clone(),
+            Duty::Leads => self.first(group).into_iter().collect(),
+        }
+    }
+
+    /// Gives one node's duty for a group to another node.
+    pub(super) fn pass_on(&mut self, duty: Duty, group: RaftGroupId, from: NodeId, to: NodeId) {
+        match duty {
+            Duty::Leads => self.put_first(group.0 as usize, to),
+            Duty::Holds => {
+                let holders = self.groups[group.0 as usize].nodes.iter_mut();
+                holders.filter(|node| **node == from).for_each(|node| *node = to);
+            }
+        }
+    }
+
     /// The number of a group's replicas. The catalog's group counts as one of the usual kind,
     /// or as a kind of its own from the level on at which it gets no partitions.
     fn kind_of(&self, group: RaftGroupId) -> usize {
@@ -157,18 +179,10 @@ impl<'a> Spread<'a> {
     fn count(&mut self, kind: usize, before: &Layout) {
         let mut duties = Vec::new();
         for group in self.layout.group_ids() {
-            let place = &self.layout.groups[group.0 as usize];
-            let leader = self.layout.first(group);
-            let nodes = match self.duty {
-                // The catalog's group is on all nodes, so there is nothing to spread.
-                Duty::Holds if place.copies == 0 => &[],
-                Duty::Holds => place.nodes.as_slice(),
-                Duty::Leads => leader.as_slice(),
-            };
             let is_of_kind = self.layout.kind_of(group) == kind;
-            for id in nodes {
-                if let Ok(node) = self.nodes.binary_search_by_key(id, |node| node.id) {
-                    duties.push((before.first(group) != Some(*id), group, node, is_of_kind));
+            for id in self.layout.on_duty(self.duty, group) {
+                if let Ok(node) = self.nodes.binary_search_by_key(&id, |node| node.id) {
+                    duties.push((before.first(group) != Some(id), group, node, is_of_kind));
                 }
             }
         }
@@ -284,13 +298,6 @@ impl<'a> Spread<'a> {
         self.shards[to].load += 1;
         self.nodes[taker].load += 1;
         self.nodes[taker].load_of_kind += 1;
-        let (giver, taker) = (self.nodes[giver].id, self.nodes[taker].id);
-        match self.duty {
-            Duty::Leads => self.layout.put_first(group.0 as usize, taker),
-            Duty::Holds => {
-                let holders = self.layout.groups[group.0 as usize].nodes.iter_mut();
-                holders.filter(|node| **node == giver).for_each(|node| *node = taker);
-            }
-        }
+        self.layout.pass_on(self.duty, group, self.nodes[giver].id, self.nodes[taker].id);
     }
 }

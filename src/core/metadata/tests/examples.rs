@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::metadata::command::PRODUCER_IDS_PER_BLOCK_MAX;
+use crate::metadata::layout::loads::Loads;
 use crate::metadata::{ConfigChange, DecodeError};
 use hutong_protocol::limits::{PARTITIONS_MAX, TOPIC_PARTITIONS_MAX};
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
@@ -136,7 +137,7 @@ fn an_old_journal_puts_partitions_where_they_were() {
         // In old releases, the other groups got no more replicas.
         let mut layout = lone.layout().clone();
         layout.groups[1].copies = 1;
-        let layout = layout.with_node(*node, "h", 9092).unwrap();
+        let layout = layout.with_node(*node, "h", 9092, Loads::NONE).unwrap();
         apply(&mut lone, &Command::SetLayout { layout: Box::new(layout) }).unwrap();
     }
     let mut old = lone.clone();
@@ -156,7 +157,8 @@ fn a_group_in_which_there_are_partitions_is_not_given_up() {
     let without = |catalog: &Catalog| {
         // The removal of node 3 is planned as if no Raft group had a topic, so it overlooks the
         // topic whose only replica is there.
-        let layout = catalog.layout().without_node(NodeId(3), is_up, |_| Vec::new()).unwrap();
+        let layout =
+            catalog.layout().without_node(NodeId(3), is_up, |_| Vec::new(), Loads::NONE).unwrap();
         Command::SetLayout { layout: Box::new(layout) }
     };
     let command = without(&catalog);

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::metadata::layout::growth::Room;
 use crate::shard::boundary::access::AccessConfig;
 use crate::shard::boundary::bucket::BucketState;
 use crate::shard::boundary::endpoints::Endpoints;
@@ -29,6 +30,8 @@ pub struct ShardConfig {
     pub shards: u16,
     /// The number of groups that the cluster was formed with.
     pub groups: u32,
+    /// This node's room for more journals, as it was at the start.
+    pub room: Room,
     /// The cluster's id, as clients see it.
     pub cluster_id: String,
     /// The nodes that formed the cluster, in ascending order. A single node is a cluster, too.
@@ -123,6 +126,7 @@ pub(crate) mod tests {
             shard: ShardId(0),
             shards: 1,
             groups: 1,
+            room: Room::FIXED,
             cluster_id: "test".into(),
             formed: vec![NodeId(0)],
             nodes: Vec::new(),

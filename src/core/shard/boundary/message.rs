@@ -10,7 +10,7 @@ use kafka_protocol::messages::describe_quorum_response::PartitionData;
 
 use crate::metadata::{Applied, CatalogError, Command};
 use crate::shard::boundary::endpoints::Endpoints;
-use crate::shard::boundary::news::{CatalogMark, InSync, Overview};
+use crate::shard::boundary::news::{CatalogMark, InSync, Overview, ShardReport};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::position::Term;
 use hutong_protocol::model::time::Wallclock;
@@ -62,6 +62,8 @@ pub enum ShardMessage {
     Overview(Box<Overview>),
     /// A group has other replicas in sync now.
     InSync(InSync),
+    /// To shard 0: the sizes of the groups that the sender leads.
+    Report(ShardReport),
     /// Encoded messages about transactions, for the leader of a group that runs on the receiver.
     Transactions { group: RaftGroupId, messages: Bytes },
     /// An encoded message about queues, for the leader of a group that runs on the receiver.
@@ -71,14 +73,16 @@ pub enum ShardMessage {
 impl ShardMessage {
     /// Whether the message may be dropped if the receiving shard's mailbox is full. Messages about
     /// transactions and queues may, since they are repeated until they are answered. News of a
-    /// newer catalog is repeated, too. A report of used quota may be dropped because it would be
-    /// outdated by the time it is read, and would throttle clients for no reason.
+    /// newer catalog and reports of groups are repeated, too. A report of used quota may be dropped
+    /// because it would be outdated by the time it is read, and would throttle clients for no
+    /// reason.
     pub fn may_be_dropped(&self) -> bool {
         matches!(
             self,
             ShardMessage::Transactions { .. }
                 | ShardMessage::Queues { .. }
                 | ShardMessage::NewerCatalog(_)
+                | ShardMessage::Report(_)
                 | ShardMessage::QuotasSpent { .. }
         )
     }
@@ -94,6 +98,7 @@ impl ShardMessage {
             }
             ShardMessage::AskQuorum { groups, .. } => size_of_val(&groups[..]),
             ShardMessage::QuotasSpent { spent } => size_of_val(&spent[..]),
+            ShardMessage::Report(report) => size_of_val(&report.groups[..]),
             ShardMessage::Transactions { messages, .. } => messages.len(),
             ShardMessage::Queues { message, .. } => message.len(),
             // Answers to the receiving shard's own requests count as 0 bytes, since that shard's

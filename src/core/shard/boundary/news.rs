@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
-use hutong_protocol::model::position::Term;
+use hutong_protocol::model::position::{Position, Term};
 
 /// The version of a node's catalog.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -31,6 +31,25 @@ pub struct InSync {
     pub group: RaftGroupId,
     pub term: Term,
     pub nodes: Vec<NodeId>,
+}
+
+/// The size of a group, as its leader reports it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct GroupReport {
+    pub group: RaftGroupId,
+    /// The end of the applied entries. It moves with the group's traffic.
+    pub end: Position,
+    /// The disk space that the group's records need.
+    pub bytes: u64,
+}
+
+/// The report that each shard of a cluster sends to shard 0 of its node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShardReport {
+    /// Whether the disk has no space for one of the shard's journals.
+    pub lacks_space: bool,
+    /// The groups that the shard leads.
+    pub groups: Vec<GroupReport>,
 }
 
 /// The state of the nodes and of the links between them.

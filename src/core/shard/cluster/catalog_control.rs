@@ -63,6 +63,8 @@ pub enum CommandWaiter {
     FirstUser { at: Time },
     /// The node's first settings, which were proposed at this time.
     FirstSettings { at: Time },
+    /// The groups that the cluster adds by itself, for so many shards.
+    Growth { added: u32, shards: u32 },
     /// Nobody waits, as for a topic that is created automatically.
     Nobody,
 }

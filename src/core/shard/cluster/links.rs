@@ -47,6 +47,11 @@ impl Links {
         is_latest
     }
 
+    /// The latest news of a node, unless it is too old.
+    pub fn news_of(&self, node: NodeId) -> Option<&News> {
+        self.news.get(&node).map(|held| &held.news)
+    }
+
     /// The connection to a node was closed, so the news that came straight from that node no longer
     /// shows that it runs. The news stays if the link had already failed, since such a link may
     /// open and close again and again.

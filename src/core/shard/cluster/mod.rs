@@ -8,6 +8,7 @@
 //! - `confirmations`: has a majority confirm that the catalog is current
 //! - `catalog_lag`: notices that the catalog stays behind that of another node
 //! - `links`: which nodes run, and which of them don't reach each other
+//! - `reports`: the sizes and the traffic of all groups
 //! - `replicas`: the replicas of a group as clients are told them, and which are in sync
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -33,6 +34,7 @@ pub(crate) mod confirmations;
 pub(crate) mod links;
 mod repeats;
 mod replicas;
+pub(crate) mod reports;
 
 /// The cluster as this shard knows it.
 #[derive(Clone, Debug)]
@@ -332,6 +334,7 @@ impl Cluster {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::metadata::layout::loads::Loads;
     use crate::shard::boundary::endpoints::{Endpoint, Endpoints};
     use crate::shard::cluster::brokers::LINGER_MS;
     use hutong_protocol::model::ids::{ListenerId, broker_id};
@@ -362,7 +365,7 @@ mod tests {
     /// The layout of a cluster that node 0 has formed, after the nodes from 1 to `last` were added.
     fn layout_up_to(last: u32) -> Layout {
         (1..=last).fold(Layout::formed(1, &[NodeId(0)]), |layout, id| {
-            layout.with_node(NodeId(id), &id.to_string(), 9092).expect("it may come")
+            layout.with_node(NodeId(id), &id.to_string(), 9092, Loads::NONE).expect("it may come")
         })
     }
 

@@ -19,6 +19,7 @@
 //!   questions about journals and settled records
 //! - `news_wire`: a node's news about itself, and its bytes
 //! - `visit`: the bytes of requests from tools and from nodes that want to join
+//! - `loads_wire`: the bytes of the groups' loads, for tools
 //! - `backup_wire`: the bytes of a backup's questions about files and committed entries
 //! - `cut`: the order of the questions by which a backup finds the ends of its journals
 //! - `pulse`: a shard's traffic and latencies for the web UI, and their bytes
@@ -64,6 +65,7 @@ pub mod hello;
 pub mod kinds;
 mod layouts;
 pub mod link;
+pub mod loads_wire;
 pub mod news_wire;
 pub mod pulse;
 pub mod refusal;

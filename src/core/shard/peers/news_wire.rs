@@ -1,12 +1,17 @@
 //! The news that each node sends about itself twice a second, and its bytes.
 
+use crate::metadata::layout::growth::Room;
 use crate::shard::boundary::endpoints::Endpoints;
-use crate::shard::boundary::news::{CatalogMark, InSync};
+use crate::shard::boundary::news::{CatalogMark, GroupReport, InSync};
 use crate::shard::peers::fields::{
     NotUnderstood, PeerFields, PeerReads, endpoints, nodes, put_endpoints, put_nodes, put_text,
 };
 use hutong_protocol::limits::{GROUPS_MAX, RACK_BYTES_MAX, SHARDS_MAX};
 use hutong_protocol::model::ids::NodeId;
+use hutong_protocol::model::position::Position;
+
+/// Stands for a number of journals that isn't limited.
+const NO_LIMIT: u16 = u16::MAX;
 
 /// A node's description of itself. Third nodes pass it on where a link is down.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,6 +31,9 @@ pub struct News {
     pub shards: u16,
     pub rack: String,
     pub endpoints: Endpoints,
+    pub room: Room,
+    /// The sizes of the groups that this node leads.
+    pub reports: Vec<GroupReport>,
 }
 
 impl News {
@@ -45,6 +53,17 @@ impl News {
         out.extend(self.shards.to_le_bytes());
         put_text(&self.rack, out);
         put_endpoints(&self.endpoints, out);
+        let Room { is_fixed, lacks_space, by_disk, by_memory } = self.room;
+        out.extend([u8::from(is_fixed), u8::from(lacks_space)]);
+        for journals in [by_disk, by_memory] {
+            out.extend(journals.unwrap_or(NO_LIMIT).to_le_bytes());
+        }
+        out.extend((self.reports.len() as u16).to_le_bytes());
+        for report in &self.reports {
+            out.extend(report.group.0.to_le_bytes());
+            out.extend(report.end.0.to_le_bytes());
+            out.extend(report.bytes.to_le_bytes());
+        }
     }
 
     pub(super) fn decode(reader: &mut PeerFields<'_>) -> Result<News, NotUnderstood> {
@@ -58,17 +77,32 @@ impl News {
             shards: reader.u16()?,
             rack: reader.text()?,
             endpoints: endpoints(reader)?,
+            room: room(reader)?,
+            reports: (0..reader.u16()?).map(|_| report(reader)).collect::<Result<_, _>>()?,
         };
         let is_valid = (1..=SHARDS_MAX).contains(&news.shards)
             && news.rack.len() <= RACK_BYTES_MAX
             && news.leads.len() <= GROUPS_MAX as usize
-            && news.leads.iter().all(|led| led.group.0 < GROUPS_MAX);
+            && news.leads.iter().all(|led| led.group.0 < GROUPS_MAX)
+            && news.reports.len() <= GROUPS_MAX as usize
+            && news.reports.iter().all(|report| report.group.0 < GROUPS_MAX);
         is_valid.then_some(news).ok_or(NotUnderstood)
     }
 }
 
 fn in_sync(reader: &mut PeerFields<'_>) -> Result<InSync, NotUnderstood> {
     Ok(InSync { group: reader.group()?, term: reader.term()?, nodes: nodes(reader)? })
+}
+
+fn room(reader: &mut PeerFields<'_>) -> Result<Room, NotUnderstood> {
+    let limit = |journals: u16| (journals != NO_LIMIT).then_some(journals);
+    let (is_fixed, lacks_space) = (reader.u8()? != 0, reader.u8()? != 0);
+    let (by_disk, by_memory) = (limit(reader.u16()?), limit(reader.u16()?));
+    Ok(Room { is_fixed, lacks_space, by_disk, by_memory })
+}
+
+fn report(reader: &mut PeerFields<'_>) -> Result<GroupReport, NotUnderstood> {
+    Ok(GroupReport { group: reader.group()?, end: Position(reader.u64()?), bytes: reader.u64()? })
 }
 
 pub(super) fn put_mark(mark: CatalogMark, out: &mut Vec<u8>) {

@@ -41,7 +41,8 @@ impl Trust {
                 return (!self.as_node)
                     .then(|| (format!("act as node {}", hello.node), why.into()));
             }
-            (Request::Hello(_), _) | (_, Some(RequestKind::Layout)) => Operation::Describe,
+            (Request::Hello(_) | Request::Visit(Visit::Loads), _)
+            | (_, Some(RequestKind::Layout)) => Operation::Describe,
             (Request::Visit(Visit::Change(_) | Visit::Raise { .. }), _) => Operation::Alter,
             _ => Operation::ClusterAction,
         };

@@ -9,6 +9,7 @@
 //! Each request carries the first protocol version that has it, so that nodes of earlier releases
 //! understand as much as possible.
 
+use crate::metadata::layout::loads::Loads;
 use crate::metadata::{CatalogError, Layout};
 use crate::shard::boundary::config::NodeAddress;
 use crate::shard::boundary::ends::{EndsPart, PartitionEnds};
@@ -17,6 +18,7 @@ use crate::shard::peers::fields::{
     self, NotUnderstood, PROTOCOL_VERSION, PeerFields, PeerReads, put_text,
 };
 use crate::shard::peers::hello::RANGES_FROM;
+use crate::shard::peers::loads_wire::{self, put_loads};
 use hutong_protocol::limits::NODES_MAX;
 use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL_OLDEST};
@@ -45,6 +47,11 @@ const CUT: u8 = 13;
 const PACKS: u8 = 14;
 const PIN: u8 = 15;
 const LOST: u8 = 16;
+const LOADS: u8 = 17;
+const BALANCE_LOADS: u8 = 18;
+
+/// The first version of the protocol with [`Visit::Loads`] and [`Change::BalanceLoads`].
+pub const LOADS_FROM: u16 = 11;
 
 /// The first version of the protocol with the requests for tiered storage.
 const BUCKET_FROM: u16 = 10;
@@ -79,6 +86,8 @@ pub enum Visit {
     Pin { backup: u64, ms: u32 },
     /// Tells a group's leader that an object is missing in the bucket.
     Lost { group: RaftGroupId, number: u32 },
+    /// Asks shard 0 for [`LoadsTold`](super::loads_wire::LoadsTold).
+    Loads,
     /// A request in another version of the protocol.
     Foreign { version: u16 },
 }
@@ -98,9 +107,12 @@ pub enum Change {
     Transfer { group: RaftGroupId, to: NodeId },
     /// Adds groups. If `copies` is 0, they get the usual number of replicas.
     AddGroups { count: u32, copies: u16 },
-    /// Spreads replicas and leaders evenly over all shards. It is refused unless the layout has
-    /// this epoch, so that the moves are those that the sender has shown.
+    /// Spreads replicas and leaders over all shards, by their number. It is refused unless the
+    /// layout has this epoch, so that the moves are those that the sender has shown.
     Balance { epoch: u64 },
+    /// The same by the groups' loads. They are those with which the sender has planned, since the
+    /// node's own change all the time.
+    BalanceLoads { epoch: u64, loads: Loads },
 }
 
 /// The answer to [`Visit::Join`].
@@ -150,10 +162,15 @@ impl Change {
                 out.push(BALANCE);
                 out.extend(epoch.to_le_bytes());
             }
+            Change::BalanceLoads { epoch, loads } => {
+                out.push(BALANCE_LOADS);
+                out.extend(epoch.to_le_bytes());
+                put_loads(loads, out);
+            }
         }
     }
 
-    /// The layout after this change.
+    /// The layout after this change, if the groups have these loads.
     ///
     /// # Errors
     /// The reason why the change isn't possible. `is_up` tells whether a majority would be left.
@@ -164,12 +181,13 @@ impl Change {
         layout: &Layout,
         is_up: impl Fn(NodeId) -> bool,
         topics_in: impl Fn(RaftGroupId) -> Vec<String>,
+        loads: &Loads,
     ) -> Result<Layout, String> {
         match self {
-            Change::Add { node, host, port } => layout.with_node(*node, host, *port),
-            Change::Remove { node } => layout.without_node(*node, is_up, topics_in),
+            Change::Add { node, host, port } => layout.with_node(*node, host, *port, loads),
+            Change::Remove { node } => layout.without_node(*node, is_up, topics_in, loads),
             Change::Forget { node } => layout.forgetting(*node),
-            Change::Drain { node, drains } => layout.draining(*node, *drains),
+            Change::Drain { node, drains } => layout.draining(*node, *drains, loads),
             Change::Transfer { group, to } => match layout.preferring(*group, *to) {
                 Ok(_) if !is_up(*to) => {
                     Err(format!("node {to} can't be reached, so it can't lead group {group}"))
@@ -183,8 +201,13 @@ impl Change {
                 };
                 layout.with_groups(*count, copies, is_up)
             }
-            Change::Balance { epoch } if *epoch == layout.epoch => layout.balanced(is_up),
-            Change::Balance { .. } => Err(CatalogError::LayoutChanged.to_string()),
+            Change::Balance { epoch } | Change::BalanceLoads { epoch, .. }
+                if *epoch != layout.epoch =>
+            {
+                Err(CatalogError::LayoutChanged.to_string())
+            }
+            Change::Balance { .. } => layout.balanced(is_up, Loads::NONE),
+            Change::BalanceLoads { loads, .. } => layout.balanced(is_up, loads),
         }
     }
 }
@@ -194,6 +217,7 @@ impl Visit {
     fn version(&self) -> u16 {
         match self {
             Visit::Foreign { version } => *version,
+            Visit::Loads | Visit::Change(Change::BalanceLoads { .. }) => LOADS_FROM,
             Visit::Packs | Visit::Pin { .. } | Visit::Lost { .. } => BUCKET_FROM,
             Visit::Join { level: FeatureLevel::FIRST, .. } => PEER_PROTOCOL_OLDEST,
             Visit::Join { .. } | Visit::Raise { .. } | Visit::Pulse => RANGES_FROM,
@@ -212,6 +236,7 @@ impl Visit {
             Visit::Foreign { .. } => {}
             Visit::Pulse => out.push(PULSE),
             Visit::Packs => out.push(PACKS),
+            Visit::Loads => out.push(LOADS),
             Visit::Pin { backup, ms } => {
                 out.push(PIN);
                 out.extend(backup.to_le_bytes());
@@ -295,6 +320,11 @@ impl Visit {
             BALANCE if version >= BALANCE_FROM => {
                 Visit::Change(Change::Balance { epoch: reader.u64()? })
             }
+            LOADS if version >= LOADS_FROM => Visit::Loads,
+            BALANCE_LOADS if version >= LOADS_FROM => Visit::Change(Change::BalanceLoads {
+                epoch: reader.u64()?,
+                loads: loads_wire::loads(&mut reader)?,
+            }),
             FILES if version >= BALANCE_FROM => Visit::Files {
                 group: reader.group()?,
                 question: FileQuestion::decode(&mut reader)?,
@@ -487,6 +517,11 @@ mod tests {
             Visit::Change(Change::Transfer { group: RaftGroupId(3), to: node }),
             Visit::Change(Change::Balance { epoch: 7 << 40 }),
             Visit::Ends { group: RaftGroupId(3), from: 4096 },
+            Visit::Change(Change::BalanceLoads {
+                epoch: 7,
+                loads: Loads(vec![Default::default()]),
+            }),
+            Visit::Loads,
             Visit::Pulse,
             Visit::Packs,
             Visit::Pin { backup: 7, ms: 9 },

@@ -62,9 +62,16 @@ pub(crate) struct Holdings {
     /// Groups that this node no longer belongs to. They are deleted once nothing is under way.
     leaving: BTreeSet<RaftGroupId>,
     next_ask: Time,
+    /// The memory for the recent entries of all journals of this shard.
+    recent_cache_bytes: usize,
 }
 
 impl Holdings {
+    /// The state of a shard that hasn't followed a layout yet.
+    pub(crate) fn new(recent_cache_bytes: usize) -> Holdings {
+        Holdings { recent_cache_bytes, ..Holdings::default() }
+    }
+
     /// When to take a turn even if nothing happens.
     pub(crate) fn next_deadline(&self) -> Option<Time> {
         self.retry_at
@@ -130,6 +137,7 @@ impl Shard {
         if self.holdings.next_ask <= now {
             self.holdings.next_ask = now + ASK_INTERVAL;
             self.note_nodes();
+            self.tend_growth(now);
             self.peers.compare_layouts(now);
             self.holding().leave_given_up();
             self.holding().ask_for_members();
@@ -147,6 +155,7 @@ impl Shard {
             self.holdings.leaving.remove(&group);
             let Some(removed) = self.groups.remove(group) else { continue };
             self.answer_for(removed);
+            self.holding().divide_cache();
             self.fetches.on_truncated(group, Position(0));
             self.consumer_groups.waitlist.on_leader_gone(group);
             self.transactions.waitlist.on_leader_gone(group);
@@ -249,6 +258,7 @@ impl Holding<'_> {
                     self.outputs.push_back(Output::Log { level, line });
                 }
                 self.groups.insert(opened.group);
+                self.divide_cache();
                 self.control.fill_group(group, self.groups);
                 // Another turn follows at once, in which the new group begins its work.
                 *self.again = true;
@@ -265,6 +275,13 @@ impl Holding<'_> {
                 self.outputs.push_back(Output::Log { level: LogLevel::Error, line });
             }
         }
+    }
+
+    /// Gives each group an equal share of the memory for recent entries, after a group has come or
+    /// gone. Otherwise the shard would need more memory with each group.
+    fn divide_cache(&mut self) {
+        let share = self.holdings.recent_cache_bytes / self.groups.len().max(1);
+        self.groups.iter_mut().for_each(|group| group.log.journal.limit_recent(share));
     }
 
     /// Raft's clock stands still on a node that is alone. So the last node goes on as one of a

@@ -24,6 +24,7 @@
 //! - `lost_segments`: notices that the first segments of a journal are missing
 //! - `layout`: creates the groups that this node should hold, and deletes the others
 //! - `node_facts`: records each node's data directory and number of shards in the layout
+//! - `growth`: adds groups when the cluster has more shards than groups
 //! - `leaders`: moves the leadership of groups to the nodes that should lead them
 //! - `level`: raises the cluster level
 //! - `serving`: decides when a shard starts to serve clients, and when it has stopped
@@ -42,6 +43,7 @@ mod dispatch;
 mod evidence;
 mod first_settings;
 mod groups;
+pub mod growth;
 mod handlers;
 mod inputs;
 pub mod layout;

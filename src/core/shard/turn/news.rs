@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
+use crate::metadata::layout::loads::Loads;
 use crate::shard::boundary::message::{Leader, Node, ShardMessage};
-use crate::shard::boundary::news::{CatalogMark, InSync, Staleness};
+use crate::shard::boundary::news::{CatalogMark, GroupReport, InSync, ShardReport, Staleness};
 use crate::shard::boundary::output::Output;
 use crate::shard::peers::news_wire::News;
 use crate::shard::{Shard, State};
@@ -13,6 +14,8 @@ use hutong_protocol::model::time::Time;
 
 /// How often a node sends news if nothing has changed.
 const NEWS_INTERVAL: Duration = Duration::from_millis(500);
+/// How often a shard reports the sizes of its groups.
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Shard {
     /// Checks which followers are in sync, and sends this node's news if that is due. Called with
@@ -31,6 +34,10 @@ impl Shard {
                 self.groups.at_mut(index).check_links(now, is_unreached);
             }
         }
+        if self.next_report <= now {
+            self.next_report = now + REPORT_INTERVAL;
+            self.report_groups();
+        }
         if self.next_news <= now {
             self.next_news = now + NEWS_INTERVAL;
             self.peers.tell_clock(self.clocks.own.wallclock);
@@ -47,6 +54,29 @@ impl Shard {
             for node in self.peers.plan_detours(&self.cluster.overview, now) {
                 self.groups.iter_mut().for_each(|group| group.unreachable(node));
             }
+        }
+    }
+
+    /// The loads of all groups, as far as this shard knows them. Only shard 0 knows more than the
+    /// numbers of partitions.
+    pub fn loads(&self) -> Loads {
+        self.reports.loads(&self.control.catalog)
+    }
+
+    fn report_groups(&mut self) {
+        let logs = || self.groups.iter().map(|group| &group.log);
+        let led = logs().filter(|log| log.is_serving()).map(|log| GroupReport {
+            group: log.id,
+            end: log.applied().end,
+            bytes: log.live_bytes(),
+        });
+        let lacks_space = logs().any(|log| log.space_deadline().is_some());
+        let report = ShardReport { lacks_space, groups: led.collect() };
+        if self.config.shard == CATALOG_SHARD {
+            self.reports.hear_shard(CATALOG_SHARD, report);
+        } else {
+            let message = ShardMessage::Report(report);
+            self.outputs.push_back(Output::SendShard { to: CATALOG_SHARD, message });
         }
     }
 
@@ -73,7 +103,10 @@ impl Shard {
             shards: self.config.shards,
             rack: self.config.rack.clone(),
             endpoints: self.config.endpoints.clone(),
+            room: self.own_room(),
+            reports: self.reports.own_groups(),
         };
+        self.reports.hear(&news.reports, now);
         self.links.hear(&news, now);
         // A starting node doesn't count itself as out of date. It has no clients to send away, and
         // must serve them as soon as it can.
@@ -100,6 +133,7 @@ impl Shard {
         if !is_other || !self.links.hear(&news, now) {
             return;
         }
+        self.reports.hear(&news.reports, now);
         let News { node, catalog, leads, shards, rack, endpoints, .. } = news;
         if let Some(mark) = catalog {
             self.on_catalog_mark(mark, now);

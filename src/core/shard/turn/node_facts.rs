@@ -45,11 +45,13 @@ impl Shard {
             true => Some((self.config.shards, self.config.rack.as_str())),
             false => self.peers.facts_of(node),
         };
-        let next = catalog
-            .layout()
-            .with_facts(seen, self.config.formed_level >= FeatureLevel::SHARDS_IN_LAYOUT)?;
+        let is_formed_so = self.config.formed_level >= FeatureLevel::SHARDS_IN_LAYOUT;
+        let next = catalog.layout().with_facts(seen, is_formed_so, || self.loads())?;
         let next = self.all_led(catalog.layout(), next).ok()?;
-        if next.balanced(|_| true).is_ok_and(|balanced| balanced.groups != next.groups) {
+        if next
+            .balanced(|_| true, &self.loads())
+            .is_ok_and(|balanced| balanced.groups != next.groups)
+        {
             let line = "some shards or racks have more groups than their share: 'hutong cluster \
                         balance' spreads them evenly";
             self.outputs.push_back(Output::Log { level: LogLevel::Info, line: line.into() });

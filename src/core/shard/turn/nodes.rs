@@ -45,6 +45,7 @@ impl Shard {
         if !self.cluster.has_others() {
             if self.leadership.next_disk_check <= now.time {
                 self.balance().check_only_disk(now.time);
+                self.tend_growth(now.time);
             }
             // A tool may ask questions even if the node is alone.
             if self.peers.has_links() {

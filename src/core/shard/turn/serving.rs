@@ -92,11 +92,15 @@ impl Shard {
             return;
         }
         self.propose_first_settings(now);
+        if !self.cluster.has_others() {
+            self.tend_growth(now.time);
+        }
         let until = *self.serving.ready_by.get_or_insert(now.time + OTHERS_MAX);
         // A group that is being filled from a snapshot is served by its other members.
         let all_current = self.groups.iter().all(|group| group.is_current() || group.is_filling())
             && self.cluster.is_complete()
             && !self.lacks_first_user()
+            && !self.growth.is_proposed
             && self.config.first_settings.is_empty();
         // If a group has no majority now, the others must still be served.
         if all_current || now.time >= until {

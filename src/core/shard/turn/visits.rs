@@ -11,6 +11,7 @@ use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::cluster::catalog_control::{CommandDone, CommandWaiter};
 use crate::shard::log::packed::Loss;
 use crate::shard::peers::backup_wire::{GroupCut, GroupPacks};
+use crate::shard::peers::loads_wire::LoadsTold;
 use crate::shard::peers::visit::{self, Change, Formation, Joining, NO_MAJORITY, Visit};
 use crate::shard::peers::wire::PROTOCOL_VERSION;
 use crate::shard::repair::BackupRead;
@@ -68,7 +69,12 @@ impl Shard {
                  {PEER_PROTOCOL_OLDEST} to {PROTOCOL_VERSION}: take the same release as the node's",
                 self.config.node
             ))),
-            Visit::Change(_) if !self.control.has_catalog() => Some(Err(self.starting())),
+            Visit::Change(_) | Visit::Loads if !self.control.has_catalog() => {
+                Some(Err(self.starting()))
+            }
+            Visit::Loads => {
+                Some(Ok(LoadsTold { loads: self.loads(), supply: self.supply(now.time) }.encode()))
+            }
             // An operator's change of the cluster is refused while the catalog has no majority. It
             // would otherwise be made whenever a majority is back, and nobody would be told.
             Visit::Change(_) if !self.leadership.can_decide(&self.groups) => {
@@ -90,10 +96,13 @@ impl Shard {
                     |group| catalog.topics_in(group).map(|topic| topic.name.to_string()).collect();
                 let layout = catalog.layout();
                 let allowed = match change {
-                    Change::Balance { .. } => balance::check_level(catalog.level()),
+                    Change::Balance { .. } | Change::BalanceLoads { .. } => {
+                        balance::check_level(catalog.level())
+                    }
                     _ => Ok(()),
                 };
-                let made = allowed.and_then(|()| change.made_to(layout, is_up, topics_in));
+                let loads = self.loads();
+                let made = allowed.and_then(|()| change.made_to(layout, is_up, topics_in, &loads));
                 match made.and_then(|next| self.all_led(layout, next)) {
                     Ok(layout) => {
                         self.holding().propose_layout(layout, CommandWaiter::Visitor(reply));

@@ -164,6 +164,8 @@ pub struct Plan {
     pub spares: usize,
     /// The mean time between two changes of the cluster's nodes or groups.
     pub change_every: u64,
+    /// Whether the cluster adds groups for new shards, and weighs groups by their reported loads.
+    pub adds_groups: bool,
     /// When a node loses its disk for good, if that happens.
     pub wipe_at: u64,
     /// The mean time that data needs from one node to another.
@@ -295,6 +297,7 @@ impl Plan {
             nodes,
             spares: 0,
             change_every: RARE,
+            adds_groups: false,
             wipe_at: RARE,
             network: MS / 10,
             cut_every: RARE,

@@ -84,6 +84,8 @@ counts! {
         /// Changes of the cluster's nodes and groups, and the groups that nodes got by them.
         changes: "changes of members",
         groups_moved: "groups moved",
+        /// How often a cluster has added groups by itself.
+        growths: "growths",
         wipes: "disks lost",
         /// How often files of a group were lost, or replaced by older copies.
         losses: "losses of files",

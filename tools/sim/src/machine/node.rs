@@ -7,6 +7,7 @@ use crate::base::Plan;
 use crate::disk::Disk;
 use crate::machine::access;
 use hutong_core::journal::source::GroupFiles;
+use hutong_core::metadata::layout::growth::Room;
 use hutong_core::metadata::placement::replicas;
 use hutong_core::shard::boundary::access::AccessConfig;
 use hutong_core::shard::input::Input;
@@ -21,6 +22,9 @@ use hutong_protocol::model::time::Now;
 /// The bounds of a third of all starts.
 const TINY_QUEUES: QueueBounds =
     QueueBounds { unfinished: 60, stretches: 4, stretch_bytes: 500, places: 100 };
+
+/// Every third node has memory for only so many journals, so that it limits the cluster's growth.
+const JOURNALS_IN_MEMORY: u16 = 6;
 
 /// A process, from its start to a crash or stop.
 pub struct Node {
@@ -102,6 +106,12 @@ pub fn config(plan: &Plan, node: usize, shards: u16, shard: ShardId, seed: u64) 
         shard,
         shards,
         groups: plan.groups,
+        room: match plan.adds_groups {
+            true => {
+                Room { by_memory: (node % 3 == 2).then_some(JOURNALS_IN_MEMORY), ..Room::default() }
+            }
+            false => Room::FIXED,
+        },
         cluster_id: "simulated".into(),
         formed: node_ids(plan),
         nodes: nodes.into_iter().map(address).collect(),

@@ -8,6 +8,7 @@ use crate::clients::transactions::Transactor;
 use crate::kafka::{Reply, What};
 use crate::machine::{Host, joined};
 use crate::run::Run;
+use hutong_core::shard::message::ShardMessage;
 use hutong_core::shard::output::Output;
 use hutong_core::shard::replication::RaftGroup;
 use hutong_protocol::model::ids::ConnectionId;
@@ -119,6 +120,9 @@ impl Run {
             Output::Dial { connection, host, port } => {
                 self.network.dial(world, place, connection, &host, port)?;
             }
+            // Reports may be dropped, and only the planner reads them.
+            Output::SendShard { message: ShardMessage::Report(_), .. }
+                if !world.plan.adds_groups => {}
             Output::SendShard { to, message } => {
                 if !world.goes_astray(place, to, &message) {
                     world.send_message(place, to, message);
@@ -127,6 +131,7 @@ impl Run {
             Output::Log { line, .. } => {
                 world.trace.event(world.now, &[5], || format!("  {place:?} says: {line}"));
                 world.report.counts.reliefs += u64::from(line.contains("too full for it to learn"));
+                world.report.counts.growths += u64::from(line.contains("Raft groups were added"));
                 let has_lost = world.lost.is_some_and(|(hit, _)| hit == node)
                     || world.names_removed_object(&line)
                     || world.plan.lasting.writes && !world.hosts[node].rotten.is_empty();

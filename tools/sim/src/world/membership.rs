@@ -11,11 +11,13 @@ use crate::kafka::{Reply, What};
 use crate::machine::{BASE_PORT, Host, Replica, holds, node_ids};
 use crate::world::World;
 use hutong_core::metadata::Layout;
+use hutong_core::metadata::layout::loads::Loads;
 use hutong_core::metadata::layout::{NodeState, OVERTAKEN};
 use hutong_core::replica::Members;
 use hutong_core::shard::peers::visit::{self, Change};
 use hutong_core::shard::replication::RaftGroup;
-use hutong_protocol::model::ids::{NodeId, RaftGroupId};
+use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};
+use hutong_protocol::model::release::FeatureLevel;
 
 /// A smaller cluster couldn't survive the loss of a node.
 const MEMBERS_MIN: usize = 3;
@@ -62,7 +64,14 @@ fn groups_in(layout: &Layout) -> impl Iterator<Item = RaftGroupId> {
 
 /// The layout after a change, if all nodes are reachable.
 fn made_to(change: &Change, layout: &Layout) -> Result<Layout, String> {
-    change.made_to(layout, |_| true, |_| Vec::new())
+    change.made_to(layout, |_| true, |_| Vec::new(), Loads::NONE)
+}
+
+/// The nodes that one layout gives a replica which the other one doesn't give them.
+fn takers(from: &Layout, to: &Layout) -> BTreeSet<NodeId> {
+    let new =
+        |group| to.holders(group).iter().filter(move |node| !from.holders(group).contains(node));
+    from.group_ids().flat_map(new).copied().collect()
 }
 
 /// Whether this change led from one layout to the other.
@@ -78,6 +87,17 @@ fn is_made(change: &Change, from: &Layout, to: &Layout) -> bool {
         Change::AddGroups { count, .. } => {
             from.nodes == to.nodes && to.groups.len() == from.groups.len() + *count as usize
         }
+        // The groups that move to a new node, or get another leader, depend on their loads at that
+        // time. Only an added node may get replicas.
+        Change::Add { node, .. } | Change::Drain { node, .. } => {
+            let copies = |layout: &Layout| {
+                Vec::from_iter(layout.groups.iter().map(|place| place.nodes.len()))
+            };
+            let may_take = |taker: &NodeId| taker == node && !from.nodes.contains_key(node);
+            takers(from, to).iter().all(may_take)
+                && made_to(change, from)
+                    .is_ok_and(|made| made.nodes == to.nodes && copies(&made) == copies(to))
+        }
         _ => made_to(change, from).is_ok_and(|made| made == *to),
     }
 }
@@ -87,6 +107,27 @@ fn are_members(nodes: &[NodeId], members: &Members) -> bool {
     let mut wanted = nodes.to_vec();
     wanted.sort_unstable();
     members.voters == wanted && members.learners.is_empty()
+}
+
+/// Checks that the cluster has added no group beyond its shards in these steps from one layout
+/// to the next.
+fn groups_are_bounded(steps: &[&[Layout]]) -> Result<(), String> {
+    for step in steps.iter().filter(|step| step[1].groups.len() > step[0].groups.len()) {
+        let (known, next) = (step[0].groups.len(), &step[1]);
+        // An operator adds one group at a time, and a topic adds one for each node.
+        let is_asked = next.groups.len() == known + 1
+            || step[0].groups_of(next.groups[known].nodes.len(), &[], true).is_empty();
+        let staying = next.nodes.values().filter(|node| node.state != NodeState::Leaving);
+        let shards: usize = staying.map(|node| usize::from(node.shards)).sum();
+        let open = next.groups_of(next.groups[known].nodes.len(), &[], true).len();
+        if !is_asked && open > shards {
+            let epoch = next.epoch;
+            return Err(format!(
+                "membership: layout {epoch} has {open} groups for {shards} shards"
+            ));
+        }
+    }
+    Ok(())
 }
 
 impl World {
@@ -161,9 +202,20 @@ impl World {
             9 if layout.groups.len() < GROUPS_MAX => {
                 Some(Change::AddGroups { count: 1, copies: 0 })
             }
-            10.. => Some(Change::Balance { epoch: layout.epoch }),
+            10 => Some(Change::Balance { epoch: layout.epoch }),
+            11 => self.balance_by_loads(),
             _ => None,
         }
+    }
+
+    /// A balance by the loads that the leader of group 0 knows, once no older release can run.
+    fn balance_by_loads(&self) -> Option<Change> {
+        let (layout, leader) = (self.layout(), self.serving(CATALOG_GROUP)?.log.replica.node());
+        let shard = &self.hosts[leader.0 as usize].running().next()?.shard;
+        Some(match shard.catalog().level() == FeatureLevel::NEWEST {
+            true => Change::BalanceLoads { epoch: layout.epoch, loads: shard.loads() },
+            false => Change::Balance { epoch: layout.epoch },
+        })
     }
 
     fn remove(&mut self, node: NodeId) -> Change {
@@ -321,6 +373,7 @@ impl World {
         }
         self.layout_followed()?;
         self.replicas_apart()?;
+        groups_are_bounded(&steps)?;
         for (number, host) in self.hosts.iter().enumerate() {
             for group in host.disk.groups_here().filter(|_| host.node.is_some()) {
                 if !self.layout().holders(group).contains(&id(number)) {

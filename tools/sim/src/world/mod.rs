@@ -268,6 +268,10 @@ fn new_plan(options: &Options, random: &mut Random) -> Plan {
         plan.with_lasting(options.lasting, random);
     }
     plan.provoke(options.lie);
+    // More groups would only cost time in the search for a planted bug. And the backup of a single
+    // node in a run with transactions only copies the first groups.
+    plan.adds_groups = options.lie == Lie::Honest
+        && (plan.has_changes() || !plan.is_cluster() && !options.transactions);
     plan
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use hutong_core::metadata::layout::growth::Room;
 use hutong_core::shard::boundary::access::AccessConfig;
 use hutong_core::shard::{Endpoints, NodeAddress, Shard, ShardConfig};
 use hutong_protocol::limits::{
@@ -51,6 +52,7 @@ impl Cluster {
             shard: ShardId(0),
             shards: 1,
             groups: 1,
+            room: Room::FIXED,
             cluster_id: "test".into(),
             formed: (0..count as u32).map(NodeId).collect(),
             nodes: (0..count).map(address).collect(),

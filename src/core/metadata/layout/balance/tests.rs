@@ -12,7 +12,7 @@ impl Layout {
         seen: impl Fn(NodeId) -> Option<u16>,
         is_formed_so: bool,
     ) -> Option<Layout> {
-        self.with_facts(|node| Some((seen(node)?, "")), is_formed_so)
+        self.with_facts(|node| Some((seen(node)?, "")), is_formed_so, Loads::default)
     }
 }
 
@@ -22,21 +22,21 @@ pub fn formed(groups: u32, nodes: u32) -> Layout {
 }
 
 /// A cluster with a group for each shard, once its nodes were seen.
-fn seen(shards: &[u16], is_formed_so: bool) -> Layout {
+pub fn seen(shards: &[u16], is_formed_so: bool) -> Layout {
     let layout = formed(shards.iter().copied().map(u32::from).sum(), shards.len() as u32);
     layout.with_shards(|node| Some(shards[node.0 as usize - 1]), is_formed_so).unwrap()
 }
 
 pub fn add(layout: &Layout, node: u32) -> Layout {
-    layout.with_node(NodeId(node), "h", 9092).unwrap()
+    layout.with_node(NodeId(node), "h", 9092, Loads::NONE).unwrap()
 }
 
 pub fn remove(layout: &Layout, node: u32) -> Layout {
-    layout.without_node(NodeId(node), |_| true, |_| Vec::new()).unwrap()
+    layout.without_node(NodeId(node), |_| true, |_| Vec::new(), Loads::NONE).unwrap()
 }
 
 fn balanced(layout: &Layout) -> Layout {
-    layout.balanced(|_| true).unwrap()
+    layout.balanced(|_| true, Loads::NONE).unwrap()
 }
 
 /// For each node, how many groups name it on each of its shards.
@@ -76,7 +76,7 @@ fn new_leaders(from: &Layout, to: &Layout) -> usize {
 }
 
 /// The nodes that get a replica of an existing group, once for each replica.
-fn takers(from: &Layout, to: &Layout) -> Vec<u32> {
+pub fn takers(from: &Layout, to: &Layout) -> Vec<u32> {
     let new =
         |group| to.holders(group).iter().filter(move |node| !from.holders(group).contains(node));
     from.group_ids().flat_map(new).map(|node| node.0).collect()
@@ -112,10 +112,10 @@ fn an_older_cluster_moves_nothing_until_it_is_balanced() {
 #[test]
 fn a_balance_needs_all_nodes_and_their_shards() {
     let layout = seen(&[2, 2, 2], true);
-    let refused = layout.balanced(|node| node != NodeId(2)).unwrap_err();
+    let refused = layout.balanced(|node| node != NodeId(2), Loads::NONE).unwrap_err();
     assert!(refused.starts_with("node 2 can't be reached"), "{refused}");
-    remove(&layout, 2).balanced(|node| node != NodeId(2)).unwrap();
-    assert!(add(&layout, 4).balanced(|_| true).unwrap_err().contains(SHARDS_UNKNOWN));
+    remove(&layout, 2).balanced(|node| node != NodeId(2), Loads::NONE).unwrap();
+    assert!(add(&layout, 4).balanced(|_| true, Loads::NONE).unwrap_err().contains(SHARDS_UNKNOWN));
     assert_eq!(balanced(&formed(4, 1)).groups, formed(4, 1).groups);
     assert_eq!(formed(3, 3).with_shards(|node| (node.0 < 3).then_some(2), true), None);
 }
@@ -217,9 +217,9 @@ fn without_numbers_of_shards_a_new_node_leads_its_share() {
 #[test]
 fn what_a_drained_node_led_is_shared_and_comes_back() {
     for three in [formed(12, 3), seen(&[4, 4, 4], true)] {
-        let drained = three.draining(NodeId(1), true).unwrap();
+        let drained = three.draining(NodeId(1), true, Loads::NONE).unwrap();
         assert_eq!((by_node(&led(&drained)), new_leaders(&three, &drained)), (vec![0, 6, 6], 4));
-        let back = drained.draining(NodeId(1), false).unwrap();
+        let back = drained.draining(NodeId(1), false, Loads::NONE).unwrap();
         assert_eq!(new_leaders(&three, &back), 0);
     }
 }
@@ -241,7 +241,7 @@ fn a_third_node_helps_where_two_hold_nothing_together() {
         place.copies = 2;
     }
     let mut spread = layout.clone();
-    spread.plan_leaders(&layout);
+    spread.plan_leaders(&layout, Loads::NONE);
     assert_eq!((by_node(&led(&spread)), new_leaders(&layout, &spread)), (vec![1, 1, 1], 2));
 }
 
@@ -259,8 +259,8 @@ proptest! {
             };
             let next = match change {
                 0 => noted(&add(&layout, id), NodeId(id)),
-                1 => layout.without_node(node, |_| true, |_| Vec::new()).ok(),
-                2 => layout.draining(node, layout.is_member(node)).ok(),
+                1 => layout.without_node(node, |_| true, |_| Vec::new(), Loads::NONE).ok(),
+                2 => layout.draining(node, layout.is_member(node), Loads::NONE).ok(),
                 3 => layout.with_groups(number.into(), usize::from(number % 4), |_| true).ok(),
                 _ => noted(&layout, node),
             };

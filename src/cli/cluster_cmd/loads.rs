@@ -1,0 +1,101 @@
+//! Asks the leader of group 0 for the loads of the groups, and whether the cluster lacks groups.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, anyhow};
+
+use super::change::{Cluster, PAUSE};
+use super::found::Found;
+use crate::cli::complain;
+use crate::cli::output::{plural, print};
+use hutong_core::metadata::layout::growth::Supply;
+use hutong_core::shard::peers::loads_wire::LoadsTold;
+use hutong_core::shard::peers::visit::{LOADS_FROM, Visit};
+use hutong_node::net::node_connection::NodeConnection;
+use hutong_protocol::model::text::printable;
+
+/// How long a command waits for the groups that the cluster adds by itself, which takes seconds.
+const GROWTH_MAX: Duration = Duration::from_secs(30);
+
+/// The loads that a node knows. `None` if its release doesn't tell them.
+pub(super) fn ask(node: &mut NodeConnection) -> anyhow::Result<Option<LoadsTold>> {
+    if node.hello.version < LOADS_FROM {
+        return Ok(None);
+    }
+    let answer = node.visit(Visit::Loads)?.map_err(|why| anyhow!(why))?;
+    let told = LoadsTold::decode(&answer);
+    Ok(Some(told.with_context(|| format!("{} says nonsense", node.address()))?))
+}
+
+impl Cluster<'_> {
+    /// The loads that the leader of group 0 knows. `None` if its release doesn't tell them.
+    pub(super) fn loads(&self, found: &Found) -> anyhow::Result<Option<LoadsTold>> {
+        let leader = found.leaders().find(|(group, _)| *group == 0).map(|(_, led)| led.node);
+        let node =
+            found.nodes.iter().find(|node| Some(node.id) == leader && node.problem.is_none());
+        let node = node.context("group 0 has no leader that answers: try again")?;
+        ask(&mut self.open(&node.address)?)
+    }
+
+    /// How many groups the cluster has for its shards, once its nodes have met. `None` if the
+    /// release of the leader of group 0 doesn't tell that.
+    fn wait_for_supply(
+        &self,
+        is_final: impl Fn(&Found, &Supply) -> bool,
+    ) -> anyhow::Result<Option<(Found, Supply)>> {
+        let until = Instant::now() + GROWTH_MAX;
+        loop {
+            let told = self.query_state().and_then(|found| Ok((self.loads(&found)?, found)));
+            let problem = match told {
+                Ok((None, _)) => return Ok(None),
+                Ok((Some(LoadsTold { supply: Some(supply), .. }), found))
+                    if is_final(&found, &supply) =>
+                {
+                    return Ok(Some((found, supply)));
+                }
+                Ok(_) => anyhow!("the cluster is still changing: see 'hutong cluster status'"),
+                Err(error) => error,
+            };
+            if Instant::now() >= until {
+                return Err(problem);
+            }
+            std::thread::sleep(PAUSE);
+        }
+    }
+
+    /// Waits for the groups that the cluster adds for a new node, so that the next topic uses them.
+    /// The cluster had `before` without that node.
+    pub(super) fn wait_for_growth(&self, before: &Found) -> anyhow::Result<()> {
+        // A login that isn't told the layout isn't told the loads either.
+        if before.layout.is_none() {
+            return Ok(());
+        }
+        let known = before.groups.len();
+        let is_done = |found: &Found, supply: &Supply| {
+            !supply.is_growing()
+                && found.groups.len() >= (supply.open as usize)
+                && found.groups.iter().skip(known).all(|group| group.led.is_some())
+        };
+        match self.wait_for_supply(is_done) {
+            Ok(Some((found, supply))) if found.groups.len() > known => print(&format!(
+                "the cluster has added {} for its {}\n",
+                plural(found.groups.len() - known, "group"),
+                plural(supply.shards as usize, "shard")
+            )),
+            Ok(_) => Ok(()),
+            Err(why) => {
+                complain(&format!("new topics may not use all shards yet: {why:#}"));
+                Ok(())
+            }
+        }
+    }
+
+    /// Runs the command `hutong cluster add-groups --dry-run`.
+    pub(super) fn show_supply(&self) -> anyhow::Result<()> {
+        self.query_state()?;
+        let (_, supply) = self.wait_for_supply(|_, _| true)?.context(
+            "a node of an older release leads group 0, and can't tell that: upgrade all nodes",
+        )?;
+        print(&format!("{}\n", printable(&supply.sentence())))
+    }
+}

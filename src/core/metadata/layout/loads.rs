@@ -1,0 +1,71 @@
+//! The load of each Raft group, and the weights that the planner derives from it.
+//!
+//! Loads are measured, so they are never stored, and placing a topic never depends on them.
+
+use std::fmt;
+
+use super::spread::Duty;
+use hutong_protocol::model::ids::RaftGroupId;
+
+/// A group with the average number of partitions counts as this much larger and busier than it is.
+/// So the partitions decide in a quiet cluster, whose few bytes say nothing of the load to come.
+const BASE_BYTES: f64 = (256 << 20) as f64;
+const BASE_BYTES_PER_SECOND: f64 = (256 << 10) as f64;
+
+/// The load of one group.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct GroupLoad {
+    pub partitions: u32,
+    /// The disk space that the group's records need on each replica.
+    pub bytes: u64,
+    /// How fast the group's journal grows, on average over the last minutes.
+    pub bytes_per_second: u64,
+}
+
+/// The loads of the groups, in the order of their numbers. A missing group has no load.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Loads(pub Vec<GroupLoad>);
+
+impl Loads {
+    /// With these loads, the planner only counts groups.
+    pub const NONE: &'static Loads = &Loads(Vec::new());
+
+    /// The load of a group.
+    pub fn of(&self, group: RaftGroupId) -> GroupLoad {
+        self.0.get(group.0 as usize).copied().unwrap_or_default()
+    }
+
+    /// Whether the planner weighs a group. It only counts the groups without partitions.
+    pub(super) fn weighs(&self, group: RaftGroupId) -> bool {
+        self.of(group).partitions > 0
+    }
+
+    /// Each group's share of a duty. Bytes and traffic count equally for a replica. For a leader,
+    /// only the traffic counts.
+    pub(super) fn weights(&self, duty: Duty) -> Vec<f64> {
+        let traffic = self.shares(BASE_BYTES_PER_SECOND, |load| load.bytes_per_second);
+        if duty == Duty::Leads {
+            return traffic;
+        }
+        let bytes = self.shares(BASE_BYTES, |load| load.bytes);
+        bytes.iter().zip(traffic).map(|(bytes, traffic)| (bytes + traffic) / 2.0).collect()
+    }
+
+    fn shares(&self, base: f64, measured: fn(&GroupLoad) -> u64) -> Vec<f64> {
+        let used = || self.0.iter().filter(|load| load.partitions > 0);
+        let partitions: f64 = used().map(|load| f64::from(load.partitions)).sum();
+        let of_partition = base * used().count() as f64 / partitions;
+        let amount =
+            |load: &GroupLoad| measured(load) as f64 + f64::from(load.partitions) * of_partition;
+        let total: f64 = used().map(amount).sum();
+        let share = |load: &GroupLoad| if load.partitions > 0 { amount(load) / total } else { 0.0 };
+        self.0.iter().map(share).collect()
+    }
+}
+
+/// The audit log shows each change of the layout, and has no use for thousands of numbers.
+impl fmt::Debug for Loads {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the loads of {} groups", self.0.len())
+    }
+}

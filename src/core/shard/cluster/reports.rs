@@ -1,0 +1,111 @@
+//! On shard 0: the sizes and the traffic of all Raft groups, as their leaders report them.
+//!
+//! A leader reports where its journal ends, and no rate. A position is the same on every node, so
+//! the average goes on when another node takes the group over. Every node hears the reports, so a
+//! new leader of group 0 has the averages at once.
+
+use std::collections::BTreeMap;
+
+use crate::metadata::Catalog;
+use crate::metadata::layout::loads::{GroupLoad, Loads};
+use crate::shard::boundary::news::{GroupReport, ShardReport};
+use hutong_protocol::model::ids::{RaftGroupId, ShardId};
+use hutong_protocol::model::time::Time;
+
+/// Traffic that is this many seconds old counts about a third as much as that of the moment.
+const WINDOW_SECONDS: f64 = 120.0;
+
+/// The latest reports.
+#[derive(Debug, Default)]
+pub(crate) struct Reports {
+    /// The reports of this node's shards.
+    own: BTreeMap<ShardId, ShardReport>,
+    groups: BTreeMap<RaftGroupId, Traffic>,
+}
+
+#[derive(Debug)]
+struct Traffic {
+    last: GroupReport,
+    heard_at: Time,
+    /// The bytes that were written, and the seconds that this took. Both fade with their age.
+    written: f64,
+    seconds: f64,
+}
+
+impl Reports {
+    /// Stores the report of one of this node's shards.
+    pub fn hear_shard(&mut self, shard: ShardId, report: ShardReport) {
+        self.own.insert(shard, report);
+    }
+
+    /// Whether any shard of this node lacks disk space.
+    pub fn lacks_space(&self) -> bool {
+        self.own.values().any(|report| report.lacks_space)
+    }
+
+    /// The reports of the groups that this node leads. Each group is in one of them at most.
+    pub fn own_groups(&self) -> Vec<GroupReport> {
+        self.own.values().flat_map(|report| &report.groups).copied().collect()
+    }
+
+    /// Takes in the reports of a node.
+    pub fn hear(&mut self, reports: &[GroupReport], now: Time) {
+        for &report in reports {
+            let first = Traffic { last: report, heard_at: now, written: 0.0, seconds: 0.0 };
+            let traffic = self.groups.entry(report.group).or_insert(first);
+            // A former leader's report may come after that of its successor.
+            let Some(written) = report.end.0.checked_sub(traffic.last.end.0) else { continue };
+            let seconds = now.since(traffic.heard_at).as_secs_f64();
+            let kept = WINDOW_SECONDS / (WINDOW_SECONDS + seconds);
+            traffic.written = traffic.written * kept + written as f64;
+            traffic.seconds = traffic.seconds * kept + seconds;
+            (traffic.last, traffic.heard_at) = (report, now);
+        }
+    }
+
+    /// The loads of the catalog's groups. They only have the numbers of partitions while a group
+    /// with partitions was never reported, since that group would seem light beside the others.
+    pub fn loads(&self, catalog: &Catalog) -> Loads {
+        let groups = || catalog.layout().group_ids();
+        let is_complete = groups()
+            .all(|group| catalog.partitions_in(group) == 0 || self.groups.contains_key(&group));
+        let load = |group| {
+            let traffic = self.groups.get(&group).filter(|_| is_complete);
+            GroupLoad {
+                partitions: catalog.partitions_in(group),
+                bytes: traffic.map_or(0, |traffic| traffic.last.bytes),
+                bytes_per_second: traffic
+                    .map_or(0, |traffic| (traffic.written / traffic.seconds.max(1.0)) as u64),
+            }
+        };
+        Loads(groups().map(load).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hutong_protocol::model::ids::NodeId;
+    use hutong_protocol::model::position::Position;
+    use hutong_protocol::model::release::FeatureLevel;
+
+    #[test]
+    fn the_traffic_is_an_average_that_fades_and_ignores_former_leaders() {
+        let catalog = Catalog::new(1, &[NodeId(1)], FeatureLevel::NEWEST);
+        let mut reports = Reports::default();
+        let mut hear = |second: u32, end: u64| {
+            let report = GroupReport { group: RaftGroupId(0), end: Position(end), bytes: end / 2 };
+            reports.hear(&[report], Time(0).after_ms(second * 1000));
+            reports.loads(&catalog).of(RaftGroupId(0))
+        };
+        assert_eq!(hear(0, 5_000_000).bytes_per_second, 0, "the history has no date");
+        for second in 1..=60 {
+            let load = hear(second, 5_000_000 + 1000 * u64::from(second));
+            assert!((999..=1000).contains(&load.bytes_per_second), "{load:?}");
+        }
+        assert_eq!(hear(60, 7).bytes, 2_530_000);
+        let quiet = (61..=600).map(|second| hear(second, 5_060_000).bytes_per_second);
+        let quiet = Vec::from_iter(quiet);
+        assert!(quiet[0] > 950 && quiet[539] < 10, "{quiet:?}");
+    }
+}

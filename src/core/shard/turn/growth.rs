@@ -1,0 +1,147 @@
+//! The leader of group 0 adds Raft groups when the cluster has more shards than groups.
+//! `metadata/layout/growth` decides how many.
+
+use std::time::Duration;
+
+use crate::metadata::layout::growth::{Circumstances, Room, Seen, Supply};
+use crate::metadata::{Applied, CatalogError, Layout};
+use crate::shard::boundary::output::{LogLevel, Output};
+use crate::shard::cluster::catalog_control::CommandWaiter;
+use crate::shard::{Shard, State};
+use hutong_protocol::model::ids::NodeId;
+use hutong_protocol::model::time::Time;
+
+/// How long the layout and the nodes must have stayed as they are before groups are added. A node
+/// that is alone doesn't wait, so that it has its groups when it begins to serve.
+const STEADY: Duration = Duration::from_secs(2);
+
+/// The latest decision about more groups.
+#[derive(Debug, Default)]
+pub(crate) struct Growth {
+    decision: Option<Decision>,
+    /// The last reason for too few groups that was logged.
+    logged: Option<String>,
+    /// Whether a proposed layout with more groups waits for its result.
+    pub(super) is_proposed: bool,
+}
+
+#[derive(Debug)]
+struct Decision {
+    /// The decision holds for the layout of this epoch, under these circumstances.
+    epoch: u64,
+    given: Circumstances,
+    made_at: Time,
+    supply: Supply,
+    /// The layout with more groups, until it is proposed.
+    next: Option<Layout>,
+}
+
+impl Shard {
+    /// Adds the groups that the cluster lacks, or logs why it can't.
+    pub(super) fn tend_growth(&mut self, now: Time) {
+        let has_others = self.cluster.has_others();
+        self.decide_growth(now);
+        let Some(decision) = &mut self.growth.decision else { return };
+        if has_others && now.since(decision.made_at) < STEADY {
+            return;
+        }
+        if let Some(next) = decision.next.take() {
+            let Supply { shards, lacking, .. } = decision.supply;
+            self.growth.is_proposed = true;
+            self.holding().propose_layout(next, CommandWaiter::Growth { added: lacking, shards });
+            self.again = true;
+        } else if decision.supply.obstacle != self.growth.logged {
+            self.growth.logged.clone_from(&decision.supply.obstacle);
+            if decision.supply.obstacle.is_some() {
+                let line = decision.supply.sentence();
+                self.outputs.push_back(Output::Log { level: LogLevel::Info, line });
+            }
+        }
+    }
+
+    /// The layout with more groups was committed or refused.
+    pub(super) fn on_growth(
+        &mut self,
+        added: u32,
+        shards: u32,
+        result: &Result<Applied, CatalogError>,
+    ) {
+        self.growth.is_proposed = false;
+        self.growth.decision = None;
+        if result.is_ok() {
+            let line = format!(
+                "Raft groups were added for the cluster's {shards} shards: {added}. New partitions \
+                 use them, and existing ones stay where they are"
+            );
+            self.outputs.push_back(Output::Log { level: LogLevel::Info, line });
+        }
+    }
+
+    /// How many groups the cluster has for its shards. Only the leader of group 0 knows that.
+    pub(super) fn supply(&mut self, now: Time) -> Option<Supply> {
+        self.decide_growth(now);
+        self.growth.decision.as_ref().map(|decision| decision.supply.clone())
+    }
+
+    /// This node's room for more journals.
+    pub(super) fn own_room(&self) -> Room {
+        // Only the shards of a cluster report their disks. A node that is alone adds groups at its
+        // start, and goes by the free space at that time.
+        let lacks_space = match self.cluster.has_others() {
+            true => self.reports.lacks_space(),
+            false => self.config.room.lacks_space,
+        };
+        Room { lacks_space, ..self.config.room }
+    }
+
+    /// Decides anew if the layout or the circumstances have changed.
+    fn decide_growth(&mut self, now: Time) {
+        let Some(given) = self.circumstances() else {
+            self.growth.decision = None;
+            return;
+        };
+        let layout = self.control.catalog.layout();
+        let holds = |decision: &Decision| decision.epoch == layout.epoch && decision.given == given;
+        if !self.growth.decision.as_ref().is_some_and(holds) {
+            let (supply, next) = layout.growth(&given);
+            let epoch = layout.epoch;
+            self.growth.decision = Some(Decision { epoch, given, made_at: now, supply, next });
+        }
+    }
+
+    /// `None` if this shard doesn't decide, or if facts are still to come.
+    fn circumstances(&self) -> Option<Circumstances> {
+        // The first settings may limit the journals.
+        let decides = self.groups.leads_catalog()
+            && self.control.has_catalog()
+            && self.config.first_settings.is_empty()
+            && matches!(self.state, State::Starting | State::Serving);
+        if !decides {
+            return None;
+        }
+        let catalog = &self.control.catalog;
+        let nodes = catalog.layout().staying().map(|id| Some((id, self.seen(id)?)));
+        let given = Circumstances {
+            level: catalog.level(),
+            is_allowed: !catalog.broker_config().has_fixed_groups,
+            journals: catalog.broker_config().journals_set(),
+            nodes: nodes.collect::<Option<_>>()?,
+        };
+        catalog.layout().has_noted(&given).then_some(given)
+    }
+
+    /// `None` if the node runs, and its news hasn't come yet.
+    fn seen(&self, id: NodeId) -> Option<Seen> {
+        if id == self.config.node {
+            return Some(Seen::Running { shards: self.config.shards, room: self.own_room() });
+        }
+        if !self.peers.is_up(id) {
+            return Some(Seen::Down);
+        }
+        if self.peers.sends_no_news(id) {
+            return Some(Seen::Older);
+        }
+        let news = self.links.news_of(id)?;
+        Some(Seen::Running { shards: news.shards, room: news.room })
+    }
+}
