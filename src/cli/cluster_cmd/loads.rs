@@ -48,8 +48,8 @@ impl Cluster<'_> {
             let told = self.query_state().and_then(|found| Ok((self.loads(&found)?, found)));
             let problem = match told {
                 Ok((None, _)) => return Ok(None),
-                Ok((Some(LoadsTold { supply: Some(supply), .. }), found))
-                    if is_final(&found, &supply) =>
+                Ok((Some(LoadsTold { supply: Some(supply), loads }), found))
+                    if loads.0.len() == found.groups.len() && is_final(&found, &supply) =>
                 {
                     return Ok(Some((found, supply)));
                 }
@@ -72,9 +72,7 @@ impl Cluster<'_> {
         }
         let known = before.groups.len();
         let is_done = |found: &Found, supply: &Supply| {
-            !supply.is_growing()
-                && found.groups.len() >= (supply.open as usize)
-                && found.groups.iter().skip(known).all(|group| group.led.is_some())
+            !supply.is_growing() && found.groups.iter().skip(known).all(|group| group.led.is_some())
         };
         match self.wait_for_supply(is_done) {
             Ok(Some((found, supply))) if found.groups.len() > known => print(&format!(

@@ -6,6 +6,7 @@ use hutong_core::shard::peers::visit::Change;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::release::{FeatureLevel, Release};
 use hutong_testkit::Cluster;
+use hutong_testkit::requests::create_topic;
 
 use super::add;
 
@@ -48,9 +49,13 @@ fn a_new_node_brings_its_group_once_however_often_it_comes_and_goes() {
     cluster.join(3);
     cluster.run_ms(8000);
     assert_eq!((cluster.catalog().groups(), said(&cluster, ADDED)), (5, 1));
-    cluster.create_topic("t", 4);
+    cluster.call_within(0, 7, &create_topic("t", 4, -1, &[]), 1000);
     cluster.run_ms(4000);
-    assert_eq!([0, 1, 2, 3].map(|node| cluster.led_partitions(node)), [1; 4]);
+    let led = |node| -> usize {
+        let groups = cluster.snapshot(node).groups;
+        groups.iter().filter(|group| group.leads).map(|group| group.partitions).sum()
+    };
+    assert_eq!([0, 1, 2, 3].map(led), [1; 4]);
     for node in [3, 0, 3] {
         restart_with(&mut cluster, node, |_| {});
     }
@@ -83,13 +88,13 @@ fn a_setting_turns_it_off_and_on_from_level_5() {
     const AUTO: &str = "hutong.raft.groups.auto";
     assert!(growing(4).set(None, AUTO, "false").is_err(), "release 0.4.0 doesn't know it");
     let mut cluster = growing(5);
-    cluster.configure(None, AUTO, "false");
+    cluster.set(None, AUTO, "false").expect("it is set");
     add_fourth(&mut cluster);
     assert_eq!(
         (cluster.catalog().groups(), said(&cluster, "'hutong cluster add-groups 1'")),
         (4, 1)
     );
-    cluster.configure(None, AUTO, "true");
+    cluster.set(None, AUTO, "true").expect("it is set");
     cluster.run_ms(3000);
     assert_eq!(cluster.catalog().groups(), 5);
 }

@@ -112,7 +112,10 @@ proptest! {
         for (load, percent) in noisy.0.iter_mut().zip(noise) {
             load.bytes_per_second = load.bytes_per_second * percent / 100;
         }
-        prop_assert_eq!(takers(&once, &balanced(&once, &noisy)), Vec::<u32>::new());
+        // If the first balance found no wide gap, one may have been almost wide enough.
+        if !takers(&layout, &once).is_empty() {
+            prop_assert_eq!(takers(&once, &balanced(&once, &noisy)), Vec::<u32>::new());
+        }
     }
 
     #[test]
