@@ -102,8 +102,8 @@ fn some_seed_needs_the_vote_of_a_member_that_gets_a_snapshot() {
 
 #[test]
 fn single_nodes_and_clusters_add_groups_under_faults() {
-    for (count, known) in [(1, 1), (3, 1)] {
-        pass_and_count(nodes(count), &[known], 40, |report| {
+    for count in [1, 3] {
+        pass_and_count(nodes(count), &[3], 40, |report| {
             [(report.counts.growths, "growths")].into_iter()
         });
     }
