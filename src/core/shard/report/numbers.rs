@@ -222,7 +222,7 @@ impl Shard {
         let used = self.cache_use(self.connections.now());
         CacheNumbers {
             bytes: used.recent_bytes + used.older_bytes,
-            limit_bytes: self.config.journal_cache_bytes + used.older_bytes_max,
+            limit_bytes: self.holdings.recent_cache_bytes + used.older_bytes_max,
             covers: used.covers,
             disk_readers: self.fetches.disk_readers(),
         }

@@ -63,7 +63,7 @@ pub(crate) struct Holdings {
     leaving: BTreeSet<RaftGroupId>,
     next_ask: Time,
     /// The memory for the recent entries of all journals of this shard.
-    recent_cache_bytes: usize,
+    pub recent_cache_bytes: usize,
 }
 
 impl Holdings {
