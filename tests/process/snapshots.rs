@@ -45,7 +45,8 @@ fn rot(node: &Broker, group: u32) {
 
 #[test]
 fn a_node_that_was_away_while_the_others_trimmed_is_brought_up_by_a_snapshot() {
-    let mut nodes = Nodes::start(3, &METRICS);
+    // A larger cache would still have the trimmed entries.
+    let mut nodes = Nodes::start(3, &[&METRICS[..], &["--journal-cache", "48MiB"]].concat());
     create_replicated(&nodes, "short", 2, &[("retention.bytes", KEEP_BYTES)]);
     for number in 0..FIRST {
         (0..2).for_each(|partition| produce(&nodes, partition, number, 100));

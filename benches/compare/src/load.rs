@@ -106,6 +106,10 @@ const THREE: &[System] = &[System::Hutong, System::Kafka, System::KafkaFlush];
 const FIVE: &[System] =
     &[System::Hutong, System::Kafka, System::KafkaFlush, System::Nats, System::NatsAlways];
 
+/// For loads that read old records from the disk. Kafka's are dropped from the page cache, so
+/// Hutong must not keep them in memory either.
+const UNCACHED: &str = "--journal-cache 48MiB";
+
 const JAVA: Load = Load {
     name: "",
     title: "",
@@ -184,6 +188,7 @@ const REPLAY: Load = Load {
     name: "replay",
     title: "70,000 records/s, and a replay from second 70",
     reader: Reader::Replay,
+    serve: UNCACHED,
     rate: 70_000,
     ..RENTED
 };
@@ -338,6 +343,7 @@ pub const ALL: &[Load] = &[
         table: Table::Sustained,
         options: "enable.idempotence=true",
         reader: Reader::Backlog,
+        serve: UNCACHED,
         disk: Kind::RentedExt4,
         rate: 30_000,
         lead: 3.0,

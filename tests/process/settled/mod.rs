@@ -26,7 +26,9 @@ use crate::program::{Ran, hutong};
 
 /// Work may take several rounds, and the machine may be busy.
 const PATIENCE: Duration = Duration::from_secs(180);
-const SMALL_JOURNAL: [&str; 4] = ["--journal-bytes", "32MiB", "--groups", "1"];
+/// The journal cache is small, too, so that consumers and other nodes read the dense files.
+const SMALL_JOURNAL: [&str; 6] =
+    ["--journal-bytes", "32MiB", "--groups", "1", "--journal-cache", "48MiB"];
 
 /// Starts a node that is alone.
 fn lone_node() -> Broker {

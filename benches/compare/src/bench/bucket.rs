@@ -42,11 +42,11 @@ enum Part {
 fn line(id: usize, ports: &[u16], has_bucket: bool) -> Result<String> {
     let peers = (1..).zip(ports).map(|(id, port)| format!("{id}@127.0.0.1:{port}"));
     let bucket = format!("--bucket file://{}", fs::canonicalize("bucket")?.display());
-    // The scrub would count as reads.
+    // The scrub would count as reads. A large cache would serve the records that are in the bucket.
     Ok(format!(
         "{SERVE} --shards 1 --no-pin --metrics 127.0.0.1:0 --cluster-id bench --groups 1 --node-id \
          {id} --peers {} --data-dir nodes/{id} --journal-bytes 256MiB --scrub-per-second 0 --set \
-         hutong.backup.enable=false {}",
+         hutong.backup.enable=false --journal-cache 48MiB {}",
         Vec::from_iter(peers).join(","),
         if has_bucket { &bucket } else { "" }
     ))

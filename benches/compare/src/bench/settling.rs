@@ -157,10 +157,11 @@ impl Settling {
     }
 
     fn start(&self, folder: &str, journal: u64, segment: u64) -> Result<Broker> {
-        // The scrub would count as reads. The default journal gives compaction its default memory.
+        // The scrub would count as reads, and a large cache would hide those of dense files. The
+        // default journal gives compaction its default memory.
         let line = format!(
             "{SERVE} {ONE_SHARD} --scrub-per-second 0 --journal-bytes {journal}MiB \
-             --segment-bytes {segment}MiB --compaction-memory {}MiB",
+             --journal-cache 48MiB --segment-bytes {segment}MiB --compaction-memory {}MiB",
             self.journal_mib / 4
         );
         let node = Node::fresh(folder, &line)?;

@@ -186,7 +186,9 @@ impl Bench {
 
     fn fetch(&self) -> Result<()> {
         let mut table = Table::new("MB/s of Fetch, 1 MiB each|plain|tls|tls to plain");
-        for (row, options) in [("from disk", ""), ("from memory", "--journal-cache 2GiB")] {
+        for (row, options) in
+            [("from disk", "--journal-cache 48MiB"), ("from memory", "--journal-cache 2GiB")]
+        {
             let node = self.start(options)?;
             node.fill(self.backlog, "--partitions 4")?;
             in_pairs(self.seconds, SIDES, |side| {
