@@ -50,6 +50,25 @@ fn a_bucket_that_was_emptied_unnoticed_gets_all_again_before_any_disk_is_freed()
 }
 
 #[test]
+fn a_pack_that_one_check_misses_is_not_lost_but_frees_no_disk() {
+    let cluster = &mut in_both(1);
+    let (checks, before) = (cluster.bucket.checks, dense_bytes(cluster, 0));
+    let objects = std::mem::take(&mut cluster.bucket.objects);
+    cluster.configure(Some("t"), BRIEF.0, BRIEF.1);
+    for _ in 0..600 {
+        if cluster.bucket.checks == checks {
+            cluster.run_coarsely_ms(100);
+        }
+    }
+    cluster.run_coarsely_ms(1000);
+    assert!(cluster.bucket.checks > checks);
+    assert_eq!(dense_bytes(cluster, 0), before);
+    cluster.bucket.objects = objects;
+    assert_reach_the_bucket(cluster, 200);
+    assert_eq!(cluster.said(0, "is missing in the bucket"), 0);
+}
+
+#[test]
 fn a_pack_that_is_cut_short_is_lost() {
     let cluster = &mut in_both(1);
     cluster.bucket.objects.values_mut().next().unwrap().truncate(8192);

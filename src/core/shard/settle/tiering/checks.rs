@@ -5,6 +5,9 @@
 //! thoroughly, just before it frees blocks. The first check is enough if the disk fills up during
 //! an outage of the bucket.
 //!
+//! A pack only counts as lost once two checks have missed it. A member that wakes from a pause
+//! doesn't know yet that its group has dropped a pack. It learns that between the two checks.
+//!
 //! The *local list* says which packs have the records that are also on this disk.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,6 +46,8 @@ pub(super) struct Checks {
     /// The numbers of the packs that are being checked in the bucket, and whether each check is
     /// thorough.
     asked: BTreeMap<u32, bool>,
+    /// The packs that their last check has missed.
+    missed: BTreeSet<u32>,
     /// Whether a block on this disk has been uploaded, but is missing from the list that says which
     /// pack has it.
     pub list_lacks_block: bool,
@@ -108,6 +113,7 @@ impl Checks {
         };
         list.forget_unused();
         self.passed.retain(|number, _| list.packs().contains_key(number));
+        self.missed.retain(|number| list.packs().contains_key(number));
         self.failed.retain(|_, again| now < *again);
         self.wanted.extend(list.packs().keys().filter(|number| !self.passed.contains_key(number)));
         self.send(context);
@@ -136,7 +142,8 @@ impl Checks {
         }
     }
 
-    /// A check is over. Returns false if it wasn't awaited, since it was sent to an earlier bucket.
+    /// A check is over. Returns false if there is nothing to report: the check was sent to an
+    /// earlier bucket, or it is the first that misses its pack.
     pub fn on_checked(
         &mut self,
         context: &mut Context<'_>,
@@ -148,11 +155,19 @@ impl Checks {
         self.wanted.remove(&number);
         match result {
             Ok(()) => {
+                self.missed.remove(&number);
                 self.passed.insert(number, Passed { at: now, was_thorough });
                 let settled = &mut context.group.log.settled;
                 settled.packed.on_found(number);
                 let is_last = self.asked.is_empty() && self.wanted.is_empty();
                 settled.plan_by(if is_last { now } else { now + FREEING_DELAY });
+            }
+            Err(ObjectFailure::Missing) if self.missed.insert(number) => {
+                // No block may leave the disk meanwhile because of an earlier check.
+                self.on_lost(number, self.missed.len() == 1);
+                self.failed.insert(number, now + PAUSE);
+                context.group.log.settled.plan_by(now + PAUSE);
+                return false;
             }
             Err(ObjectFailure::Missing) => _ = self.failed.insert(number, now + MISSING_PAUSE),
             Err(ObjectFailure::Away(_)) => _ = self.failed.insert(number, now + PAUSE),
