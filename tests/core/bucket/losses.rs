@@ -69,6 +69,17 @@ fn a_pack_that_one_check_misses_is_not_lost_but_frees_no_disk() {
 }
 
 #[test]
+fn a_pack_that_only_a_thorough_check_finds_damaged_is_lost() {
+    let cluster = &mut in_both(1);
+    let rotten = *cluster.bucket.objects.keys().next().unwrap();
+    cluster.bucket.rotten.insert(rotten);
+    assert_reach_the_bucket(cluster, 200);
+    cluster.bucket.objects.remove(&rotten);
+    restart_all(cluster);
+    assert_has(cluster, T, 0..200);
+}
+
+#[test]
 fn a_pack_that_is_cut_short_is_lost() {
     let cluster = &mut in_both(1);
     cluster.bucket.objects.values_mut().next().unwrap().truncate(8192);

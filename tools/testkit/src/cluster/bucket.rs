@@ -1,6 +1,6 @@
 //! The cluster's bucket, and the part of the nodes' threads that look after it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
@@ -16,6 +16,8 @@ use hutong_core::shard::input::Input;
 #[derive(Debug, Default)]
 pub struct Bucket {
     pub objects: BTreeMap<Name, Bytes>,
+    /// The objects in which a thorough check finds damage.
+    pub rotten: BTreeSet<Name>,
     /// Whether all requests fail.
     pub is_away: bool,
     /// How long an answer takes. A PUT has its effect at once.
@@ -79,10 +81,11 @@ impl Cluster {
                 let result = bucket.answers().map(|()| _ = bucket.objects.insert(name, bytes));
                 BucketEvent::Put { name, result }
             }
-            BucketRequest::Check { name, length, .. } => {
+            BucketRequest::Check { name, length, is_thorough } => {
                 bucket.checks += 1;
-                let found =
-                    bucket.objects.get(&name).filter(|object| object.len() as u64 >= length);
+                let finds_rot = is_thorough && bucket.rotten.contains(&name);
+                let found = bucket.objects.get(&name);
+                let found = found.filter(|object| object.len() as u64 >= length && !finds_rot);
                 BucketEvent::Checked {
                     name,
                     result: bucket.answers().and(found.map(drop).ok_or(ObjectFailure::Missing)),

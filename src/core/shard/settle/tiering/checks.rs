@@ -134,8 +134,9 @@ impl Checks {
                 && !self.failed.contains_key(&number)
                 && !self.asked.contains_key(&number)
             {
-                let is_thorough =
-                    self.passed.contains_key(&number) || packed.lost.contains_key(&number);
+                // Only a thorough check may clear a suspicion, since the others don't see rot.
+                let is_suspect = self.missed.contains(&number) || packed.lost.contains_key(&number);
+                let is_thorough = is_suspect || self.passed.contains_key(&number);
                 self.asked.insert(number, is_thorough);
                 context.ask_bucket(BucketRequest::Check { name, length, is_thorough });
             }
