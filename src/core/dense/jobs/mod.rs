@@ -89,13 +89,13 @@ impl Task {
         Some(from..stretch.limit.min(Position(stretch.until.0 + 2 * READ_CHUNK_BYTES as u64)))
     }
 
-    /// The blocks whose batches the task passes on as they are. Tasks that look for damage have
-    /// none, since they must read the disk.
-    pub(crate) fn blocks_copied(&self) -> Vec<(PartitionKey, Block)> {
+    /// The first blocks whose batches the task passes on as they are. Tasks that look for damage
+    /// have none, since they must read the disk.
+    pub(crate) fn blocks_copied(&self, most: usize) -> Vec<(PartitionKey, Block)> {
         match self {
-            Task::Rewrite(task) => task.merged_blocks(),
-            Task::Give(task) => task.blocks().collect(),
-            Task::Pack(task) => task.local_blocks(),
+            Task::Rewrite(task) => task.merged_blocks().take(most).collect(),
+            Task::Give(task) => task.blocks().take(most).collect(),
+            Task::Pack(task) => task.local_blocks().take(most).collect(),
             _ => Vec::new(),
         }
     }

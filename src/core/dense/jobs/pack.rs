@@ -60,8 +60,8 @@ impl Pack {
     }
 
     /// The blocks that are read from this node's disk.
-    pub(super) fn local_blocks(&self) -> Vec<(PartitionKey, Block)> {
-        self.unread.iter().copied().filter(|_| self.old.is_none()).collect()
+    pub(super) fn local_blocks(&self) -> impl Iterator<Item = (PartitionKey, Block)> {
+        self.unread.iter().copied().take_while(|_| self.old.is_none())
     }
 
     pub(super) fn advance(

@@ -169,9 +169,9 @@ impl Rewrite {
     }
 
     /// The blocks of the partitions that are merged, and not compacted.
-    pub(super) fn merged_blocks(&self) -> Vec<(PartitionKey, Block)> {
+    pub(super) fn merged_blocks(&self) -> impl Iterator<Item = (PartitionKey, Block)> {
         let merged = self.sources.iter().filter(|source| source.round.is_none());
-        merged.flat_map(|source| source.blocks.iter().map(|block| (source.key, *block))).collect()
+        merged.flat_map(|source| source.blocks.iter().map(|block| (source.key, *block)))
     }
 
     /// The blocks that are read next, in their order.

@@ -99,7 +99,7 @@ impl Lanes {
         let mut job = Box::new(Job::new(context.group.log.id, task, is_urgent, memory_bytes));
         job.outranks_producers =
             job.lane() == Lane::Answer && context.group.gains.outrank_producers();
-        lend_cache(&mut context.group.log, &mut job);
+        lend_cache(&mut context.group.log, &mut job, context.config.step_items);
         let other = self.running.insert(job.lane(), Running { is_urgent, reads });
         assert!(other.is_none(), "a group has one job in each lane");
         self.last_needed_bytes = needs_bytes.unwrap_or(self.last_needed_bytes);

@@ -11,15 +11,21 @@ use hutong_protocol::model::position::Position;
 
 /// The blocks of one job get at most this many runs, since the shard lists them in one turn.
 const RUNS_MAX: usize = 1 << 19;
+/// For the same reason, the shard looks up only as many blocks as so many steps of upkeep have
+/// items. A merge of 100,000 partitions has enough blocks to hold the shard up for an election.
+const STEPS_MAX: usize = 8;
 
 /// Lets a job that is about to start read from the journal cache.
-pub(super) fn lend_cache(log: &mut Log, job: &mut Job) {
+pub(super) fn lend_cache(log: &mut Log, job: &mut Job, step_items: usize) {
     if log.journal.older_start().is_none() {
         return;
     }
     match job.task.journal_read() {
         Some(positions) => job.borrow_entries(log.journal.lend(positions)),
-        None => job.borrow_blocks(cached_blocks(log, job.task.blocks_copied())),
+        None => {
+            let blocks = job.task.blocks_copied(step_items.saturating_mul(STEPS_MAX));
+            job.borrow_blocks(cached_blocks(log, blocks));
+        }
     }
 }
 
