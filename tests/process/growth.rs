@@ -1,4 +1,5 @@
-//! Tests that new topics use the shards and the nodes that a cluster has gained.
+//! Tests that new topics use the shards and the nodes that a cluster has gained, and that
+//! leaders follow the load.
 
 use std::collections::BTreeSet;
 
@@ -6,9 +7,13 @@ use kafka_protocol::messages::MetadataRequest;
 
 use crate::broker::{Broker, free_ports};
 use crate::membership::changed;
+use crate::nodes::Nodes;
+use crate::page::browser::Browser;
 use crate::program::ask;
+use crate::progress::{PERSISTENT, finish_whole, start_load, wait_for_records};
 use crate::records::read_partition;
-use crate::waiting::{PATIENCE, wait_until};
+use crate::scrape::Scrape;
+use crate::waiting::{LONG_PATIENCE, PATIENCE, wait_until};
 
 /// The machine's own disk may be slow at the moment, so the nodes are told what theirs does.
 const FAST: [&str; 2] = ["--disk-iops", "100000"];
@@ -68,4 +73,32 @@ fn more_shards_get_no_groups_that_the_disk_or_the_operator_refuses() {
     node.set_flag("--groups", "1");
     node.restart();
     ask(&node.address(), "cluster add-groups --dry-run").expect(0, "'hutong cluster add-groups 1'");
+}
+
+#[test]
+fn leaders_leave_an_overloaded_node_by_themselves_and_no_record_is_lost() {
+    let any_port = "127.0.0.1:0";
+    let nodes = Nodes::start(3, &["--groups", "4", "--page", any_port, "--metrics", any_port]);
+    let (first, all) = (&nodes.all[0], nodes.bootstrap());
+    let load = start_load(&all, &format!("{PERSISTENT} --partitions 3 --rate 3000"));
+    wait_for_records(&load, 100);
+    for group in ["1", "2", "3"] {
+        changed(&all, &["transfer", group, "1"]);
+    }
+    wait_until("node 1 leads all", PATIENCE, || leaders(first, "verify") == [1000].into());
+    let eager = ["hutong.balance.busy.bytes.per.second=10000", "hutong.balance.delay.ms=3s"];
+    changed(&all, &["config", "set", eager[0], eager[1]]);
+    wait_until("each node leads one", LONG_PATIENCE, || leaders(first, "verify").len() == 3);
+    wait_for_records(&load, 100);
+    finish_whole(load);
+
+    let why = "shard 0 of node 1 wrote";
+    assert!(nodes.all.iter().any(|node| node.said().contains(why)));
+    let counted = |node| Scrape::of(node).sum("hutong_balance_leader_moves_total", &[]);
+    let count = nodes.all.iter().map(counted).sum::<f64>() as usize;
+    assert!(count >= 2, "{count} moves");
+    // Any node shows the moves, whichever has decided them.
+    let shown = &Browser::at(&nodes.all[2]).get("nodes?disks=true")["leaderMoves"];
+    let oldest = shown.as_array().unwrap().last().unwrap();
+    assert!(oldest["from"] == 1 && oldest["why"].as_str().unwrap().starts_with(why), "{shown}");
 }

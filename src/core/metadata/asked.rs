@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
 
+use super::balance_config::BALANCE_SETTINGS;
 use super::broker_config::{self, EXACT_FACTOR, FETCH_SESSION_SLOTS, RETENTION_HOLD};
 use super::broker_facts::is_fact;
 use super::group_config::GROUP_SETTINGS;
@@ -110,6 +111,7 @@ impl Asked {
                 EXACT_FACTOR => FeatureLevel::THIRD_REPLICA,
                 RETENTION_HOLD => FeatureLevel::SAFE_RESTORES,
                 _ if without_effect::of_brokers(name).is_some() => FeatureLevel::FIRST,
+                _ if find(&[BALANCE_SETTINGS], name).is_ok() => FeatureLevel::BALANCE_BY_LOAD,
                 _ if find(&[BUCKET_SETTINGS, TIERING_DEFAULTS], name).is_ok() => {
                     FeatureLevel::BUCKETS
                 }

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::balance_config::{self, BALANCE, BALANCE_SETTINGS, BalanceConfig};
 use super::broker_facts::BrokerFacts;
 use super::placement::{ADDS_GROUPS, JOURNALS_PER_NODE};
 use super::setting::{
@@ -75,7 +76,7 @@ pub(super) fn at(level: FeatureLevel) -> Tables<'static> {
 }
 
 /// How many tables at the front of [`OF_ALL_TABLES`] only clusters from level 5 on have.
-const TABLES_NEW_IN_LEVEL_5: usize = 3;
+const TABLES_NEW_IN_LEVEL_5: usize = 4;
 
 /// The tables of broker settings in a cluster at level 4.
 const OF_LEVEL_4_TABLES: Tables<'static> = OF_ALL_TABLES.split_at(TABLES_NEW_IN_LEVEL_5).1;
@@ -85,6 +86,7 @@ const OF_ALL_TABLES: Tables<'static> = &[
     ALL_DEFAULT_SIZES,
     REPLICA_SETTINGS,
     GROWTH_SETTINGS,
+    BALANCE_SETTINGS,
     FOR_ALL_TOPICS,
     BROKER_SETTINGS,
     TRANSACTION_SETTINGS,
@@ -262,6 +264,7 @@ pub struct BrokerConfig {
     pub holds_retention: bool,
     /// Whether `hutong.raft.groups.auto` is off.
     pub has_fixed_groups: bool,
+    pub balance: BalanceConfig,
     pub bucket: BucketConfig,
     /// The settings of consumer groups.
     pub consumer_groups: ConsumerGroupConfig,
@@ -289,6 +292,7 @@ impl BrokerConfig {
             if let Some(name) = stands_for(name) {
                 config.topic_defaults.insert(name, setting.stored(text));
             }
+            config.balance.set(name, value);
             config.bucket.set(name, value);
             match (name.as_str(), value) {
                 (NUM_PARTITIONS, Value::Number(count)) => {
@@ -434,6 +438,7 @@ impl BrokerFacts {
             NUM_PARTITIONS => Some(self.num_partitions.to_string()),
             GROUP_DELAY => Some(self.initial_rebalance_delay_ms.to_string()),
             EXACT_FACTOR => Some(self.has_exact_factors.to_string()),
+            BALANCE => Some(balance_config::mode(self.moves_leaders).to_owned()),
             AUTO_CREATE => Some(self.auto_create_topics.to_string()),
             _ => None,
         }

@@ -28,6 +28,7 @@
 //! - `topic_settings`, `broker_config`: the tables of all settings of topics and of brokers
 //! - `broker_facts`: the broker settings that no command stores, such as the numbers of replicas
 //! - `transaction_config`: the settings of transactions, and the level that they need
+//! - `balance_config`: the settings for balancing by load
 //! - `bucket_config`: the settings that concern a bucket
 //! - `topic_config`: the settings of one topic, parsed once
 //! - `group_config`: the settings of single consumer groups
@@ -45,6 +46,7 @@
 pub mod access;
 mod apply;
 mod asked;
+mod balance_config;
 pub mod broker_config;
 mod broker_facts;
 mod bucket_config;
@@ -74,6 +76,7 @@ mod words;
 mod tests;
 
 pub use asked::Asked;
+pub use balance_config::BalanceConfig;
 pub use broker_config::{BrokerConfig, ConsumerGroupConfig};
 pub use broker_facts::BrokerFacts;
 pub use bucket_config::{BucketConfig, Tiering};

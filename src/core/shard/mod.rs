@@ -91,12 +91,14 @@ pub struct Shard {
     cache: CacheUpkeep,
     gate: Gate,
     clocks: Clocks,
-    /// Only shard 0 uses `confirmations`, `catalog_lag`, `links`, `reports` and `growth`.
+    /// Only shard 0 uses `confirmations`, `catalog_lag`, `links`, `reports`, `growth` and
+    /// `balancer`.
     confirmations: Confirmations,
     catalog_lag: CatalogLag,
     links: Links,
     reports: Reports,
     growth: turn::growth::Growth,
+    balancer: turn::balancer::Balancer,
     /// When this shard next reports the sizes of its groups.
     next_report: Time,
     /// When other nodes are next told about this one.
@@ -187,6 +189,7 @@ impl Shard {
             links: Links::default(),
             reports: Reports::default(),
             growth: Default::default(),
+            balancer: Default::default(),
             next_report: now.time,
             next_news: now.time,
             steps: Default::default(),

@@ -144,6 +144,9 @@ pub fn page(
         for (node, is_up) in &report.core.others {
             page.number(families::PEER_UP, [&node.to_string()], *is_up);
         }
+        if number == 0 {
+            page.number(families::LEADER_MOVES, [], report.core.leader_moves);
+        }
         page.number(families::OUT_OF_DATE, [&shard], report.core.is_out_of_date);
         page.number(families::EVIDENCE_WAIT, [&shard], report.core.evidence_wait.as_secs());
         security::of_shard(&mut page, &shard, report);

@@ -1,5 +1,6 @@
 //! The nodes of the cluster, with their traffic and their latencies.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Instant;
 
@@ -10,11 +11,12 @@ use super::{Form, Result, Visitor};
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::Endpoint;
 use hutong_node::disk::budget::DiskUser;
-use hutong_node::metrics::pulses::{NodePulse, STAGES};
+use hutong_node::metrics::pulses::{ByNode, LeaderMove, NodePulse, STAGES};
 use hutong_protocol::model::ids::BROKERS_PER_NODE;
 use hutong_protocol::security::acl::Operation;
 
-/// Lists all nodes of the cluster. Their disks are included if the query has `disks`.
+/// Lists all nodes of the cluster. Their disks and the moves of leaders are included if the query
+/// has `disks`.
 pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let pulses = visitor.pulses()?;
     let wants_disks = !form.text("disks").is_empty();
@@ -60,7 +62,20 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         "rows": rows,
         "ownDisk": (wants_disks && visitor.may_describe_cluster()).then(|| own_disk(visitor)),
         "ownCache": own.filter(|_| wants_disks).map(|own| own_cache(visitor, own)),
+        "leaderMoves": wants_disks.then(|| leader_moves(&pulses)),
     }))
+}
+
+/// Lists the balancer's moves, the newest first. Each node remembers those that it has decided.
+fn leader_moves(pulses: &ByNode) -> Value {
+    let told = pulses.values().flatten().flat_map(|told| &told.pulse.leader_moves);
+    let mut moves = Vec::from_iter(told);
+    moves.sort_by_key(|moved| Reverse(moved.at));
+    let row = |moved: &LeaderMove| {
+        let LeaderMove { at, group, from, to, why } = moved;
+        json!({ "at": at.0, "group": group.0, "from": from.0, "to": to.0, "why": why })
+    };
+    moves.into_iter().map(row).collect()
 }
 
 /// Reports the traffic of each kind of work on this node's disk, and how many seconds the disk has

@@ -87,6 +87,8 @@ impl FeatureLevel {
     pub const THIRD_REPLICA: FeatureLevel = FeatureLevel(5);
     /// The first level with a setting that keeps the cluster from adding Raft groups.
     pub const GROWTH_SETTING: FeatureLevel = FeatureLevel(5);
+    /// The first level at which a cluster moves leaders by their load.
+    pub const BALANCE_BY_LOAD: FeatureLevel = FeatureLevel(5);
 
     /// The newest level that this program supports.
     pub const NEWEST: FeatureLevel = FeatureLevel(5);

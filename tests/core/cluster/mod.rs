@@ -5,6 +5,7 @@ mod ageing;
 mod answers;
 mod assignments;
 mod balance;
+mod balancer;
 mod cache;
 mod catching_up;
 mod clocks;

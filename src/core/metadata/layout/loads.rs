@@ -51,6 +51,11 @@ impl Loads {
         bytes.iter().zip(traffic).map(|(bytes, traffic)| (bytes + traffic) / 2.0).collect()
     }
 
+    /// Each group's share of the measured traffic. There must be some.
+    pub(super) fn traffic_shares(&self) -> Vec<f64> {
+        self.shares(0.0, |load| load.bytes_per_second)
+    }
+
     fn shares(&self, base: f64, measured: fn(&GroupLoad) -> u64) -> Vec<f64> {
         let used = || self.0.iter().filter(|load| load.partitions > 0);
         let partitions: f64 = used().map(|load| f64::from(load.partitions)).sum();

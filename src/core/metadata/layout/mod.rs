@@ -6,8 +6,9 @@
 //! `plan` computes the new layout when nodes are added, and `removal` when one is removed.
 //! `groups` finds or creates groups for topics, and `growth` adds groups for new shards. `balance`
 //! is the planner that they all use. Its searches are `weigh`, by the `loads` of groups, and
-//! `spread`, by their number. `racks` keeps the replicas of a group apart. `earlier` has the rules
-//! by which old commands are replayed. This file has the layout itself.
+//! `spread`, by their number. `overload` moves only the leaders that relieve a busy shard. `racks`
+//! keeps the replicas of a group apart. `earlier` has the rules by which old commands are replayed.
+//! This file has the layout itself.
 //!
 //! [`Members`]: crate::replica::Members
 
@@ -25,6 +26,7 @@ mod earlier;
 mod groups;
 pub mod growth;
 pub mod loads;
+pub(crate) mod overload;
 mod plan;
 mod racks;
 mod removal;

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::Layout;
 use super::loads::Loads;
+use super::overload::Overload;
 use super::spread::{Duty, MayMove};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, shard_of_group};
 
@@ -72,7 +73,7 @@ impl Layout {
         may_move: MayMove<'_>,
         first_gap: f64,
     ) -> bool {
-        let mut weighing = Weighing::new(self, duty, loads, may_move);
+        let mut weighing = Weighing::new(self, duty, loads, loads.weights(duty), may_move);
         if weighing.find_step(first_gap, &mut BTreeSet::new()).is_none() {
             return false;
         }
@@ -88,6 +89,27 @@ impl Layout {
         }
         true
     }
+
+    /// Moves leaders off these shards, as long as that closes a wide gap in the measured traffic.
+    /// Returns each group that has moved, with the shard that its move has helped.
+    pub(super) fn relieve(
+        &mut self,
+        overloads: &[Overload],
+        loads: &Loads,
+        may_move: MayMove<'_>,
+    ) -> BTreeMap<RaftGroupId, Overload> {
+        let weights = loads.traffic_shares();
+        let mut weighing = Weighing::new(self, Duty::Leads, loads, weights, may_move);
+        let mut causes = BTreeMap::new();
+        for overload in overloads {
+            let (id, shard) = (overload.shard.0, usize::from(overload.shard.1.0));
+            while let Some(step) = weighing.find_step_from(id, shard) {
+                causes.extend(step.iter().map(|next| (next.group, *overload)));
+                step.into_iter().for_each(|next| weighing.make(next));
+            }
+        }
+        causes
+    }
 }
 
 impl<'a> Weighing<'a> {
@@ -95,9 +117,9 @@ impl<'a> Weighing<'a> {
         layout: &'a mut Layout,
         duty: Duty,
         loads: &Loads,
+        weights: Vec<f64>,
         may_move: MayMove<'a>,
     ) -> Weighing<'a> {
-        let weights = loads.weights(duty);
         let idle = |id| {
             let shard_loads = vec![0.0; layout.shards_of(id).into()];
             (id, Node { load: 0.0, shard_loads, groups: BTreeSet::new() })
@@ -130,10 +152,8 @@ impl<'a> Weighing<'a> {
             if stuck.contains(id) {
                 continue;
             }
-            let moves = node.groups.iter().flat_map(|group| self.moves_of(*group, *id));
-            let gains = moves.filter_map(|next| Some((self.gain(&[next], gap)?, next)));
-            match gains.max_by(|(one, _), (other, _)| one.total_cmp(other)) {
-                Some((_, best)) => return Some(vec![best]),
+            match self.best_move(*id, node.groups.iter().copied(), gap) {
+                Some(best) => return Some(vec![best]),
                 None => _ = stuck.insert(*id),
             }
         }
@@ -141,6 +161,24 @@ impl<'a> Weighing<'a> {
         let mut shards = givers
             .flat_map(|(id, node)| (0..node.shard_loads.len()).map(move |shard| (*id, shard)));
         shards.find_map(|(id, shard)| self.find_chain(id, shard, gap))
+    }
+
+    /// The best move of a leader off a shard that closes a wide gap, or else such a chain.
+    fn find_step_from(&self, id: NodeId, shard: usize) -> Option<Vec<Move>> {
+        let best = self.best_move(id, self.groups_on(id, shard), WIDE_GAP);
+        best.map(|best| vec![best]).or_else(|| self.find_chain(id, shard, WIDE_GAP))
+    }
+
+    /// The move of one of a node's groups that gains most, if any closes the gap.
+    fn best_move(
+        &self,
+        from: NodeId,
+        groups: impl Iterator<Item = RaftGroupId>,
+        gap: f64,
+    ) -> Option<Move> {
+        let moves = groups.flat_map(|group| self.moves_of(group, from));
+        let gains = moves.filter_map(|next| Some((self.gain(&[next], gap)?, next)));
+        gains.max_by(|(one, _), (other, _)| one.total_cmp(other)).map(|(_, best)| best)
     }
 
     /// A shortest chain of moves that relieves a shard with several groups. Each shard on the way

@@ -9,6 +9,7 @@
 //! - `catalog_lag`: notices that the catalog stays behind that of another node
 //! - `links`: which nodes run, and which of them don't reach each other
 //! - `reports`: the sizes and the traffic of all groups
+//! - `traffic_window`: finds the shards that stay overloaded
 //! - `replicas`: the replicas of a group as clients are told them, and which are in sync
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -35,6 +36,7 @@ pub(crate) mod links;
 mod repeats;
 mod replicas;
 pub(crate) mod reports;
+pub(crate) mod traffic_window;
 
 /// The cluster as this shard knows it.
 #[derive(Clone, Debug)]

@@ -5,15 +5,19 @@
 //! new leader of group 0 has the averages at once.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use crate::metadata::Catalog;
 use crate::metadata::layout::loads::{GroupLoad, Loads};
 use crate::shard::boundary::news::{GroupReport, ShardReport};
 use hutong_protocol::model::ids::{RaftGroupId, ShardId};
+use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::Time;
 
 /// Traffic that is this many seconds old counts about a third as much as that of the moment.
 const WINDOW_SECONDS: f64 = 120.0;
+/// For how long a report says where a journal ends.
+const REPORT_LIFE: Duration = Duration::from_secs(3);
 
 /// The latest reports.
 #[derive(Debug, Default)]
@@ -63,6 +67,12 @@ impl Reports {
         }
     }
 
+    /// Where a group's journal ends, if that was reported a moment ago.
+    pub fn end_of(&self, group: RaftGroupId, now: Time) -> Option<Position> {
+        let traffic = self.groups.get(&group)?;
+        (now.since(traffic.heard_at) <= REPORT_LIFE).then_some(traffic.last.end)
+    }
+
     /// The loads of the catalog's groups. They only have the numbers of partitions while a group
     /// with partitions was never reported, since that group would seem light beside the others.
     pub fn loads(&self, catalog: &Catalog) -> Loads {
@@ -86,7 +96,6 @@ impl Reports {
 mod tests {
     use super::*;
     use hutong_protocol::model::ids::NodeId;
-    use hutong_protocol::model::position::Position;
     use hutong_protocol::model::release::FeatureLevel;
 
     #[test]

@@ -1,6 +1,8 @@
 //! A shard's *pulse*: the few numbers of it that the web UI of any node shows, and their bytes.
 
-use crate::shard::peers::fields::{NotUnderstood, PeerFields};
+use crate::shard::peers::fields::{NotUnderstood, PeerFields, PeerReads, put_text};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId};
+use hutong_protocol::model::time::Wallclock;
 
 /// The stages of a produce request whose durations the web UI shows. The first three add up to the
 /// last.
@@ -8,6 +10,19 @@ pub const STAGES: [&str; 4] = ["queue", "flush", "commit", "total"];
 /// How many histogram buckets a stage has. Bucket n ends at 2^(n/4) µs, so the last one ends at
 /// over a minute.
 pub(crate) const BUCKETS: usize = 105;
+/// How many moves of the balancer a shard remembers.
+pub(crate) const LEADER_MOVES_MAX: usize = 32;
+
+/// A leader that the balancer has moved.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LeaderMove {
+    pub at: Wallclock,
+    pub group: RaftGroupId,
+    pub from: NodeId,
+    pub to: NodeId,
+    /// The reason, as a sentence for operators.
+    pub why: String,
+}
 
 /// The numbers of a shard, or the sums of several. Counters begin at the start of the process.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,6 +39,8 @@ pub struct Pulse {
     /// How many durations fell into each bucket of each stage.
     pub stages: [[u64; BUCKETS]; STAGES.len()],
     pub bucket_problems: u64,
+    /// The last moves that this node has decided, the oldest first.
+    pub leader_moves: Vec<LeaderMove>,
 }
 
 impl Pulse {
@@ -37,6 +54,7 @@ impl Pulse {
         groups_full: 0,
         stages: [[0; BUCKETS]; STAGES.len()],
         bucket_problems: 0,
+        leader_moves: Vec::new(),
     };
 
     /// The index of the histogram bucket for a duration.
@@ -58,12 +76,20 @@ impl Pulse {
             *sum = sum.saturating_add(*more);
         }
         self.bucket_problems = self.bucket_problems.saturating_add(other.bucket_problems);
+        self.leader_moves.append(&mut other.leader_moves);
     }
 
     /// Encodes the numbers for another node.
     pub fn encode(mut self) -> Vec<u8> {
-        let last = self.bucket_problems.to_le_bytes();
-        self.numbers().flat_map(|number| number.to_le_bytes()).chain(last).collect()
+        let mut out = Vec::from_iter(self.numbers().flat_map(|number| number.to_le_bytes()));
+        out.extend(self.bucket_problems.to_le_bytes());
+        out.push(self.leader_moves.len() as u8);
+        for LeaderMove { at, group, from, to, why } in &self.leader_moves {
+            out.extend(at.0.to_le_bytes());
+            out.extend([group.0, from.0, to.0].into_iter().flat_map(u32::to_le_bytes));
+            put_text(why, &mut out);
+        }
+        out
     }
 
     /// Reads a pulse. A later release may send more numbers, which are skipped.
@@ -76,6 +102,11 @@ impl Pulse {
             *number = reader.u64()?;
         }
         pulse.bucket_problems = if reader.rest.is_empty() { 0 } else { reader.u64()? };
+        for _ in 0..if reader.rest.is_empty() { 0 } else { reader.u8()? } {
+            let (at, group) = (Wallclock(reader.u64()? as i64), reader.group()?);
+            let (from, to) = (NodeId(reader.u32()?), NodeId(reader.u32()?));
+            pulse.leader_moves.push(LeaderMove { at, group, from, to, why: reader.text()? });
+        }
         Ok(pulse)
     }
 }
@@ -94,10 +125,17 @@ mod tests {
     fn a_pulse_comes_back_as_it_was_and_a_cut_is_an_error() {
         let mut pulse = Pulse::ZERO;
         pulse.numbers().zip(1..).for_each(|(number, value)| *number = value);
-        let newest = Pulse { bucket_problems: 2, ..pulse.clone() };
+        let (group, from, to) = (RaftGroupId(3), NodeId(1), NodeId(2));
+        let moved = LeaderMove { at: Wallclock(7), group, from, to, why: "load".into() };
+        let newest = Pulse { bucket_problems: 2, leader_moves: vec![moved], ..pulse.clone() };
         let bytes = newest.clone().encode();
         assert_eq!(Pulse::decode(&bytes), Ok(newest));
-        assert_eq!(Pulse::decode(&bytes[..bytes.len() - 8]), Ok(pulse));
-        assert_eq!(Pulse::decode(&bytes[1..]), Err(NotUnderstood));
+        assert_eq!(Pulse::decode(&bytes[..bytes.len() - 1]), Err(NotUnderstood));
+        // Earlier releases end after the stages, or after the problems with the bucket.
+        let stages_end = 8 * pulse.numbers().count();
+        assert_eq!(Pulse::decode(&bytes[..stages_end]), Ok(pulse.clone()));
+        assert_eq!(Pulse::decode(&bytes[..stages_end - 1]), Err(NotUnderstood));
+        pulse.bucket_problems = 2;
+        assert_eq!(Pulse::decode(&bytes[..stages_end + 8]), Ok(pulse));
     }
 }

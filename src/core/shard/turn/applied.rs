@@ -103,6 +103,7 @@ impl Shard {
                 CommandWaiter::Growth { added, shards } => {
                     self.on_growth(added, shards, &done.result)
                 }
+                CommandWaiter::Balancer => self.on_leader_plan(&done.result),
                 CommandWaiter::Nobody => {}
             }
         }

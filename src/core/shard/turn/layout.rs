@@ -131,14 +131,15 @@ impl Shard {
 
     /// Makes the members of the groups led here match the layout, and asks about groups that this
     /// node may no longer belong to. Called with every tick of Raft's clock.
-    pub(crate) fn tend_members(&mut self, now: Time) {
+    pub(crate) fn tend_members(&mut self, now: Now) {
         self.holding().change_members();
         self.holding().check_for_leavers();
-        if self.holdings.next_ask <= now {
-            self.holdings.next_ask = now + ASK_INTERVAL;
+        if self.holdings.next_ask <= now.time {
+            self.holdings.next_ask = now.time + ASK_INTERVAL;
             self.note_nodes();
-            self.tend_growth(now);
-            self.peers.compare_layouts(now);
+            self.tend_growth(now.time);
+            self.tend_balancer(now);
+            self.peers.compare_layouts(now.time);
             self.holding().leave_given_up();
             self.holding().ask_for_members();
         }

@@ -25,6 +25,7 @@
 //! - `layout`: creates the groups that this node should hold, and deletes the others
 //! - `node_facts`: records each node's data directory and number of shards in the layout
 //! - `growth`: adds groups when the cluster has more shards than groups
+//! - `balancer`: plans other leaders when a shard stays overloaded
 //! - `leaders`: moves the leadership of groups to the nodes that should lead them
 //! - `level`: raises the cluster level
 //! - `serving`: decides when a shard starts to serve clients, and when it has stopped
@@ -37,6 +38,7 @@ use hutong_protocol::model::time::Now;
 
 pub mod access;
 mod applied;
+pub mod balancer;
 mod bucket;
 pub mod cache;
 mod dispatch;

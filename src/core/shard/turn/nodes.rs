@@ -78,7 +78,7 @@ impl Shard {
             let is_open = |request| self.admin_requests.is_open(request);
             self.control.repeat_lost(is_open, &self.cluster, &mut self.groups, &mut self.outputs);
             self.tend_news(now.time);
-            self.tend_members(now.time);
+            self.tend_members(now);
             self.balance().move_leaders(now.time);
             self.peers.send_held();
         }

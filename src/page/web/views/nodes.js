@@ -2,7 +2,7 @@
 
 import { get, poll } from "../api.js";
 import { badge, h, muted, say } from "../dom.js";
-import { count, duration, size, speed, UNKNOWN, visible } from "../format.js";
+import { count, duration, sentence, size, speed, time, UNKNOWN, visible } from "../format.js";
 import { diskRates, nodeRates, readerRates } from "../history.js";
 import { numbers, Table } from "../table.js";
 import { percentile } from "./latency.js";
@@ -76,21 +76,41 @@ function diskReaders() {
   return [table.element, show];
 }
 
+/** Returns a table of the leaders that the balancer has moved, and a function to fill it. */
+function leaderMoves() {
+  const columns = [
+    { title: "Time", cell: (row) => time(row.at) },
+    { title: "Raft group", cell: (row) => row.group },
+    { title: "Leader", cell: (row) => `node ${row.from} to node ${row.to}` },
+    { title: "Why", cell: (row) => sentence(visible(row.why)) },
+  ];
+  const table = new Table({ title: "Leaders moved by load", columns, pageRows: 10 });
+  table.element.classList.add("stacked");
+  const show = (rows = []) => {
+    table.element.hidden = rows.length === 0;
+    table.show({ rows });
+  };
+  show();
+  return [table.element, show];
+}
+
 export function nodes(_, signal) {
   const table = new Table({ title: "Nodes", columns: COLUMNS, empty: "No node is known yet." });
   table.element.classList.add("stacked");
   const addRates = nodeRates();
   const [disk, showDisk] = diskUsers();
   const [cache, showCache] = diskReaders();
+  const [moves, showMoves] = leaderMoves();
   const alert = poll(signal, async () => {
     const answer = await get("nodes", { disks: true }, signal);
     addRates(answer);
     table.show(answer);
     showDisk(answer.ownDisk);
     showCache(answer.ownCache);
+    showMoves(answer.leaderMoves);
     return answer.mayDescribe
       ? nodeProblem(answer)
       : "the numbers need the right DESCRIBE on the cluster";
   });
-  return [h("h1", { class: "unseen" }, "Nodes"), alert, table.element, disk, cache];
+  return [h("h1", { class: "unseen" }, "Nodes"), alert, table.element, moves, disk, cache];
 }

@@ -166,6 +166,8 @@ pub struct Plan {
     pub change_every: u64,
     /// Whether the cluster adds groups for new shards, and weighs groups by their reported loads.
     pub adds_groups: bool,
+    /// Whether the balancer's settings let it act on the little traffic of a run.
+    pub moves_leaders: bool,
     /// When a node loses its disk for good, if that happens.
     pub wipe_at: u64,
     /// The mean time that data needs from one node to another.
@@ -298,6 +300,7 @@ impl Plan {
             spares: 0,
             change_every: RARE,
             adds_groups: false,
+            moves_leaders: false,
             wipe_at: RARE,
             network: MS / 10,
             cut_every: RARE,

@@ -86,6 +86,7 @@ counts! {
         groups_moved: "groups moved",
         /// How often a cluster has added groups by itself.
         growths: "growths",
+        leader_moves: "leaders moved by load",
         wipes: "disks lost",
         /// How often files of a group were lost, or replaced by older copies.
         losses: "losses of files",

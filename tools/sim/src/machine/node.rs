@@ -26,6 +26,10 @@ const TINY_QUEUES: QueueBounds =
 /// Every third node has memory for only so many journals, so that it limits the cluster's growth.
 const JOURNALS_IN_MEMORY: u16 = 6;
 
+/// With these settings, the balancer acts on any traffic, and between two faults.
+const EAGER_BALANCER: [(&str, &str); 2] =
+    [("hutong.balance.busy.bytes.per.second", "1"), ("hutong.balance.delay.ms", "1000")];
+
 /// A process, from its start to a crash or stop.
 pub struct Node {
     pub shards: Vec<Running>,
@@ -176,6 +180,10 @@ impl Node {
             config.release = release.clone();
             config.formed_level = formed_level;
             config.marked_level = disk.marked();
+            if plan.moves_leaders && formed_level >= FeatureLevel::BALANCE_BY_LOAD {
+                config.first_settings =
+                    EAGER_BALANCER.map(|(name, value)| (name.into(), value.into())).into();
+            }
             if plan.secured {
                 access::secure(&mut config);
             }

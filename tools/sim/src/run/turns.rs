@@ -122,7 +122,7 @@ impl Run {
             }
             // Reports may be dropped, and only the planner reads them.
             Output::SendShard { message: ShardMessage::Report(_), .. }
-                if !world.plan.adds_groups => {}
+                if !world.plan.adds_groups && !world.plan.moves_leaders => {}
             Output::SendShard { to, message } => {
                 if !world.goes_astray(place, to, &message) {
                     world.send_message(place, to, message);
@@ -132,6 +132,7 @@ impl Run {
                 world.trace.event(world.now, &[5], || format!("  {place:?} says: {line}"));
                 world.report.counts.reliefs += u64::from(line.contains("too full for it to learn"));
                 world.report.counts.growths += u64::from(line.contains("Raft groups were added"));
+                world.report.counts.leader_moves += u64::from(line.contains("the average shard"));
                 let has_lost = world.lost.is_some_and(|(hit, _)| hit == node)
                     || world.names_removed_object(&line)
                     || world.plan.lasting.writes && !world.hosts[node].rotten.is_empty();

@@ -101,6 +101,13 @@ fn some_seed_needs_the_vote_of_a_member_that_gets_a_snapshot() {
 }
 
 #[test]
+fn leaders_move_by_load_under_faults() {
+    pass_and_count(nodes(3), &[], 60, |report| {
+        [(report.counts.leader_moves, "leaders moved by load")].into_iter()
+    });
+}
+
+#[test]
 fn single_nodes_and_clusters_add_groups_under_faults() {
     for count in [1, 3] {
         pass_and_count(nodes(count), &[3], 40, |report| {

@@ -19,8 +19,8 @@ use kafka_protocol::protocol::StrBytes;
 use crate::metadata::access::{AccessChange, settings};
 use crate::metadata::setting::SETTING_NAME_BYTES_MAX;
 use crate::metadata::{
-    Asked, BrokerFacts, Command, ConfigChange, ConfigKind, ConfigSource, DescribedConfig,
-    GroupConfigs, Topic, TopicConfig, default_of_all,
+    Asked, BalanceConfig, BrokerFacts, Command, ConfigChange, ConfigKind, ConfigSource,
+    DescribedConfig, GroupConfigs, Topic, TopicConfig, default_of_all,
 };
 use crate::shard::boundary::bucket::BucketState;
 use crate::shard::boundary::request_ids::Ticket;
@@ -156,6 +156,7 @@ impl Admin<'_> {
             initial_rebalance_delay_ms: config.initial_rebalance_delay_ms,
             auto_create_topics: config.auto_create_topics,
             has_exact_factors: self.was_formed_with_exact_factors(),
+            moves_leaders: BalanceConfig::default().moves_leaders(config.formed_level),
             rack: config.rack.clone(),
             connections_max_idle_ms: config.connections_max_idle.map(|max| max.as_millis() as u64),
             replicas_of_topics: catalog.copies_default(),

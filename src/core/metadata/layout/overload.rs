@@ -1,0 +1,122 @@
+//! Finds the overloaded shards, and plans the moves of leaders that relieve them.
+//!
+//! A shard is *overloaded* if it is busy, and leads much more traffic than the average shard. Only
+//! measured traffic counts here, since each move costs the group's clients a retry.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use super::Layout;
+use super::loads::Loads;
+use super::spread::MayMove;
+use hutong_protocol::model::ids::{NodeId, RaftGroupId, ShardId, shard_of_group};
+
+#[cfg(test)]
+mod tests;
+
+/// How many times the average traffic an overloaded shard leads at least.
+const OVERLOAD_FACTOR: f64 = 1.25;
+
+/// One shard of one node.
+pub(crate) type NodeShard = (NodeId, ShardId);
+
+/// An overloaded shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Overload {
+    pub shard: NodeShard,
+    /// The traffic of the groups that the shard leads.
+    pub bytes_per_second: u64,
+    /// The same on average, for all shards that may lead.
+    pub average: u64,
+}
+
+/// A layout in which some groups have other leaders.
+#[derive(Debug)]
+pub(crate) struct LeaderPlan {
+    pub next: Layout,
+    /// Each group that gets another leader, with the shard that this helps.
+    pub causes: BTreeMap<RaftGroupId, Overload>,
+}
+
+/// The groups with partitions that a shard leads.
+#[derive(Clone, Copy, Default)]
+struct Led {
+    groups: u64,
+    bytes_per_second: u64,
+}
+
+impl Led {
+    /// Whether a move of one of these groups is worth a retry of its clients. It needs a tenth of
+    /// the shard's traffic, or half of that of an average group on a shard with many groups.
+    fn is_worth_moving(self, bytes_per_second: u64) -> bool {
+        bytes_per_second > self.bytes_per_second / (2 * self.groups.max(5))
+    }
+}
+
+impl Layout {
+    /// The overloaded shards, the busiest first. A shard with less traffic than `busy` is none.
+    pub(crate) fn overloads(&self, loads: &Loads, busy: u64) -> Vec<Overload> {
+        let led = self.led_by_shard(loads);
+        let members = self.nodes.keys().filter(|id| self.is_member(**id));
+        let shards: u64 = members.map(|id| u64::from(self.shards_of(*id))).sum();
+        let average = led.values().map(|led| led.bytes_per_second).sum::<u64>() / shards.max(1);
+        let least = busy.max((average as f64 * OVERLOAD_FACTOR) as u64);
+        let over = led.into_iter().filter(|(_, led)| led.bytes_per_second >= least);
+        let mut over = Vec::from_iter(over.map(|(shard, Led { bytes_per_second, .. })| Overload {
+            shard,
+            bytes_per_second,
+            average,
+        }));
+        over.sort_by_key(|overload| std::cmp::Reverse(overload.bytes_per_second));
+        over
+    }
+
+    /// The moves of leaders that relieve these shards. `None` if no move helps, as when one group
+    /// has all of the traffic.
+    pub(crate) fn plan_for(
+        &self,
+        overloads: &[Overload],
+        loads: &Loads,
+        may_move: MayMove<'_>,
+    ) -> Option<LeaderPlan> {
+        let led = self.led_by_shard(loads);
+        let is_worth_moving = |group| {
+            let led = self.leading_shard(group).and_then(|shard| led.get(&shard));
+            led.is_some_and(|led| led.is_worth_moving(loads.of(group).bytes_per_second))
+        };
+        let mut next = self.next();
+        let may_move = |group, from, to| is_worth_moving(group) && may_move(group, from, to);
+        let mut causes = next.relieve(overloads, loads, &may_move);
+        causes.retain(|group, _| self.first(*group) != next.first(*group));
+        (!causes.is_empty()).then_some(LeaderPlan { next, causes })
+    }
+
+    /// The shard that should lead a group, unless its node is drained.
+    pub(super) fn leading_shard(&self, group: RaftGroupId) -> Option<NodeShard> {
+        let node = self.first(group).filter(|node| self.is_member(*node))?;
+        Some((node, shard_of_group(group, self.shards_of(node))))
+    }
+
+    fn led_by_shard(&self, loads: &Loads) -> BTreeMap<NodeShard, Led> {
+        let mut all = BTreeMap::<NodeShard, Led>::new();
+        for group in self.group_ids().filter(|group| loads.weighs(*group)) {
+            let Some(shard) = self.leading_shard(group) else { continue };
+            let led = all.entry(shard).or_default();
+            led.groups += 1;
+            led.bytes_per_second += loads.of(group).bytes_per_second;
+        }
+        all
+    }
+}
+
+impl fmt::Display for Overload {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (node, shard) = self.shard;
+        let [own, average] = [self.bytes_per_second, self.average].map(|rate| rate as f64 / 1e6);
+        write!(
+            f,
+            "shard {shard} of node {node} wrote {own:.1} MB/s as a leader, and the average shard \
+             {average:.1} MB/s"
+        )
+    }
+}
