@@ -12,11 +12,13 @@
 //! another way. Below level 3 the layout has no numbers of shards, and each node counts as
 //! one shard.
 
+use std::collections::BTreeSet;
+
 use super::loads::Loads;
 use super::spread::{Duty, MayMove};
 use super::weigh::{NARROW_GAP, WIDE_GAP};
 use super::{Layout, NodeState};
-use hutong_protocol::model::ids::NodeId;
+use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId, shard_of_group};
 use hutong_protocol::model::release::FeatureLevel;
 
 #[cfg(test)]
@@ -145,6 +147,40 @@ impl Layout {
     /// Spreads the leaders, and moves no replica.
     pub(super) fn plan_leaders(&mut self, before: &Layout, loads: &Loads) {
         self.plan_leaders_from_gap(before, loads, NARROW_GAP);
+    }
+
+    /// Spreads leaders by their loads after they were spread by their number, which may have put
+    /// busy ones together. The next topic comes first, so as many shards as before lead a group.
+    pub(super) fn weigh_leaders(&mut self, before: &Layout, loads: &Loads) {
+        let mut free = self.clone();
+        free.groups[..before.groups.len()].clone_from_slice(&before.groups);
+        free.plan_leaders(before, loads);
+        if free.count_leading_shards() >= self.count_leading_shards() {
+            *self = free;
+            return;
+        }
+        // The empty groups couldn't fill the shards that were left. So a group now only goes to a
+        // shard that can give it an empty group in return.
+        let shard = |group, node| shard_of_group(group, self.shards_of(node));
+        let can_swap = |group: RaftGroupId, from, to| {
+            self.group_ids().filter(|other| !loads.weighs(*other)).any(|empty| {
+                self.first(empty) == Some(to)
+                    && self.holders(empty).contains(&from)
+                    && [from, to].into_iter().all(|node| shard(empty, node) == shard(group, node))
+            })
+        };
+        let mut swapped = self.clone();
+        swapped.weigh(Duty::Leads, loads, &can_swap, NARROW_GAP);
+        swapped.spread(Duty::Leads, before, &|group, _, _| !loads.weighs(group));
+        if swapped.count_leading_shards() >= self.count_leading_shards() {
+            *self = swapped;
+        }
+    }
+
+    /// How many shards lead a group that can take partitions.
+    fn count_leading_shards(&self) -> usize {
+        let groups = self.group_ids().filter(|group| *group != CATALOG_GROUP);
+        BTreeSet::from_iter(groups.filter_map(|group| self.leading_shard(group))).len()
     }
 
     fn plan_leaders_from_gap(&mut self, before: &Layout, loads: &Loads, gap: f64) {

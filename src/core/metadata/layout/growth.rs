@@ -145,7 +145,7 @@ impl Circumstances {
 
 impl Layout {
     /// How many groups the cluster has for its shards, and the layout with more if it may grow.
-    pub(crate) fn growth(&self, given: &Circumstances) -> (Supply, Option<Layout>) {
+    pub(crate) fn growth(&self, given: &Circumstances, loads: &Loads) -> (Supply, Option<Layout>) {
         let shards_of = |(id, seen): (&NodeId, &Seen)| match seen {
             Seen::Running { shards, .. } => u32::from(*shards),
             Seen::Down | Seen::Older => self.shards_of(*id).into(),
@@ -175,7 +175,7 @@ impl Layout {
             None if self.count_members() > 1 && !self.spares_catalog(given.level) => Err(format!(
                 "the cluster was formed with --groups 1: run 'hutong cluster add-groups {lacking}'"
             )),
-            None => self.grown(lacking, given),
+            None => self.grown(lacking, given, loads),
         };
         match grown {
             Ok(next) => (supply((next.groups.len() - self.groups.len()) as u32, None), Some(next)),
@@ -207,7 +207,7 @@ impl Layout {
     }
 
     /// The layout with `count` more groups, or with as many of them as fit into the nodes' memory.
-    fn grown(&self, count: u32, given: &Circumstances) -> Result<Layout, String> {
+    fn grown(&self, count: u32, given: &Circumstances, loads: &Loads) -> Result<Layout, String> {
         let mut next = self.with_groups(count, self.copies_usual(), |_| true)?;
         let known = self.groups.len();
         for (id, room) in given.rooms() {
@@ -223,6 +223,7 @@ impl Layout {
             next.groups.truncate(excess);
             next.plan_leaders(self, Loads::NONE);
         }
+        next.weigh_leaders(self, loads);
         for place in &mut next.groups[known..] {
             // Like the groups of the formation, these get more replicas when more nodes join.
             place.copies = REPLICAS_DEFAULT as u16;

@@ -103,7 +103,7 @@ impl Shard {
         let layout = self.control.catalog.layout();
         let holds = |decision: &Decision| decision.epoch == layout.epoch && decision.given == given;
         if !self.growth.decision.as_ref().is_some_and(holds) {
-            let (supply, next) = layout.growth(&given);
+            let (supply, next) = layout.growth(&given, &self.loads());
             let epoch = layout.epoch;
             self.growth.decision = Some(Decision { epoch, given, made_at: now, supply, next });
         }

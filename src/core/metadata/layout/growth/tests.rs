@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use proptest::prelude::*;
 
 use super::super::balance::tests::{add, formed, remove};
+use super::super::loads::GroupLoad;
 use super::*;
 use hutong_protocol::model::ids::shard_of_group;
 
@@ -19,7 +20,7 @@ fn at_rest(layout: &Layout, shards: u16, room: Room, journals: Option<usize>) ->
     let noted = layout.with_shards(|_| Some(shards), true).filter(|_| layout.count_members() > 1);
     let mut layout = noted.unwrap_or(layout.clone());
     let given = Circumstances { journals, ..running(&layout, shards, room) };
-    while let (_, Some(next)) = layout.growth(&given) {
+    while let (_, Some(next)) = layout.growth(&given, Loads::NONE) {
         assert_eq!((next.check(), next.epoch), (Ok(()), layout.epoch + 1));
         layout = next;
     }
@@ -53,6 +54,34 @@ fn each_shard_of_a_grown_cluster_leads_new_partitions() {
 }
 
 #[test]
+fn an_old_topic_is_led_by_as_many_nodes_as_can_be_after_each_growth() {
+    for (shards, has_racks) in [1, 2, 4].into_iter().flat_map(|it| [(it, false), (it, true)]) {
+        let mut layout = formed(1 + u32::from(3 * shards).max(6), 3);
+        let load = |group| GroupLoad { partitions: u32::from(group > 0), ..GroupLoad::default() };
+        let loads = Loads((0..layout.groups.len()).map(load).collect());
+        let rack = |id: NodeId| if has_racks { ["a", "b", "c"][id.0 as usize % 3] } else { "" };
+        for nodes in 3..=6 {
+            if nodes > 3 {
+                layout = layout.with_node(NodeId(nodes), "h", 9092, &loads).unwrap();
+            }
+            let seen = |id| Some((shards, rack(id)));
+            layout = layout.with_facts(seen, true, || loads.clone()).unwrap();
+            let given = running(&layout, shards, Room::default());
+            layout = layout.growth(&given, &loads).1.unwrap_or(layout);
+            let old = layout.group_ids().filter(|group| loads.weighs(*group));
+            let leaders = BTreeSet::from_iter(old.map(|group| layout.first(group)));
+            let case = format!("{nodes} x {shards}, racks: {has_racks}");
+            assert_eq!(leaders.len(), nodes as usize, "{case}");
+            assert_eq!(
+                leading_shards(&layout, shards),
+                (nodes * u32::from(shards)) as usize,
+                "{case}"
+            );
+        }
+    }
+}
+
+#[test]
 fn slow_disks_get_only_the_groups_that_they_serve() {
     let slow = Room { by_disk: Some(6), ..Room::default() };
     for (room, journals) in [(slow, None), (Room::default(), Some(6))] {
@@ -62,7 +91,8 @@ fn slow_disks_get_only_the_groups_that_they_serve() {
     assert_eq!(grown(3, 16, slow, Some(0)).groups.len(), 49, "the setting overrides the nodes");
     // The groups of the formation come into use before any are added.
     let four = at_rest(&add(&formed(49, 3), 4), 16, slow, Some(6));
-    let (supply, _) = four.growth(&Circumstances { journals: Some(6), ..running(&four, 16, slow) });
+    let (supply, _) =
+        four.growth(&Circumstances { journals: Some(6), ..running(&four, 16, slow) }, Loads::NONE);
     assert_eq!((four.groups.len(), supply.open, supply.lacking), (49, 8, 0));
 }
 
@@ -71,7 +101,7 @@ fn memory_and_the_number_of_groups_are_limits() {
     let small = Room { by_memory: Some(9), ..Room::default() };
     let layout = grown(3, 4, small, None);
     assert_eq!((layout.groups.len(), leading_shards(&layout, 4)), (10, 9));
-    let (supply, _) = layout.growth(&running(&layout, 4, small));
+    let (supply, _) = layout.growth(&running(&layout, 4, small), Loads::NONE);
     assert!(supply.sentence().contains("node 1 has memory for only 9 journals"), "{supply:?}");
     let large = at_rest(&formed(2, 3), 512, Room::default(), None);
     assert_eq!(large.groups.len(), GROUPS_UNASKED_MAX as usize);
@@ -81,7 +111,7 @@ fn memory_and_the_number_of_groups_are_limits() {
 fn each_obstacle_is_named_and_adds_nothing() {
     let layout = formed(4, 3).with_shards(|_| Some(2), true).unwrap();
     let free = running(&layout, 2, Room::default());
-    assert_eq!(layout.growth(&free).1.unwrap().groups.len(), 7);
+    assert_eq!(layout.growth(&free, Loads::NONE).1.unwrap().groups.len(), 7);
     let with = |seen| {
         let mut given = free.clone();
         given.nodes.insert(NodeId(2), seen);
@@ -96,10 +126,10 @@ fn each_obstacle_is_named_and_adds_nothing() {
         (Circumstances { is_allowed: false, ..free.clone() }, "hutong.raft.groups.auto is false"),
         (Circumstances { level: FeatureLevel(2), ..free.clone() }, "is at level 2"),
     ] {
-        let (supply, next) = layout.growth(&given);
+        let (supply, next) = layout.growth(&given, Loads::NONE);
         assert!(next.is_none() && supply.sentence().contains(words), "{supply:?}");
     }
-    let (supply, next) = formed(1, 3).growth(&free);
+    let (supply, next) = formed(1, 3).growth(&free, Loads::NONE);
     assert!(next.is_none() && supply.sentence().contains("formed with --groups 1"), "{supply:?}");
 }
 
