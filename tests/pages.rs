@@ -104,6 +104,7 @@ fn the_page_has_each_kind_of_run() {
         RunKind::Queues => "queues",
         RunKind::Padding => "padding",
         RunKind::Packs => "packs",
+        RunKind::Moves => "moves",
         RunKind::Members => "members",
     };
     let run = Run {

@@ -28,6 +28,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("core/shard", CORE),
     ("core/coordinator", &["limits", "model", "replicated"]),
     ("core/transactions", &["limits", "model", "replicated"]),
+    ("core/moves", &["limits", "model", "replicated"]),
     ("core/queues", &["kafka", "limits", "model", "replicated"]),
     ("core/", &["limits", "model"]),
     // From `kafka`, only the end of a frame is needed, because sockets deliver bytes and a shard
@@ -67,6 +68,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
         "cli/cluster_cmd",
         &[
             "kafka",
+            "limits",
             "metadata::first_settings",
             "metadata::layout",
             "metadata::placement",
@@ -96,6 +98,7 @@ const SHARD_IMPORTS: &[(&str, &[&str])] = &[
     ("start", &["boundary", "log", "peers", "repair", "replication"]),
     ("cluster", &["boundary", "log", "peers", "replication"]),
     ("clients", &["boundary", "cluster", "counters", "log", "peers", "repair", "replication"]),
+    ("moving", &["boundary", "clients", "cluster", "log", "peers", "repair", "replication"]),
     (
         "turn",
         &[
@@ -104,6 +107,7 @@ const SHARD_IMPORTS: &[(&str, &[&str])] = &[
             "cluster",
             "counters",
             "log",
+            "moving",
             "peers",
             "repair",
             "replication",
@@ -134,6 +138,7 @@ const CORE: &[&str] = &[
     "coordinator",
     "security",
     "metadata",
+    "moves",
     "shard",
     "transactions",
 ];

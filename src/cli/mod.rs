@@ -51,6 +51,7 @@ pub(crate) mod limits;
 mod man;
 mod mirror;
 mod moment;
+mod moves;
 mod nearest;
 mod output;
 mod patterns;

@@ -247,6 +247,13 @@ pub const TOPIC_PARTITIONS_MAX: i32 = 100_000;
 /// How many partitions all topics may have together.
 pub const PARTITIONS_MAX: usize = 1_000_000;
 
+/// How many partitions may be moving to other Raft groups at a time, including those that wait.
+pub const MOVES_MAX: usize = 4096;
+
+/// The most bytes of records or of state that a move sends at a time, unless one batch is larger.
+/// Producers of the target group may have to wait for that much to be written.
+pub const MOVE_PART_BYTES: usize = 512 << 10;
+
 /// How many nodes a cluster may have, including those that are being removed.
 pub const NODES_MAX: usize = 128;
 

@@ -1,4 +1,4 @@
-//! Tests that new topics use the shards and the nodes that a cluster has gained, and that
+//! Tests that topics use the shards and the nodes that a cluster has gained, and that
 //! leaders follow the load.
 
 use std::collections::BTreeSet;
@@ -26,7 +26,7 @@ fn leaders(node: &Broker, topic: &str) -> BTreeSet<i32> {
 }
 
 #[test]
-fn one_node_of_two_shards_becomes_three_of_four_and_a_new_topic_uses_all_twelve() {
+fn one_node_of_two_shards_becomes_three_of_four_and_new_and_old_topics_use_all_twelve() {
     let ports = [(); 3].map(|()| free_ports(4));
     let mut first = Broker::member(0, &ports[..1]).with_flags(&FAST);
     first.restart_with(2);
@@ -53,9 +53,11 @@ fn one_node_of_two_shards_becomes_three_of_four_and_a_new_topic_uses_all_twelve(
     assert_eq!(read_partition(&address, "old", 0).len(), 3);
     ask(&address, "cluster add-groups --dry-run").expect(0, "on each shard");
     wait_until("the status names the old topic", PATIENCE, || {
-        ask(&address, "cluster status").out.contains("lead any of their partitions: old; give")
+        ask(&address, "cluster status").out.contains("lead any of their partitions: old; run")
     });
-    changed(&address, &["balance"]);
+    assert!(changed(&address, &["balance"]).contains("done: the partitions have moved\n"));
+    wait_until("all shards lead the old topic", PATIENCE, || leaders(&first, "old").len() == 12);
+    assert_eq!(read_partition(&address, "old", 0).len(), 3);
     assert!(changed(&address, &["balance"]).starts_with("nothing to move"));
 }
 

@@ -207,7 +207,7 @@ pub fn groups() -> Vec<Vec<u8>> {
     use hutong_core::coordinator::modern::member::{Current, MemberState, Profile, Subscription};
     use hutong_core::coordinator::modern::{ModernRecord, TopicPartition};
     use hutong_core::coordinator::{ClassicMember, ClassicState, CommittedOffset, Record, Store};
-    use hutong_protocol::model::ids::{PartitionKey, TopicId};
+    use hutong_protocol::model::ids::{FirstKey, TopicId};
 
     let group = || "group".to_owned();
     let offset = CommittedOffset {
@@ -249,7 +249,7 @@ pub fn groups() -> Vec<Vec<u8>> {
         ModernRecord::AssignmentEpoch { epoch: 2 },
         ModernRecord::Current { id: id.clone(), current },
     ];
-    let key = PartitionKey(1);
+    let key = FirstKey(1);
     let state = ClassicState { generation: 3, members: vec![member], ..ClassicState::default() };
     let all = [
         Record::OffsetsCommitted { group: group(), offsets: vec![(key, offset.clone())] },
@@ -263,7 +263,7 @@ pub fn groups() -> Vec<Vec<u8>> {
         Record::Modern { group: group(), records },
         Record::Modern { group: group(), records: vec![ModernRecord::MemberGone { id }] },
         Record::OffsetsExpired { group: group(), offsets: vec![(key, 1)] },
-        Record::OffsetsDeleted { group: group(), partitions: vec![PartitionKey(2)] },
+        Record::OffsetsDeleted { group: group(), partitions: vec![FirstKey(2)] },
         Record::GroupDeleted { group: "another".to_owned() },
     ];
     let (mut bytes, mut seeds) = (Vec::new(), Vec::new());
@@ -287,7 +287,7 @@ pub fn groups() -> Vec<Vec<u8>> {
 pub fn transactions() -> Vec<Vec<u8>> {
     use hutong_core::transactions::{Envelope, Opened, Part, Producer, Record};
     use hutong_protocol::kafka::control_batch::Marker;
-    use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
+    use hutong_protocol::model::ids::{FirstKey, RaftGroupId};
     use hutong_protocol::model::time::Wallclock;
 
     let (id, producer) = (|| "".into(), Producer { id: 0, epoch: 1 });
@@ -295,7 +295,7 @@ pub fn transactions() -> Vec<Vec<u8>> {
     // Zeros are a valid value of nearly every field, so a kind and zeros make a whole item.
     let with_kind = |before: usize, kind: u8| [vec![0; before], vec![kind], vec![0; 64]].concat();
     let state = Record::decode_all(&with_kind(0, 1)).next().unwrap().unwrap();
-    let parts = vec![Part::Partition(PartitionKey(1)), Part::Offsets(coordinator)];
+    let parts = vec![Part::Partition(FirstKey(1)), Part::Offsets(coordinator)];
     let (mut bytes, mut seeds) = (Vec::new(), Vec::new());
     for record in [
         state,

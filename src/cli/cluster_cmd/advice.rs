@@ -181,14 +181,18 @@ fn of_catalog(layout: &Layout, level: Option<FeatureLevel>, topics: &Topics) -> 
     let are_spared = level.is_some_and(|level| layout.spares_catalog(level));
     let matters = are_spared || layout.count_members() > REPLICAS_USUAL;
     let names = named(topics, |topic| matters && topic.groups.contains(&CATALOG_GROUP))?;
-    let cure = match (are_spared, level < Some(FeatureLevel::ZONES)) {
-        (true, _) => "",
-        (_, true) => " after 'hutong cluster upgrade'",
-        _ => " after 'hutong cluster add-groups'",
+    let cure = match (are_spared, level >= Some(FeatureLevel::PARTITION_MOVES)) {
+        (true, true) => "run 'hutong cluster balance'",
+        (false, true) => "run 'hutong cluster add-groups', and then 'hutong cluster balance'",
+        (true, false) => "copy each into a new topic",
+        _ if level < Some(FeatureLevel::ZONES) => {
+            "copy each into a new topic after 'hutong cluster upgrade'"
+        }
+        _ => "copy each into a new topic after 'hutong cluster add-groups'",
     };
     Some(format!(
         "these topics have partitions in group 0, which every node has a copy of: {names}; to end \
-         that, copy each into a new topic{cure}"
+         that, {cure}"
     ))
 }
 
@@ -200,7 +204,7 @@ fn of_supply(supply: &Supply, journals: Option<usize>, topics: &Topics) -> Optio
     (supply.obstacle.is_some() && matters && !is_said).then(|| printable(&supply.sentence()))
 }
 
-/// Advice for the topics that more partitions would spread over more shards. Without the `supply`,
+/// Advice for the topics that could be spread over more shards. Without the `supply`,
 /// only nodes are counted.
 fn of_topics(
     layout: &Layout,
@@ -227,9 +231,13 @@ fn of_topics(
         (Some(_), _) => "once the cluster has more groups, ".to_owned(),
         (None, lacking) => format!("run 'hutong cluster add-groups {lacking}', and "),
     };
+    let cure = match level >= Some(FeatureLevel::PARTITION_MOVES) {
+        true => "run 'hutong cluster balance'",
+        false => "give them more partitions with 'hutong topic alter'",
+    };
     Some(format!(
         "these topics lie in fewer groups than there are shards, so some shards can't lead any of \
-         their partitions: {names}; {first}give them more partitions with 'hutong topic alter'"
+         their partitions: {names}; {first}{cure}"
     ))
 }
 

@@ -1,23 +1,25 @@
 //! `hutong cluster balance`: shows which leaders and replicas should move so that all shards have
-//! their share, and moves them.
+//! their share, and moves them. `spread` does the same for partitions.
 
 use anyhow::{Context, anyhow};
 use clap::Args;
 
 use super::change::{Cluster, PASSING, PAUSE, WaitArgs, repeated};
 use super::found::Found;
-use super::loads;
+use super::{loads, spread};
 use crate::cli::output::{human_bytes, plural, print, table};
+use hutong_client::cluster::Cluster as Client;
 use hutong_core::metadata::layout::loads::Loads;
 use hutong_core::metadata::layout::{Layout, NodeState, balance};
 use hutong_core::shard::peers::visit::{Change, Visit};
 use hutong_core::shard::peers::wire::{self, Request};
+use hutong_node::net::node_connection::NodeConnection;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 
 #[derive(Debug, Args)]
 #[command(
-    about = "Spread leaders and replicas evenly over all racks and shards",
-    long_about = "Spread leaders and replicas evenly over all racks and shards.\n\n\
+    about = "Spread leaders, replicas and partitions evenly over all racks and shards",
+    long_about = "Spread leaders, replicas and partitions evenly over all racks and shards.\n\n\
                   It first shows what moves. Groups with partitions are weighed by their bytes and \
                   their traffic, and small differences move nothing. Run this when some nodes are \
                   fuller or busier than others, after an upgrade to level 3, and after a node was \
@@ -25,6 +27,9 @@ use hutong_protocol::model::ids::{NodeId, RaftGroupId};
                   All nodes must run. Clients lose no more than a retry. A replica that \
                   moves is copied to its new node before the old one is deleted. A leader that \
                   was chosen with 'hutong cluster transfer' may move, too.\n\n\
+                  From cluster level 5 on, it first copies partitions to other groups, until each \
+                  topic is led evenly by all shards, and none lies in group 0. A dry run plans \
+                  the leaders for the present partitions.\n\n\
                   Examples:\n\n  hutong cluster balance --dry-run\n  hutong cluster balance"
 )]
 pub struct BalanceArgs {
@@ -44,16 +49,49 @@ struct Plan {
 
 impl Cluster<'_> {
     /// Runs the command `hutong cluster balance`.
+    ///
+    /// Partitions move first. Otherwise leaders would make room for a crowded group that is about
+    /// to be emptied, and some shards would lead nothing.
     pub fn balance(&self, args: &BalanceArgs) -> anyhow::Result<()> {
-        let Some(plan) = repeated(PAUSE, PASSING, || self.begin_balance(args.dry_run))? else {
-            return Ok(());
-        };
-        self.wait(&args.wait, "all shards have their share", |found| plan.is_done(found))
+        // Nothing moves in a cluster that can't be balanced now.
+        repeated(PAUSE, PASSING, || self.plan_balance())?;
+        let mut has_moves = self.spread_partitions(args)?;
+        if let Some(plan) = repeated(PAUSE, PASSING, || self.begin_balance(args.dry_run))? {
+            has_moves = true;
+            if !args.dry_run {
+                self.wait(&args.wait, "all shards have their share", |found| plan.is_done(found))?;
+                // Shards that led nothing before may take partitions now.
+                self.spread_partitions(args)?;
+            }
+        }
+        match has_moves {
+            true => Ok(()),
+            false => print("nothing to move: the groups are spread as evenly as they can be\n"),
+        }
     }
 
-    /// Prints which leaders and replicas will move, and asks a node to move them. Returns the plan
-    /// if anything moves.
+    /// Returns whether any partitions move.
+    fn spread_partitions(&self, args: &BalanceArgs) -> anyhow::Result<bool> {
+        let client = &mut Client::connect_as(self.bootstrap, self.timeout, self.login)?;
+        spread::run(client, args.dry_run, args.wait.wait)
+    }
+
+    /// Prints which leaders and replicas will move, and asks a node to move them unless it is a
+    /// dry run. Returns the plan if anything moves.
     fn begin_balance(&self, dry_run: bool) -> anyhow::Result<Option<Plan>> {
+        let (plan, change, mut node) = self.plan_balance()?;
+        if plan.moved().next().is_none() {
+            return Ok(None);
+        }
+        print(&plan.text(dry_run))?;
+        if !dry_run {
+            node.visit(Visit::Change(change))?.map_err(|why| anyhow!(why))?;
+        }
+        Ok(Some(plan))
+    }
+
+    /// The plan for leaders and replicas, the change that asks for it, and the node to ask.
+    fn plan_balance(&self) -> anyhow::Result<(Plan, Change, NodeConnection)> {
         let found = self.query_state()?;
         let up = found.nodes.iter().filter(|node| node.problem.is_none());
         // The controller, which is the leader of Raft group 0, is asked for the layout if it is up.
@@ -79,12 +117,7 @@ impl Cluster<'_> {
         let loads = told.unwrap_or_default();
         let plan =
             Plan { next: now.balanced(is_up, &loads).map_err(|why| anyhow!(why))?, now, loads };
-        print(&plan.text(dry_run))?;
-        if dry_run || plan.moved().next().is_none() {
-            return Ok(None);
-        }
-        node.visit(Visit::Change(change))?.map_err(|why| anyhow!(why))?;
-        Ok(Some(plan))
+        Ok((plan, change, node))
     }
 }
 
@@ -105,9 +138,6 @@ impl Plan {
     }
 
     fn text(&self, dry_run: bool) -> String {
-        if self.moved().next().is_none() {
-            return "nothing to move: the groups are spread as evenly as they can be\n".into();
-        }
         let rows = self.moved().map(|group| {
             let leader = self.cell(|layout| layout.first(group).into_iter().collect());
             [group.to_string(), leader, self.cell(|layout| holders(layout, group))]

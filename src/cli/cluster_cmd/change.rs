@@ -42,7 +42,7 @@ pub struct WaitArgs {
     /// 'hutong cluster status'
     #[arg(long, value_name = "SECONDS", default_value_t = 600,
           value_parser = seconds::<0, 604_800>)]
-    wait: u64,
+    pub(super) wait: u64,
 }
 
 #[derive(Debug, Args)]
@@ -134,8 +134,9 @@ pub struct TransferArgs {
     long_about = "Give more groups to a cluster that has grown.\n\n\
                   A group is a journal and a leader: as many as nodes times shards, and one for \
                   the catalog, keep all of them busy. A cluster adds these by itself, unless that \
-                  is turned off or its disks are too slow. Partitions stay where they are; new \
-                  ones go where there are fewest. A group can't be removed.\n\n\
+                  is turned off or its disks are too slow. New partitions go where there are \
+                  fewest, and 'hutong cluster balance' moves old ones. \
+                  A group can't be removed.\n\n\
                   Examples:\n\n  hutong cluster add-groups --dry-run\n  hutong cluster add-groups 2"
 )]
 pub struct AddGroupsArgs {

@@ -14,6 +14,7 @@ mod grow;
 mod loads;
 pub(super) mod query;
 mod recover;
+mod spread;
 mod upgrade;
 mod view;
 

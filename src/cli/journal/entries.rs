@@ -8,7 +8,7 @@ use super::transactions::{markers_to_json, markers_to_text, records_to_json, rec
 use crate::cli::output::{human_bytes, table};
 use hutong_core::coordinator::Record;
 use hutong_core::journal::format::{Entry, Run, RunKind};
-use hutong_core::metadata::{Catalog, Command};
+use hutong_core::metadata::{Catalog, Command, MoveChange};
 use hutong_core::queues;
 use hutong_core::replica::Members;
 use hutong_protocol::kafka::record_batch;
@@ -60,6 +60,7 @@ fn run_to_json(run: &Run, data: &[u8], catalog: &Catalog) -> Value {
             json!({ "kind": "queues", "bytes": run.bytes, "records": queue_records(data) })
         }
         RunKind::Packs => json!({ "kind": "packs", "bytes": run.bytes }),
+        RunKind::Moves => json!({ "kind": "moves", "bytes": run.bytes }),
         RunKind::Padding => json!({ "kind": "padding", "bytes": run.bytes }),
         RunKind::Members => members_to_json(data),
         RunKind::Command => json!({
@@ -118,6 +119,10 @@ fn name(command: &Command) -> String {
         Command::SetLayout { .. } => "set layout",
         Command::RaiseLevel { .. } => "raise level",
         Command::SetTransactionVersion(_) => "set transaction version",
+        Command::Move(MoveChange::Begin { .. }) => "begin move",
+        Command::Move(MoveChange::Finish { .. }) => "finish move",
+        Command::Move(MoveChange::Reopen { .. }) => "reopen sealed partition",
+        Command::Move(MoveChange::Cancel { .. }) => "cancel move",
         // The text of a change to users or ACLs is safe to print: it has no salts and no keys.
         Command::Access(change) => return change.to_string(),
     };

@@ -22,6 +22,7 @@ use hutong_core::journal::format::{Entry, Run, RunKind};
 use hutong_core::journal::recovery::Cut;
 use hutong_core::journal::source::GroupFiles;
 use hutong_core::metadata::Command;
+use hutong_core::moves;
 use hutong_core::packs;
 use hutong_core::queues::Record as QueueRecord;
 use hutong_core::replica::Members;
@@ -273,6 +274,9 @@ impl Checked {
                 RunKind::Packs => packs::Record::decode_all(entry.data(data))
                     .try_for_each(|record| record.map(drop))
                     .map_err(|error| format!("a record about packs that can't be read: {error}")),
+                RunKind::Moves => moves::Record::decode_all(entry.data(data))
+                    .try_for_each(|record| record.map(drop))
+                    .map_err(|error| format!("a record about a move that can't be read: {error}")),
                 RunKind::Members => Members::decode(&mut entry.data(data))
                     .map(drop)
                     .map_err(|error| error.to_string()),

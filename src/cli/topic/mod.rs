@@ -1,13 +1,15 @@
-//! The `hutong topic` command: creates, lists, describes, changes, trims and deletes topics over
-//! the Kafka protocol.
+//! The `hutong topic` command: creates, lists, describes, changes, trims, moves and deletes topics
+//! over the Kafka protocol.
 //!
-//! Nothing here is specific to Hutong, so the same commands work against any Kafka.
+//! Only moves are specific to Hutong, so the other commands work against any Kafka.
 
 mod alter;
 mod create;
 mod delete;
 mod describe;
 mod list;
+mod moves;
+mod relocate;
 mod trim;
 
 use clap::{Args, Subcommand};
@@ -40,6 +42,8 @@ enum TopicCommand {
     Describe(describe::DescribeArgs),
     Alter(alter::AlterArgs),
     Trim(trim::TrimArgs),
+    Move(relocate::MoveArgs),
+    Moves(moves::MovesArgs),
     Delete(delete::DeleteArgs),
 }
 
@@ -47,7 +51,10 @@ enum TopicCommand {
 pub fn run(args: TopicArgs) -> anyhow::Result<()> {
     let leaves_catalog = matches!(
         args.command,
-        TopicCommand::List(_) | TopicCommand::Describe(_) | TopicCommand::Trim(_)
+        TopicCommand::List(_)
+            | TopicCommand::Describe(_)
+            | TopicCommand::Trim(_)
+            | TopicCommand::Moves(_)
     );
     let cluster = &mut args.connect.connect_for(!leaves_catalog)?;
     let (outcome, names) = match args.command {
@@ -56,6 +63,8 @@ pub fn run(args: TopicArgs) -> anyhow::Result<()> {
         TopicCommand::Describe(args) => (describe::run(cluster, &args), args.names),
         TopicCommand::Alter(args) => (alter::run(cluster, &args), vec![args.name]),
         TopicCommand::Trim(args) => (trim::run(cluster, &args), vec![args.name]),
+        TopicCommand::Move(args) => (relocate::run(cluster, &args), vec![args.name]),
+        TopicCommand::Moves(args) => return moves::run(cluster, &args),
         TopicCommand::Delete(args) => (delete::run(cluster, &args), args.names),
     };
     nearest::ask_after(outcome, || nearest::topic(cluster, &names))

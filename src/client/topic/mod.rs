@@ -5,9 +5,11 @@
 //! - `offsets`: where partitions begin and end
 //! - `sizes`: how many bytes they have
 //! - `change`: creates, grows, trims and deletes them
+//! - `moves`: moves their partitions to other Raft groups
 
 pub mod change;
 pub mod metadata;
+pub mod moves;
 pub mod offsets;
 pub mod settings;
 pub mod sizes;

@@ -15,7 +15,7 @@ use super::registry::{LiveGroup, Registry};
 use super::store::{Members, Store};
 use crate::replicated::Batch;
 use hutong_protocol::limits::CONSUMER_GROUPS_MAX;
-use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::ids::FirstKey;
 
 /// The state that only the leader has.
 #[derive(Debug, Default)]
@@ -84,7 +84,7 @@ impl Coordinator {
         context: Context<'_>,
         caller: Caller,
         group: String,
-        offsets: Vec<(PartitionKey, CommittedOffset)>,
+        offsets: Vec<(FirstKey, CommittedOffset)>,
     ) -> Result<(), Fault> {
         self.check_count(context, &group)?;
         self.propose(Record::OffsetsCommitted { group, offsets }, caller);
@@ -103,7 +103,7 @@ impl Coordinator {
     }
 
     /// Deletes offsets. The caller is answered once that is recorded.
-    pub fn delete_offsets(&mut self, caller: Caller, group: String, keys: Vec<PartitionKey>) {
+    pub fn delete_offsets(&mut self, caller: Caller, group: String, keys: Vec<FirstKey>) {
         self.propose(Record::OffsetsDeleted { group, partitions: keys }, caller);
     }
 

@@ -32,7 +32,7 @@ use super::modern::record::{ModernRecord, decode_batch, encode_batch};
 use hutong_protocol::model::codec::{
     DecodeError, Reader, put_bytes, put_list, put_option, put_text, read_all, read_list,
 };
-use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::ids::FirstKey;
 
 const FORMAT_VERSION: u8 = 1;
 
@@ -44,7 +44,7 @@ pub enum Record {
         /// The consumer group.
         group: String,
         /// The partitions, in any order. If one appears twice, the last item counts.
-        offsets: Vec<(PartitionKey, CommittedOffset)>,
+        offsets: Vec<(FirstKey, CommittedOffset)>,
     },
     /// A producer has sent offsets within a transaction. The log drops the record unless that
     /// transaction is open when the record is applied.
@@ -56,14 +56,14 @@ pub enum Record {
         /// The number of the transaction among those of its producer.
         number: u64,
         /// The partitions, in any order. If one appears twice, the last item counts.
-        offsets: Vec<(PartitionKey, CommittedOffset)>,
+        offsets: Vec<(FirstKey, CommittedOffset)>,
     },
     /// The group's offsets for these partitions are deleted.
     OffsetsDeleted {
         /// The consumer group.
         group: String,
         /// The partitions.
-        partitions: Vec<PartitionKey>,
+        partitions: Vec<FirstKey>,
     },
     /// These offsets are too old, and go unless they were committed again meanwhile. If nothing is
     /// left of the group then, it goes, too.
@@ -71,7 +71,7 @@ pub enum Record {
         /// The consumer group.
         group: String,
         /// The partitions, and when each outdated offset was committed.
-        offsets: Vec<(PartitionKey, i64)>,
+        offsets: Vec<(FirstKey, i64)>,
     },
     /// The members of a group that uses the classic protocol, with their assignments.
     Classic {
@@ -239,14 +239,14 @@ impl Record {
             },
             2 => {
                 let partitions =
-                    read_list(&mut reader, usize::MAX, |reader| reader.u32().map(PartitionKey))?;
+                    read_list(&mut reader, usize::MAX, |reader| reader.u32().map(FirstKey))?;
                 Record::OffsetsDeleted { group, partitions }
             }
             3 => Record::Classic { group, state: ClassicState::decode(&mut reader)? },
             4 => Record::GroupDeleted { group },
             5 => {
                 let offsets = read_list(&mut reader, usize::MAX, |reader| {
-                    Ok((PartitionKey(reader.u32()?), reader.i64()?))
+                    Ok((FirstKey(reader.u32()?), reader.i64()?))
                 })?;
                 Record::OffsetsExpired { group, offsets }
             }
@@ -267,17 +267,17 @@ impl Record {
     }
 }
 
-fn put_offsets(out: &mut Vec<u8>, offsets: &[(PartitionKey, CommittedOffset)]) {
+fn put_offsets(out: &mut Vec<u8>, offsets: &[(FirstKey, CommittedOffset)]) {
     put_list(out, offsets, |out, (partition, offset)| put_offset(out, (partition, offset)));
 }
 
-pub(super) fn put_offset(out: &mut Vec<u8>, (key, offset): (&PartitionKey, &CommittedOffset)) {
+pub(super) fn put_offset(out: &mut Vec<u8>, (key, offset): (&FirstKey, &CommittedOffset)) {
     out.extend(key.0.to_le_bytes());
     offset.encode(out);
 }
 
-fn read_offset(reader: &mut Reader<'_>) -> Result<(PartitionKey, CommittedOffset), DecodeError> {
-    Ok((PartitionKey(reader.u32()?), CommittedOffset::decode(reader)?))
+fn read_offset(reader: &mut Reader<'_>) -> Result<(FirstKey, CommittedOffset), DecodeError> {
+    Ok((FirstKey(reader.u32()?), CommittedOffset::decode(reader)?))
 }
 
 /// Reads a string. Its limit was checked when the record was made.

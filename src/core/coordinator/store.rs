@@ -22,7 +22,7 @@ use super::modern::record::{decode_batch, encode_batch};
 use super::record::{ClassicState, CommittedOffset, Record, put_offset};
 use crate::replicated;
 use hutong_protocol::model::codec::{DecodeError, Reader, put_bytes, put_count, put_list};
-use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::ids::FirstKey;
 
 mod draft;
 mod staged;
@@ -47,7 +47,7 @@ pub struct Store {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoredGroup {
     /// The committed offset of each partition.
-    pub offsets: BTreeMap<PartitionKey, CommittedOffset>,
+    pub offsets: BTreeMap<FirstKey, CommittedOffset>,
     /// The offsets that wait for the end of a transaction.
     pub staged: Staged,
     /// The consumer group's members, in the form of the protocol that it uses.
@@ -254,11 +254,7 @@ impl replicated::Store for Store {
     }
 }
 
-fn commit(
-    all: &mut BTreeMap<PartitionKey, CommittedOffset>,
-    key: PartitionKey,
-    new: CommittedOffset,
-) {
+fn commit(all: &mut BTreeMap<FirstKey, CommittedOffset>, key: FirstKey, new: CommittedOffset) {
     let Some(old) = all.get_mut(&key) else { return drop(all.insert(key, new)) };
     // A mirror that commits the same copied offset again must not undo a consumer's later commit.
     let is_overtaken = new.copied.is_some() && new.copied == old.copied && new.offset != old.offset;
@@ -289,7 +285,7 @@ fn encode_group(id: &str, group: &StoredGroup, has_staged: bool, out: &mut Vec<u
 fn decode_group(reader: &mut Reader<'_>) -> Result<StoredGroup, DecodeError> {
     let mut group = StoredGroup::default();
     for _ in 0..reader.u32()? {
-        let partition = PartitionKey(reader.u32()?);
+        let partition = FirstKey(reader.u32()?);
         if group.offsets.last_key_value().is_some_and(|(last, _)| *last >= partition) {
             return Err(DecodeError::OutOfOrder("offsets"));
         }

@@ -120,6 +120,8 @@ pub enum RunKind {
     Padding,
     /// Records about the packs in a bucket.
     Packs,
+    /// Records about partitions that move to or from this group.
+    Moves,
 }
 
 impl RunKind {
@@ -134,6 +136,7 @@ impl RunKind {
             RunKind::Queues => 7,
             RunKind::Padding => 8,
             RunKind::Packs => 9,
+            RunKind::Moves => 10,
         }
     }
 
@@ -148,6 +151,7 @@ impl RunKind {
             RunKind::Queues,
             RunKind::Padding,
             RunKind::Packs,
+            RunKind::Moves,
         ]
         .into_iter()
         .find(|kind| kind.code() == code)
@@ -175,7 +179,7 @@ pub struct Run {
 
 impl Run {
     /// The bit in `batches` that says that some offsets of the run belong to no batch. Only a
-    /// mirror writes such runs.
+    /// mirror and a move write such runs.
     pub const HAS_GAPS: u32 = 1 << 31;
 
     /// Whether some offsets of the run belong to no batch.

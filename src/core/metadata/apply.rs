@@ -61,6 +61,7 @@ impl Catalog {
             Command::RaiseLevel { to, epoch } => self.checked_level(*to, *epoch),
             Command::Access(change) => self.access.check(change, self.level),
             Command::SetTransactionVersion(to) => self.checked_transaction_version(*to),
+            Command::Move(change) => self.check_move(change),
         }
     }
 
@@ -135,6 +136,11 @@ impl Catalog {
                 self.set_transaction_version(*to);
                 Ok(Applied::BrokerConfigAltered)
             }
+            Command::Move(change) => {
+                self.check_move(change)?;
+                let (added, deleted) = self.change_move(change)?;
+                Ok(Applied::MoveChanged { added, deleted })
+            }
         }
     }
 
@@ -196,7 +202,7 @@ impl Catalog {
         self.give_keys(groups)
     }
 
-    fn set_layout(&mut self, layout: Layout) {
+    pub(super) fn set_layout(&mut self, layout: Layout) {
         self.loads.resize(layout.groups.len(), 0);
         self.layout = layout;
     }
@@ -233,7 +239,8 @@ impl Catalog {
         if self.level >= FeatureLevel::EPOCH_BASES {
             self.epoch_floor.pass(&topic.partitions, terms);
         }
-        let keys = topic.partitions.iter().map(|partition| partition.key).collect();
+        let copies = self.forget_moves(&topic.partitions);
+        let keys = topic.partitions.iter().map(|partition| partition.key).chain(copies).collect();
         Ok(Applied::TopicDeleted { id: *id, name: topic.name.to_string(), keys })
     }
 
@@ -243,7 +250,7 @@ impl Catalog {
         let mut key = self.next_key;
         let give = |group| {
             let epoch_base = self.epoch_floor.base_in(group);
-            let placement = PartitionPlacement { key: PartitionKey(key), group, epoch_base };
+            let placement = PartitionPlacement::new(PartitionKey(key), group, epoch_base);
             key += 1;
             placement
         };
@@ -302,7 +309,11 @@ impl Catalog {
     }
 
     /// The number of replicas that a replication factor stands for.
-    fn checked_replication_factor(&self, factor: i16, down: &Down) -> Result<usize, CatalogError> {
+    pub(super) fn checked_replication_factor(
+        &self,
+        factor: i16,
+        down: &Down,
+    ) -> Result<usize, CatalogError> {
         let nodes = self.layout.count_members();
         match usize::try_from(factor) {
             Err(_) if factor == -1 && down.is_none() => {
@@ -417,7 +428,7 @@ impl Catalog {
         })
     }
 
-    fn spares_catalog(&self) -> bool {
+    pub(super) fn spares_catalog(&self) -> bool {
         self.layout.spares_catalog(self.level)
     }
 
@@ -427,7 +438,12 @@ impl Catalog {
     }
 
     /// The groups of a layout that may get partitions with this many replicas.
-    fn groups_of(&self, layout: &Layout, copies: usize, down: &Down) -> Vec<RaftGroupId> {
+    pub(super) fn groups_of(
+        &self,
+        layout: &Layout,
+        copies: usize,
+        down: &Down,
+    ) -> Vec<RaftGroupId> {
         let Some(down) = down else { return layout.groups_with(copies) };
         let groups = layout.groups_of(copies, down, self.spares_catalog());
         match self.broker_config.journals_per_node() {

@@ -15,6 +15,7 @@ use super::epochs::EpochFloor;
 use super::group_config::GroupConfigs;
 use super::layout::Layout;
 use super::mirrored::Mirrored;
+use super::moves::Moves;
 use super::name::collision_form;
 use super::placement::{PartitionPlacement, coordinator_of};
 use super::share_groups::ShareGroups;
@@ -64,6 +65,7 @@ pub struct Catalog {
     pub(super) share_groups: ShareGroups,
     pub(super) access: Access,
     pub(super) mirrored: Mirrored,
+    pub(super) moves: Moves,
     slots: Vec<Option<Topic>>,
     free_slots: Vec<u32>,
     /// Topics in the order of their names, for lists.
@@ -95,6 +97,7 @@ impl Catalog {
             share_groups: ShareGroups::default(),
             access: Access::default(),
             mirrored: Mirrored::default(),
+            moves: Moves::default(),
             slots: Vec::new(),
             free_slots: Vec::new(),
             by_name: BTreeMap::new(),
@@ -163,10 +166,10 @@ impl Catalog {
         self.partition(key).map(|(topic, number)| topic.partitions[number as usize])
     }
 
-    /// Whether a partition was deleted. If it isn't in the catalog, it may also be one that is
-    /// still to come.
+    /// Whether a key's partition was deleted, or has moved on to another key. If it isn't in the
+    /// catalog, it may also be one that is still to come, or the copy of a moving partition.
     pub fn was_deleted(&self, key: PartitionKey) -> bool {
-        key.0 < self.next_key && !self.by_key.contains_key(&key)
+        key.0 < self.next_key && !self.by_key.contains_key(&key) && self.move_to(key).is_none()
     }
 
     /// Never gives out this producer id or this partition key, nor any lower one. Only the catalog
@@ -217,15 +220,16 @@ impl Catalog {
         self.layout.groups.len() as u32
     }
 
-    /// The number of partitions in a group.
+    /// The number of partitions in a group, including those that are moving there.
     pub fn partitions_in(&self, group: RaftGroupId) -> u32 {
         self.loads.get(group.0 as usize).copied().unwrap_or(0)
     }
 
-    /// The topics that have partitions in a group.
+    /// The topics that have partitions in a group, or are moving one there.
     pub fn topics_in(&self, group: RaftGroupId) -> impl Iterator<Item = &Topic> {
-        self.topics()
-            .filter(move |topic| topic.partitions.iter().any(|partition| partition.group == group))
+        let is_there =
+            move |it: &PartitionPlacement| [it.group, self.destination(it)].contains(&group);
+        self.topics().filter(move |topic| topic.partitions.iter().any(is_there))
     }
 
     /// How many of a node's journals have partitions. `None` unless `hutong.journals.per.node`
@@ -310,6 +314,28 @@ impl Catalog {
         }
     }
 
+    /// Gives the partition that has `key` another placement, whose key must not be in use
+    /// otherwise.
+    pub(super) fn replace(&mut self, key: PartitionKey, placement: PartitionPlacement) {
+        let Some((slot, number)) = self.by_key.remove(&key) else { return };
+        let Some(Some(topic)) = self.slots.get_mut(slot as usize) else { return };
+        let old = std::mem::replace(&mut topic.partitions[number as usize], placement);
+        self.by_key.insert(placement.key, (slot, number));
+        self.loads[old.group.0 as usize] -= 1;
+        self.loads[placement.group.0 as usize] += 1;
+    }
+
+    /// Gives the topic of a moved partition the number of replicas that its groups have, once they
+    /// all have the same. Its later partitions then get that many, too.
+    pub(super) fn follow_replicas(&mut self, key: PartitionKey) {
+        let Some(&(slot, _)) = self.by_key.get(&key) else { return };
+        let Some(Some(topic)) = self.slots.get_mut(slot as usize) else { return };
+        let mut counts = topic.partitions.iter().map(|it| self.layout.holders(it.group).len());
+        if let Some(first) = counts.next().filter(|first| counts.all(|count| count == *first)) {
+            topic.replication_factor = first as i16;
+        }
+    }
+
     /// Sets for each partition how far its leader epochs are above the terms of its Raft group.
     /// `bases` is in the order of the topics' names, and then of the partitions' numbers.
     pub(super) fn set_epoch_bases(&mut self, bases: Vec<i32>) {
@@ -366,6 +392,7 @@ impl PartialEq for Catalog {
             && self.share_groups == other.share_groups
             && self.access == other.access
             && self.mirrored == other.mirrored
+            && self.moves == other.moves
             && self.topics().eq(other.topics())
     }
 }

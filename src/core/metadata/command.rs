@@ -15,6 +15,7 @@ use super::codec::{put_settings, read_settings};
 use super::epochs::{Terms, put_terms, read_terms};
 use super::layout::Layout;
 use super::mirrored::ReceiptChange;
+use super::moves::MoveChange;
 use super::setting::{SETTING_NAME_BYTES_MAX, SETTING_VALUE_BYTES_MAX, SETTINGS_MAX};
 use super::share_groups::ShareChange;
 use hutong_protocol::limits::{CONSUMER_GROUP_NAME_BYTES_MAX, NODES_MAX, TOPIC_NAME_BYTES_MAX};
@@ -150,6 +151,8 @@ pub enum Command {
     Access(AccessChange),
     /// Sets the feature `transaction.version` to 1 or 2.
     SetTransactionVersion(i16),
+    /// Begins or ends the move of a partition to another group.
+    Move(MoveChange),
 }
 
 impl Command {
@@ -203,6 +206,7 @@ impl Command {
             Command::ChangeReceipts(change) => change.encode(out),
             Command::SetLayout { layout } => layout.encode(out),
             Command::Access(change) => change.encode(out),
+            Command::Move(change) => change.encode(out),
             Command::SetTransactionVersion(to) => out.extend_from_slice(&to.to_le_bytes()),
             Command::RaiseLevel { to, epoch } => {
                 out.extend_from_slice(&to.0.to_le_bytes());
@@ -246,6 +250,7 @@ impl Command {
             Command::AllocateOwnProducerIds { .. } => 16,
             Command::ChangeReceipts(_) => 17,
             Command::DeleteTopic { .. } => 18,
+            Command::Move(_) => 19,
         }
     }
 
@@ -298,6 +303,7 @@ impl Command {
                 (id, terms) if !terms.is_empty() => Command::DeleteTopic { id, terms },
                 _ => return Err(DecodeError::Inconsistent("a deletion names no term".to_owned())),
             },
+            19 => Command::Move(MoveChange::decode(reader)?),
             tag => return Err(DecodeError::UnknownTag { what: "command", tag }),
         })
     }

@@ -4,7 +4,8 @@
 //! Clients remember epochs by the topic's name, and ignore a leader with a lower one. A topic that
 //! takes the name of a deleted one lies in other groups, whose terms may be lower. So each deletion
 //! raises a *floor* above the epochs of its partitions, and new partitions begin at that floor. One
-//! floor serves all names, so no deleted name has to be remembered.
+//! floor serves all names, so no deleted name has to be remembered. A partition that moves to
+//! another group raises the floor in the same way, and begins at it there.
 
 use super::placement::PartitionPlacement;
 use hutong_protocol::limits::GROUPS_MAX;
@@ -122,7 +123,7 @@ mod tests {
 
     fn new_in(floor: &EpochFloor, group: u32) -> PartitionPlacement {
         let group = RaftGroupId(group);
-        PartitionPlacement { key: PartitionKey(1), group, epoch_base: floor.base_in(group) }
+        PartitionPlacement::new(PartitionKey(1), group, floor.base_in(group))
     }
 
     #[test]

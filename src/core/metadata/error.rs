@@ -60,6 +60,12 @@ pub enum CatalogError {
     /// There would be too many share groups or subscriptions.
     #[error("{0}")]
     TooManyQueues(String),
+    /// A partition can't move to where it was asked to.
+    #[error("{0}")]
+    InvalidMove(String),
+    /// The move or its attempt is over.
+    #[error("The partition isn't moving any more.")]
+    NoSuchMove,
     /// The client is over its quota for partitions. Applying a command never returns this.
     #[error("The client's controller_mutation_rate is used up. Try again later.")]
     Throttled,

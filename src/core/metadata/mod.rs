@@ -18,6 +18,8 @@
 //! - `snapshot`, `codec`: the encoded catalog
 //! - `placement`: chooses the groups for new partitions and for consumer groups
 //! - `epochs`: the leader epochs of partitions, which never fall under one topic name
+//! - `moves`, `move_target`: partitions that move to another group, and the choice of that group
+//! - `spreading`: plans the moves that spread existing topics over all shards
 //! - `layout/`: which nodes the cluster has, and which of them should hold each group. It computes
 //!   the new layout when nodes come and go
 //! - `layout/balance`, `layout/spread`: the planner: its goals, and the search that spreads
@@ -59,6 +61,8 @@ pub mod first_settings;
 mod group_config;
 pub mod layout;
 mod mirrored;
+mod move_target;
+mod moves;
 pub mod name;
 mod other_names;
 pub mod placement;
@@ -66,6 +70,7 @@ pub mod setting;
 mod share_config;
 mod share_groups;
 mod snapshot;
+mod spreading;
 pub mod topic_config;
 mod topic_settings;
 mod transaction_config;
@@ -87,12 +92,15 @@ pub use error::CatalogError;
 pub use group_config::GroupConfigs;
 pub use layout::Layout;
 pub use mirrored::ReceiptChange;
+pub use move_target::Target;
+pub use moves::{Handover, Move, MoveChange};
 pub use placement::PartitionPlacement;
 pub use setting::{ConfigChange, ConfigError, ConfigKind, ConfigSource, DescribedConfig};
 pub use share_config::{Reset, ShareConfig};
 pub use share_groups::{
     AlteredStart, NO_QUEUES, ShareChange, ShareGroup, ShareGroups, StartOffset, Subscription,
 };
+pub use spreading::Proposed;
 pub use topic_config::{Compaction, ForAllTopics, TopicConfig};
 pub use topic_settings::default_of_all;
 pub use transaction_config::{NO_TRANSACTIONS, TransactionConfig};
@@ -116,7 +124,8 @@ pub enum Applied {
         id: TopicId,
         /// The name of the deleted topic.
         name: String,
-        /// The keys of the deleted topic's partitions, from partition 0. They are never used again.
+        /// The keys of the deleted topic's partitions, from partition 0, and then those of their
+        /// copies in other groups. They are never used again.
         keys: Vec<PartitionKey>,
     },
     /// A topic has got more partitions.
@@ -127,6 +136,13 @@ pub enum Applied {
         first: i32,
         /// The keys of the new partitions, from partition `first`.
         keys: Vec<PartitionKey>,
+    },
+    /// A move has begun, ended, or given an attempt up.
+    MoveChanged {
+        /// The key of a new copy.
+        added: Option<PartitionKey>,
+        /// The key that a partition has left, or that of a cancelled copy. It is never used again.
+        deleted: Option<PartitionKey>,
     },
     /// A topic's settings have changed.
     ConfigAltered {

@@ -8,7 +8,8 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId};
+use hutong_protocol::model::ids::{FirstKey, NodeId, PartitionKey, RaftGroupId};
+use hutong_protocol::model::position::LogIndex;
 
 /// The Raft group that stores a partition, and the partition's key in that group's journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,6 +20,24 @@ pub struct PartitionPlacement {
     pub group: RaftGroupId,
     /// How far the partition's leader epochs are above the terms of its group.
     pub epoch_base: i32,
+    /// The key that the partition had before any move.
+    pub first_key: FirstKey,
+    /// The entry of `group` from which on it has the whole partition. It is 0 unless the partition
+    /// has moved there.
+    pub arrived: LogIndex,
+}
+
+impl PartitionPlacement {
+    /// The placement of a new partition.
+    pub(super) fn new(key: PartitionKey, group: RaftGroupId, epoch_base: i32) -> Self {
+        let (first_key, arrived) = (FirstKey(key.0), LogIndex(0));
+        PartitionPlacement { key, group, epoch_base, first_key, arrived }
+    }
+
+    /// Whether the partition has ever moved to another group.
+    pub fn has_moved(&self) -> bool {
+        self.key.0 != self.first_key.0
+    }
 }
 
 /// The nodes that hold a group when a cluster is formed. The first one should lead it. `nodes` must

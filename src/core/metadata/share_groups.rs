@@ -7,7 +7,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::{Catalog, CatalogError};
+use super::catalog::Catalog;
+use super::error::CatalogError;
 use hutong_protocol::limits::{
     CONSUMER_GROUP_NAME_BYTES_MAX, SHARE_GROUPS_MAX, SHARE_STARTS_MAX, SHARE_SUBSCRIPTIONS_MAX,
 };

@@ -31,11 +31,20 @@
 //! receipts u32, in order, each: list u64 | receipt u64
 //! ```
 //!
-//! If a deletion has raised the floor of leader epochs, this comes first of all:
+//! If a deletion has raised the floor of leader epochs, this comes before that:
 //!
 //! ```text
 //! 9 u8 | floor u32 | groups u32, each: term u32
 //! partitions u32, in the order of the topics, each: the base of its epochs i32
+//! ```
+//!
+//! If the catalog remembers anything of moves, this comes first of all. Behind it, each partition
+//! stands under its first key:
+//!
+//! ```text
+//! 10 u8 | moved partitions u32, ascending, each: first key u32 | key u32 | arrived u64
+//! unfinished moves u32, oldest first, each: key u32 | copy u32 | target group u32 | attempt u32
+//! cancelled moves u32, ascending, each: first key u32 | reason u8
 //! ```
 //!
 //! Numbers are little-endian, and strings and maps have the same form as in `command`. Equal
@@ -82,6 +91,9 @@ const WITH_MIRRORED: u8 = 8;
 /// The format byte of an encoded catalog's section with the numbers that keep leader epochs from
 /// falling (see `epochs`). The rest of the catalog follows with its own format byte.
 const WITH_EPOCHS: u8 = 9;
+/// The format byte of an encoded catalog's section about moves. The rest of the catalog follows
+/// with its own format byte.
+const WITH_MOVES: u8 = 10;
 
 /// The encoded size of a partition.
 const PARTITION_BYTES: usize = 8;
@@ -89,6 +101,10 @@ const PARTITION_BYTES: usize = 8;
 impl Catalog {
     /// Appends the catalog's bytes.
     pub fn encode(&self, out: &mut Vec<u8>) {
+        if self.knows_moves() {
+            out.push(WITH_MOVES);
+            self.encode_moves(out);
+        }
         if self.epoch_floor.is_raised() {
             out.push(WITH_EPOCHS);
             self.epoch_floor.encode(out);
@@ -143,6 +159,14 @@ impl Catalog {
     ///
     /// It refuses catalogs that no sequence of commands can lead to, as far as it can detect that.
     pub fn decode(bytes: &[u8]) -> Result<Catalog, DecodeError> {
+        match bytes {
+            [WITH_MOVES, bytes @ ..] => Catalog::decode_moves(bytes, Catalog::decode_epochs),
+            bytes => Catalog::decode_epochs(bytes),
+        }
+    }
+
+    /// Reads the bases of leader epochs, and the rest of the catalog behind them.
+    fn decode_epochs(bytes: &[u8]) -> Result<Catalog, DecodeError> {
         let [WITH_EPOCHS, bytes @ ..] = bytes else { return Catalog::decode_mirrored(bytes) };
         let mut reader = Reader::new(bytes);
         let floor = EpochFloor::decode(&mut reader)?;
@@ -276,7 +300,7 @@ fn put_topic(out: &mut Vec<u8>, topic: &Topic) {
     out.extend_from_slice(&topic.replication_factor.to_le_bytes());
     put_settings(out, &topic.config.raw);
     put_list(out, &topic.partitions, |out, partition| {
-        out.extend_from_slice(&partition.key.0.to_le_bytes());
+        out.extend_from_slice(&partition.first_key.0.to_le_bytes());
         out.extend_from_slice(&partition.group.0.to_le_bytes());
     });
 }
@@ -298,7 +322,7 @@ fn read_topic(reader: &mut Reader<'_>, all: ForAllTopics<'_>) -> Result<Topic, D
     for _ in 0..count {
         let key = PartitionKey(reader.u32()?);
         let group = RaftGroupId(reader.u32()?);
-        partitions.push(PartitionPlacement { key, group, epoch_base: 0 });
+        partitions.push(PartitionPlacement::new(key, group, 0));
     }
     Ok(Topic { name, id, id_bytes: Rc::from(id.0), partitions, config, replication_factor })
 }

@@ -1,7 +1,7 @@
 //! Commands in words, for the audit log.
 
-use super::{Catalog, Command, ConfigChange};
-use hutong_protocol::model::ids::TopicId;
+use super::{Catalog, Command, ConfigChange, MoveChange};
+use hutong_protocol::model::ids::{PartitionKey, TopicId};
 
 impl Catalog {
     /// Describes what a command would do to this catalog. The text has no secret.
@@ -47,6 +47,21 @@ impl Catalog {
             Command::RaiseLevel { to, .. } => format!("raise the cluster level to {to}"),
             Command::Access(change) => change.to_string(),
             Command::SetTransactionVersion(to) => format!("set transaction.version to {to}"),
+            Command::Move(MoveChange::Begin { id, partition, target }) => {
+                format!("move partition {partition} of topic {} to {target}", topic(id))
+            }
+            Command::Move(MoveChange::Finish { copy, .. }) => self.of_move("finish", *copy),
+            Command::Move(MoveChange::Reopen { copy, .. }) => self.of_move("go on with", *copy),
+            Command::Move(MoveChange::Cancel { copy, .. }) => self.of_move("cancel", *copy),
+        }
+    }
+
+    fn of_move(&self, verb: &str, copy: PartitionKey) -> String {
+        match self.move_to(copy).and_then(|moving| self.partition(moving.from)) {
+            Some((topic, number)) => {
+                format!("{verb} the move of partition {number} of topic {}", topic.name)
+            }
+            None => format!("{verb} a move that is over"),
         }
     }
 }

@@ -36,7 +36,8 @@ impl Partition {
         self.encode_producers(end, out);
     }
 
-    fn encode_producers(&self, end: Offset, out: &mut Vec<u8>) {
+    /// Appends the producers with their batches before `end`.
+    pub(crate) fn encode_producers(&self, end: Offset, out: &mut Vec<u8>) {
         let is_before = |batch: &&Remembered| batch.base_offset < end;
         let mut producers = self.producers.sorted();
         producers.retain(|(_, producer)| producer.batches.front().as_ref().is_some_and(is_before));
@@ -88,6 +89,15 @@ impl Partition {
             // The checkpoint may name a record that was already deleted.
             largest_timestamp: largest.filter(|(at, batch)| *at != i64::MIN && *batch >= log_start),
         })
+    }
+}
+
+impl Producers {
+    /// Reads what [`Partition::encode_producers`] has written.
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Producers, DecodeError> {
+        let mut reader = Reader::new(bytes);
+        let producers = decode_producers(&mut reader)?;
+        reader.end().map(|()| producers)
     }
 }
 

@@ -200,6 +200,23 @@ impl Producers {
         count - self.by_id.len()
     }
 
+    /// Takes the producers of a moved partition's source in place of all batches before `end`. A
+    /// follower may have appended later batches already, and these stay.
+    pub(crate) fn inherit(&mut self, source: Producers, end: Offset) {
+        for (id, mut own) in std::mem::replace(self, source).by_id {
+            own.batches.retain(|batch| batch.base_offset >= end);
+            if own.batches.is_empty() {
+                continue;
+            }
+            let earlier = self.by_id.remove(&id).filter(|earlier| earlier.epoch == own.epoch);
+            let room = PRODUCER_BATCHES_REMEMBERED.saturating_sub(own.batches.len());
+            for batch in earlier.iter().flat_map(|it| &it.batches).rev().take(room) {
+                own.batches.push_front(*batch);
+            }
+            self.by_id.insert(id, own);
+        }
+    }
+
     /// Whether no producer is known.
     pub fn is_empty(&self) -> bool {
         self.by_id.is_empty()

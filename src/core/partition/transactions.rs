@@ -67,6 +67,15 @@ impl Partition {
         }
     }
 
+    /// Forgets the open transactions that begin before an offset. A moved partition's source has
+    /// ended them, and has deleted their markers before they were copied.
+    pub(crate) fn forget_open_before(&mut self, offset: Offset) {
+        if let Some(all) = &mut self.transactions {
+            all.open.retain(|_, first| *first >= offset);
+            all.by_age.retain(|(first, _)| *first >= offset);
+        }
+    }
+
     /// The offset before which every transaction has ended. If an open transaction has lost its
     /// first records, it is the log start.
     #[inline]

@@ -12,6 +12,7 @@ use super::record::{QueueId, Record};
 use super::store::{Queue, Store};
 use crate::replicated::{Batch, Caller, Outbox, Then};
 use hutong_protocol::limits::{ENTRY_BYTES_TARGET, QUEUES_MAX, QueueBounds};
+use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::time::Time;
 
 /// How long a change of a queue may stay out of the journal if no client waits for it. A crash
@@ -48,6 +49,8 @@ pub struct Leader {
     dying: BTreeSet<QueueId>,
     /// The queues whose dead letters can't be written now.
     blocked: BTreeSet<QueueId>,
+    /// When partitions have lately moved here from other Raft groups.
+    arrived: BTreeMap<PartitionKey, Time>,
 }
 
 impl Leader {
@@ -63,7 +66,17 @@ impl Leader {
             expiries: BTreeSet::new(),
             dying: store.iter().filter(|(_, queue)| queue.has_dying()).map(|(id, _)| id).collect(),
             blocked: BTreeSet::new(),
+            arrived: BTreeMap::new(),
         }
+    }
+
+    /// Takes over the queues of a partition that has moved here. Their consumers keep their records
+    /// for a while, as at a change of leader.
+    pub(crate) fn on_arrived(&mut self, store: &Store, partition: PartitionKey, now: Time) {
+        self.arrived.retain(|_, at| now < at.after_ms(HOLD_MS));
+        self.arrived.insert(partition, now);
+        let ids = store.ids_of(partition);
+        self.dying.extend(ids.filter(|id| store.get(*id).is_some_and(Queue::has_dying)));
     }
 
     /// A queue that this leader has used.
@@ -73,8 +86,9 @@ impl Leader {
 
     /// Builds the leader's working state of a queue from its committed state, at its first use in
     /// this term.
-    pub(crate) fn load(&self, stored: &Queue, env: &Env<'_>) -> Live {
-        let led_ms = env.now.time.since(self.members.since.time).as_millis() as i64;
+    pub(crate) fn load(&self, id: QueueId, stored: &Queue, env: &Env<'_>) -> Live {
+        let since = self.arrived.get(&id.partition).copied().unwrap_or(self.members.since.time);
+        let led_ms = env.now.time.since(since).as_millis() as i64;
         let hold_ms = i64::from(HOLD_MS.min(env.rules.lock_ms));
         let mut live = Live::of(stored, Some(env.now.wallclock.0 - led_ms + hold_ms));
         live.follow(env);
@@ -176,7 +190,7 @@ impl Leader {
         let live = match self.queues.get_mut(&id) {
             Some(live) => live,
             None => {
-                let live = self.load(store.get(id)?, env);
+                let live = self.load(id, store.get(id)?, env);
                 self.queues.entry(id).or_insert(live)
             }
         };

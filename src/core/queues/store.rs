@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use super::ranges::Ranges;
 use super::record::{Copied, Edit, QueueId, Record, Span, Stretch};
 use hutong_protocol::model::codec::DecodeError;
+use hutong_protocol::model::ids::PartitionKey;
 
 /// The committed state of a queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -140,6 +141,32 @@ impl Store {
     /// The ids of the queues from `first` on.
     pub(crate) fn ids_from(&self, first: QueueId) -> impl Iterator<Item = QueueId> {
         self.queues.range(first..).map(|(id, _)| *id)
+    }
+
+    /// The ids of a partition's queues.
+    pub(crate) fn ids_of(&self, partition: PartitionKey) -> impl Iterator<Item = QueueId> {
+        let all = self.ids_from(QueueId { partition, subscription: 0 });
+        all.take_while(move |id| id.partition == partition)
+    }
+
+    /// The records that rebuild a partition's queues for its copy in another Raft group.
+    pub(crate) fn encode_as(&self, partition: PartitionKey, copy: PartitionKey) -> Vec<u8> {
+        let mut out = Vec::new();
+        for id in self.ids_of(partition) {
+            self.queues[&id].encode(QueueId { partition: copy, ..id }, &mut out);
+        }
+        out
+    }
+
+    /// Replaces a partition's queues by those that [`Store::encode_as`] has written for it.
+    pub(crate) fn replace_all_of(
+        &mut self,
+        partition: PartitionKey,
+        records: &[u8],
+    ) -> Result<(), DecodeError> {
+        let old = Vec::from_iter(self.ids_of(partition));
+        old.into_iter().try_for_each(|id| self.apply(Record::Drop(id)))?;
+        self.apply_all(records)
     }
 
     /// How many spans all queues have together, and how many stretches.

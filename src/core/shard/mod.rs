@@ -35,6 +35,7 @@ use crate::shard::log::clocks::Clocks;
 use crate::shard::log::entry::LogEvent;
 use crate::shard::log::evidence::Gate;
 use crate::shard::log::retention::Upkeep;
+use crate::shard::moving::Moves;
 use crate::shard::peers::Peers;
 use crate::shard::repair::Repairs;
 use crate::shard::replication::groups::{GroupIndex, RaftGroups};
@@ -55,6 +56,7 @@ pub mod clients;
 pub mod cluster;
 pub mod counters;
 pub mod log;
+mod moving;
 pub mod peers;
 pub mod repair;
 pub mod replication;
@@ -87,6 +89,7 @@ pub struct Shard {
     consumer_groups: ConsumerGroups,
     transactions: Transactions,
     shares: Shares,
+    moves: Moves,
     upkeep: Upkeep,
     cache: CacheUpkeep,
     gate: Gate,
@@ -180,6 +183,7 @@ impl Shard {
             consumer_groups: ConsumerGroups::default(),
             transactions: Transactions::default(),
             shares: Shares::new(),
+            moves: Moves::default(),
             upkeep: Upkeep::new(now.time, config.retention_interval),
             cache: CacheUpkeep::new(now.time),
             gate: Gate::default(),

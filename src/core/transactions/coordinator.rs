@@ -295,9 +295,16 @@ impl Leader {
         }
         let live = self.ids.get(enrolment.id).ok_or(Fault::UnknownProducer)?;
         live.state.check(enrolment.producer)?;
-        let is_added = live.state.groups.contains(&group)
-            && enrolment.parts.iter().all(|part| live.parts.contains(part));
-        if is_added { Ok(live) } else { Err(Fault::NotAdded) }
+        let is_added = enrolment.parts.iter().all(|part| live.parts.contains(part));
+        let is_known = live.state.groups.contains(&group);
+        // A partition may have moved to this group since the producer has added it.
+        let has_moved = live.state.phase == Phase::Ongoing
+            && matches!(enrolment.parts.first(), Some(Part::Partition(_)));
+        match is_added {
+            true if is_known => Ok(&self.ids[enrolment.id]),
+            true if has_moved => Ok(self.join(enrolment, &[group], now)?),
+            _ => Err(Fault::NotAdded),
+        }
     }
 
     pub(super) fn on_enrol(

@@ -346,6 +346,11 @@ impl Leader {
             && (open.has_own_epoch || self.participant.expected.contains(&(producer_id, key))))
     }
 
+    /// Whether a producer's open transaction has records in a partition.
+    pub(crate) fn has_written(&self, producer_id: i64, key: PartitionKey) -> bool {
+        self.participant.open.get(&producer_id).is_some_and(|open| open.written.contains(&key))
+    }
+
     /// Notes that a batch with sequence 0 must be sent again. The partition doesn't know its
     /// producer yet, so it would let the next batch overtake it.
     pub(crate) fn expect_first_batch(&mut self, producer_id: i64, key: PartitionKey) {

@@ -5,12 +5,12 @@ use std::rc::Rc;
 use super::id_state::Rise;
 use super::message::Asker;
 use super::*;
-use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
+use hutong_protocol::model::ids::{FirstKey, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Term;
 use hutong_protocol::model::time::{Now, Time, Wallclock};
 
 const COORDINATOR: RaftGroupId = RaftGroupId(3);
-const KEY: PartitionKey = PartitionKey(9);
+const KEY: FirstKey = FirstKey(9);
 const PRODUCER: Producer = Producer { id: 7, epoch: 2 };
 const OUTCOME: Outcome = Outcome { producer: PRODUCER, number: 4, commit: true };
 const ASKER: Asker = Asker { term: Term(1), caller: Caller(8) };
@@ -77,7 +77,7 @@ fn messages_are_read_as_they_were_written() {
         Message::Confirm { number: 4 },
         Message::Remind { number: 4, abort: true },
         Message::Describe { caller },
-        Message::Partitions { asker: ASKER, keys: vec![KEY] },
+        Message::Partitions { asker: ASKER, keys: vec![PartitionKey(KEY.0)] },
     ] {
         let (envelope, mut bytes) = (envelope(2, message), Vec::new());
         envelope.encode(&mut bytes);

@@ -5,7 +5,7 @@ use std::rc::Rc;
 pub use crate::replicated::Caller;
 use hutong_protocol::limits::TRANSACTIONAL_ID_BYTES_MAX;
 use hutong_protocol::model::codec::{DecodeError, Reader};
-use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
+use hutong_protocol::model::ids::{FirstKey, PartitionKey, RaftGroupId};
 
 /// One instance of a producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub enum Protocol {
 /// A partition or a store of offsets that a transaction can write to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Part {
-    Partition(PartitionKey),
+    Partition(FirstKey),
     /// The offsets of the consumer groups that this group stores.
     Offsets(RaftGroupId),
 }
@@ -93,7 +93,7 @@ impl Part {
 
     pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Part, DecodeError> {
         Ok(match reader.boolean()? {
-            false => Part::Partition(PartitionKey(reader.u32()?)),
+            false => Part::Partition(FirstKey(reader.u32()?)),
             true => Part::Offsets(RaftGroupId(reader.u32()?)),
         })
     }

@@ -37,6 +37,14 @@ pub fn source_of(topic: &MetadataResponseTopic) -> Option<&str> {
     str::from_utf8(topic.unknown_tagged_fields.get(&SOURCE_TAG)?).ok()
 }
 
+/// A marker of no transaction, which only takes this offset.
+pub fn filler(offset: i64, timestamp: i64) -> [u8; MARKER_BYTES] {
+    let marker = Marker { producer_id: -1, epoch: -1, commit: true, coordinator_epoch: 0 };
+    let mut batch = marker.encode(timestamp);
+    set_base_offset_and_epoch(&mut batch, offset, 0);
+    batch
+}
+
 /// An excerpt that is being built.
 #[derive(Debug)]
 pub struct Excerpt(Vec<u8>);
@@ -64,10 +72,7 @@ impl Excerpt {
     /// Adds a marker that only takes this offset, so that the log doesn't end in a gap. Several
     /// clients would wait for ever in front of an empty batch.
     pub fn add_marker(&mut self, offset: i64, timestamp: i64) {
-        let marker = Marker { producer_id: -1, epoch: -1, commit: true, coordinator_epoch: 0 };
-        let mut batch = marker.encode(timestamp);
-        set_base_offset_and_epoch(&mut batch, offset, 0);
-        self.0.extend(batch);
+        self.0.extend(filler(offset, timestamp));
     }
 
     /// The size of its batches.

@@ -17,6 +17,7 @@
 //! - `control_batch`: the marker that ends a transaction
 //! - `mirror`: batches that keep the offsets of another cluster
 //! - `mirror_fields`: the tagged fields by which a mirror copies offsets, queues and ACLs
+//! - `move_fields`: the tagged fields by which commands move partitions, and watch their moves
 //! - `snapshot_progress`, `replica_lag`: the tagged fields in which DescribeQuorum says how far a
 //!   snapshot is, and how far a replica is behind
 //! - `bucket_fields`: the tagged fields in which DescribeLogDirs tells of the bucket
@@ -49,6 +50,7 @@ pub mod header;
 pub mod leader_hint;
 pub mod mirror;
 pub mod mirror_fields;
+pub mod move_fields;
 pub mod node_health;
 pub mod partition_group;
 pub mod partitioner;

@@ -33,6 +33,11 @@ pub const DIALED_CONNECTION: u64 = 1 << 63;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PartitionKey(pub u32);
 
+/// The key that a partition got when it was created. A move gives the partition another
+/// [`PartitionKey`], so committed offsets and the parts of transactions name it by this one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct FirstKey(pub u32);
+
 /// A topic's UUID (KIP-516). A topic that is created again under its old name gets a new one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicId(pub [u8; 16]);
@@ -97,6 +102,12 @@ pub fn broker_id(node: NodeId, shard: ShardId) -> i32 {
     node.0 as i32 * BROKERS_PER_NODE + i32::from(shard.0)
 }
 
+/// The node and the shard that a broker id stands for. `None` if it is negative.
+pub fn node_and_shard_of(broker: i32) -> Option<(NodeId, ShardId)> {
+    let (node, shard) = (broker / BROKERS_PER_NODE, broker % BROKERS_PER_NODE);
+    (broker >= 0).then_some((NodeId(node as u32), ShardId(shard as u16)))
+}
+
 /// The shard of a node that runs a group.
 pub fn shard_of_group(group: RaftGroupId, shards: u16) -> ShardId {
     ShardId((group.0 % u32::from(shards)) as u16)
@@ -114,6 +125,7 @@ macro_rules! display_as_number {
 pub(super) use display_as_number;
 
 display_as_number!(NodeId, ShardId, RaftGroupId, ConnectionId, PartitionKey, SegmentId, DenseId);
+display_as_number!(FirstKey);
 
 impl fmt::Display for WriteId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -6,6 +6,7 @@
 //! - `ids`: the ids of nodes, groups, connections and so on
 //! - `position`: positions, offsets, and Raft's indexes and terms
 //! - `ack_level`: the levels of acknowledgement
+//! - `moves`: why a partition moves, why its move waits, and why it was cancelled
 //! - `time`: times as values
 //! - `text`: decodes text files, and makes text from outside safe to print
 //! - `units`: durations and sizes as people write them
@@ -18,6 +19,7 @@ pub mod codec;
 pub mod failure;
 pub mod fields;
 pub mod ids;
+pub mod moves;
 pub mod position;
 pub mod release;
 pub mod text;

@@ -89,6 +89,8 @@ impl FeatureLevel {
     pub const GROWTH_SETTING: FeatureLevel = FeatureLevel(5);
     /// The first level at which a cluster moves leaders by their load.
     pub const BALANCE_BY_LOAD: FeatureLevel = FeatureLevel(5);
+    /// The first level at which a partition can move to another Raft group.
+    pub const PARTITION_MOVES: FeatureLevel = FeatureLevel(5);
 
     /// The newest level that this program supports.
     pub const NEWEST: FeatureLevel = FeatureLevel(5);

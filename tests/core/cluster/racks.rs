@@ -1,15 +1,8 @@
-//! Tests consumers that read from a follower in their rack, and Kafka's requests about leaders and
-//! replicas.
+//! Tests consumers that read from a follower in their rack, and Kafka's requests about leaders.
 
-use kafka_protocol::messages::alter_partition_reassignments_request::{
-    ReassignablePartition, ReassignableTopic,
-};
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::fetch_response::PartitionData;
-use kafka_protocol::messages::{
-    AlterPartitionReassignmentsRequest, BrokerId, ElectLeadersRequest, FetchRequest,
-    MetadataRequest, TopicName,
-};
+use kafka_protocol::messages::{ElectLeadersRequest, FetchRequest, MetadataRequest, TopicName};
 
 use hutong_core::shard::peers::visit::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -156,23 +149,4 @@ fn an_election_waits_for_the_preferred_leader() {
         code = elect(&mut cluster);
     }
     assert_eq!((code, cluster.leader()), (ErrorCode::NONE, 0));
-}
-
-#[test]
-fn a_reassignment_is_refused_with_the_command_that_moves_journals() {
-    let mut cluster = cluster();
-    let mut reassign = |replicas: Option<[i32; 3]>| {
-        let replicas = replicas.map(|ids| ids.map(BrokerId).to_vec());
-        let partitions = vec![ReassignablePartition::default().with_replicas(replicas)];
-        let topic = ReassignableTopic::default()
-            .with_name(TopicName(text("t")))
-            .with_partitions(partitions);
-        let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
-        cluster.call(1, 1, &request).responses.remove(0).partitions.remove(0)
-    };
-    assert_eq!(reassign(Some([0, 1000, 2000])).error_code, 0);
-    assert_eq!(ErrorCode(reassign(None).error_code), ErrorCode::NO_REASSIGNMENT_IN_PROGRESS);
-    assert!(
-        reassign(Some([1000, 0, 2000])).error_message.unwrap().contains("'hutong cluster balance'")
-    );
 }

@@ -169,7 +169,7 @@ fn queues_come_with_level_3() {
 }
 
 #[test]
-fn order_and_retention_for_queues_come_with_level_4() {
+fn order_and_retention_for_broker_come_with_level_4() {
     let mut node = Node::plain_at(FeatureLevel(3)).with_topic("t");
     let requests = [
         set(On::Group(G), "hutong.order", "key"),

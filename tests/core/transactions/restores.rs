@@ -38,7 +38,8 @@ fn restore(cluster: &mut Cluster, older: impl IntoIterator<Item = GroupCopy>) {
 /// The committed offset of a consumer group, and whether another one is staged.
 fn offset_of(cluster: &Cluster, group: &str, (topic, number): Partition) -> (Option<i64>, bool) {
     let (catalog, groups) = (cluster.catalog(), cluster.shard(0).expect("it runs").groups());
-    let key = catalog.topic(topic.as_bytes()).expect("a topic").partitions[number as usize].key;
+    let key =
+        catalog.topic(topic.as_bytes()).expect("a topic").partitions[number as usize].first_key;
     let store = &groups.get(catalog.coordinator_of(group)).unwrap().log.stores.consumer_groups;
     let offset = store.group(group).and_then(|group| group.offsets.get(&key));
     (offset.map(|it| it.offset), store.staged_bytes() > 0)

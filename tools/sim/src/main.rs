@@ -12,7 +12,7 @@ use hutong_sim::{Lasting, Options, Report, run};
 const USAGE: &str = "\
 usage: hutong-sim (--seed S | --seeds A..B) [--nodes N] [--jobs N] [--keep-going] [--trace]
                   [--large-journals] [--transactions] [--queues] [--racks] [--mirror]
-                  [--small-steps] [--bucket] [--lasting KINDS]
+                  [--small-steps] [--bucket] [--moves] [--lasting KINDS]
 
   --seed S      run the seed S: the same each time
   --seeds A..B  run the seeds from A up to, but without, B
@@ -29,6 +29,7 @@ usage: hutong-sim (--seed S | --seeds A..B) [--nodes N] [--jobs N] [--keep-going
   --mirror      let mirrors copy a log with gaps, with little other load
   --small-steps spread checkpoints, retention and the results of jobs over many turns
   --bucket      move the old records of uncompacted topics to a bucket that has faults
+  --moves       move partitions between Raft groups, beside whatever else the run does
   --lasting KINDS
                 add faults that last, and change the settings of topics meanwhile. KINDS is
                 any part of the list links,one-link,clocks,sectors,writes
@@ -132,6 +133,9 @@ fn run_all(arguments: Arguments) -> ExitCode {
     if first.mirror {
         println!("{}", total.mirror);
     }
+    if first.moves {
+        println!("{}", total.moves);
+    }
     if first.bucket {
         println!("{}", total.bucket);
     }
@@ -197,6 +201,7 @@ fn parse(arguments: &[String]) -> Result<Arguments, String> {
     let mut settles = true;
     let mut bucket = false;
     let [mut transactions, mut queues, mut racks, mut small_steps, mut mirror] = [false; 5];
+    let mut moves = false;
     let mut lasting = Lasting::default();
     let mut rest = arguments.iter();
     while let Some(argument) = rest.next() {
@@ -209,6 +214,7 @@ fn parse(arguments: &[String]) -> Result<Arguments, String> {
             "--racks" => racks = true,
             "--small-steps" => small_steps = true,
             "--mirror" => mirror = true,
+            "--moves" => moves = true,
             "--bucket" => bucket = true,
             "--lasting" => lasting = value()?.parse()?,
             "--keep-going" => keep_going = true,
@@ -245,6 +251,7 @@ fn parse(arguments: &[String]) -> Result<Arguments, String> {
         racks,
         small_steps,
         mirror,
+        moves,
         bucket,
         lasting,
         print: trace,

@@ -72,7 +72,10 @@ impl Plan {
                 self.think = 5 * MS;
             }
             Lie::KeepsNoReserve => (self.full_every, self.retained_percent) = (4 * SECOND, 0),
-            Lie::ConfirmsUnwritten => (self.groups, self.shards) = (3, 3),
+            Lie::ConfirmsUnwritten
+            | Lie::MovesTooLittle
+            | Lie::MovesWithoutProducers
+            | Lie::MovesWithoutQueues => (self.groups, self.shards) = (3, 3),
             Lie::DecidesEarly => {
                 self.crash_every = SECOND / 2;
                 self.restart = 5 * MS;

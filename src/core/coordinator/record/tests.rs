@@ -107,7 +107,7 @@ fn modern() -> impl Strategy<Value = Vec<ModernRecord>> {
 
 fn record() -> impl Strategy<Value = Record> {
     let group = "[a-c]";
-    let key = || (0u32..5).prop_map(PartitionKey);
+    let key = || (0u32..5).prop_map(FirstKey);
     prop_oneof![
         (group, prop::collection::vec((key(), offset()), 0..4))
             .prop_map(|(group, offsets)| Record::OffsetsCommitted { group, offsets }),
@@ -180,7 +180,7 @@ fn whichever_protocol_is_spoken_last_has_the_group() {
 #[test]
 fn bytes_stay_what_they_are() {
     let mut bytes = Vec::new();
-    let partitions = vec![PartitionKey(7)];
+    let partitions = vec![FirstKey(7)];
     Record::OffsetsDeleted { group: "g".to_owned(), partitions }.encode(&mut bytes);
     let expected = [15, 0, 0, 0, 1, 2, 1, 0, 0, 0, b'g', 1, 0, 0, 0, 7, 0, 0, 0];
     assert_eq!(bytes, expected);

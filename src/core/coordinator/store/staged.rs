@@ -14,19 +14,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Store, StoredGroup};
 use crate::coordinator::record::CommittedOffset;
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list};
-use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::ids::FirstKey;
 
 /// About how much memory a staged offset takes without its metadata.
 const OFFSET_BYTES: usize = 160;
 
 /// The staged offsets of a group, each with its producer id, oldest first. No list is empty.
-pub type Staged = BTreeMap<PartitionKey, Vec<(i64, CommittedOffset)>>;
+pub type Staged = BTreeMap<FirstKey, Vec<(i64, CommittedOffset)>>;
 
 /// Where each producer has staged offsets, so that the end of a transaction searches nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Index {
     /// The partitions, by producer id and consumer group. No set is empty.
-    places: BTreeMap<(i64, String), BTreeSet<PartitionKey>>,
+    places: BTreeMap<(i64, String), BTreeSet<FirstKey>>,
     bytes: usize,
 }
 
@@ -39,13 +39,13 @@ impl CommittedOffset {
 
 impl Index {
     /// Returns whether the producer had no offset for this partition yet.
-    fn add(&mut self, id: &str, key: PartitionKey, staged: &(i64, CommittedOffset)) -> bool {
+    fn add(&mut self, id: &str, key: FirstKey, staged: &(i64, CommittedOffset)) -> bool {
         let keys = self.places.entry((staged.0, id.to_owned())).or_default();
         self.bytes += staged.1.staged_bytes() + if keys.is_empty() { id.len() } else { 0 };
         keys.insert(key)
     }
 
-    fn remove(&mut self, id: &str, key: PartitionKey, staged: &(i64, CommittedOffset)) {
+    fn remove(&mut self, id: &str, key: FirstKey, staged: &(i64, CommittedOffset)) {
         let Entry::Occupied(mut keys) = self.places.entry((staged.0, id.to_owned())) else {
             return;
         };
@@ -66,7 +66,7 @@ impl Index {
         let disorder = || Err(DecodeError::OutOfOrder("staged offsets"));
         let mut all = Staged::new();
         for _ in 0..reader.u32()? {
-            let key = PartitionKey(reader.u32()?);
+            let key = FirstKey(reader.u32()?);
             let mut list = Vec::new();
             for _ in 0..reader.u32()? {
                 let staged = (reader.i64()?, CommittedOffset::decode(reader)?);
@@ -141,7 +141,7 @@ impl Store {
         &mut self,
         id: &str,
         producer_id: i64,
-        offsets: Vec<(PartitionKey, CommittedOffset)>,
+        offsets: Vec<(FirstKey, CommittedOffset)>,
     ) {
         let group = self.groups.entry(id.to_owned()).or_default();
         for (key, offset) in offsets {
@@ -157,7 +157,7 @@ impl Store {
     }
 
     /// Drops what any producer has staged for these partitions of a group.
-    pub(super) fn unstage(&mut self, id: &str, keys: impl Iterator<Item = PartitionKey>) {
+    pub(super) fn unstage(&mut self, id: &str, keys: impl Iterator<Item = FirstKey>) {
         // Plain commits come this way, and shouldn't pay for a second search of their group.
         if self.index.places.is_empty() {
             return;

@@ -6,7 +6,7 @@ use super::*;
 
 const GROUPS: [&str; 2] = ["g", "other"];
 
-fn offsets(key: u32, offset: i64) -> Vec<(PartitionKey, CommittedOffset)> {
+fn offsets(key: u32, offset: i64) -> Vec<(FirstKey, CommittedOffset)> {
     let metadata = "m".repeat(offset as usize % 3);
     let offset = CommittedOffset {
         offset,
@@ -16,7 +16,7 @@ fn offsets(key: u32, offset: i64) -> Vec<(PartitionKey, CommittedOffset)> {
         expires_at: None,
         copied: None,
     };
-    vec![(PartitionKey(key), offset)]
+    vec![(FirstKey(key), offset)]
 }
 
 fn staged(group: &str, producer_id: i64, key: u32, offset: i64) -> Record {
@@ -44,7 +44,7 @@ type History = BTreeMap<(&'static str, u32), Vec<Sent>>;
 fn compare(store: &Store, history: &History) {
     let mut format = PLAIN;
     for ((id, key), sent) in history {
-        let (group, key) = (store.group(id).cloned().unwrap_or_default(), PartitionKey(*key));
+        let (group, key) = (store.group(id).cloned().unwrap_or_default(), FirstKey(*key));
         let last_valid =
             sent.iter().rfind(|sent| sent.producer.is_none()).and_then(|sent| sent.offset);
         assert_eq!(group.offsets.get(&key).map(|committed| committed.offset), last_valid);
@@ -72,7 +72,7 @@ proptest! {
                     sent.push(Sent { producer: None, offset: Some(offset) });
                 }
                 1 => {
-                    let partitions = vec![PartitionKey(key)];
+                    let partitions = vec![FirstKey(key)];
                     store.apply(Record::OffsetsDeleted { group, partitions });
                     sent.push(Sent { producer: None, offset: None });
                 }

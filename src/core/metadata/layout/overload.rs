@@ -92,7 +92,7 @@ impl Layout {
     }
 
     /// The shard that should lead a group, unless its node is drained.
-    pub(super) fn leading_shard(&self, group: RaftGroupId) -> Option<NodeShard> {
+    pub(in crate::metadata) fn leading_shard(&self, group: RaftGroupId) -> Option<NodeShard> {
         let node = self.first(group).filter(|node| self.is_member(*node))?;
         Some((node, shard_of_group(group, self.shards_of(node))))
     }

@@ -1,7 +1,8 @@
 //! The messages between the shards of a node. They are plain values, because they go from thread to
 //! thread.
 //!
-//! They all belong to the control plane. Records never move from one shard to another.
+//! They belong to the control plane. Records only pass from one shard to another while their
+//! partition moves.
 
 use std::time::Duration;
 
@@ -68,19 +69,22 @@ pub enum ShardMessage {
     Transactions { group: RaftGroupId, messages: Bytes },
     /// An encoded message about queues, for the leader of a group that runs on the receiver.
     Queues { group: RaftGroupId, message: Bytes },
+    /// An encoded message about a move, for the leader of a group that runs on the receiver.
+    Move { group: RaftGroupId, message: Bytes },
 }
 
 impl ShardMessage {
     /// Whether the message may be dropped if the receiving shard's mailbox is full. Messages about
-    /// transactions and queues may, since they are repeated until they are answered. News of a
-    /// newer catalog and reports of groups are repeated, too. A report of used quota may be dropped
-    /// because it would be outdated by the time it is read, and would throttle clients for no
-    /// reason.
+    /// transactions, queues and moves may, since they are repeated until they are answered. News of
+    /// a newer catalog and reports of groups are repeated, too. A report of used quota may be
+    /// dropped because it would be outdated by the time it is read, and would throttle clients for
+    /// no reason.
     pub fn may_be_dropped(&self) -> bool {
         matches!(
             self,
             ShardMessage::Transactions { .. }
                 | ShardMessage::Queues { .. }
+                | ShardMessage::Move { .. }
                 | ShardMessage::NewerCatalog(_)
                 | ShardMessage::Report(_)
                 | ShardMessage::QuotasSpent { .. }
@@ -100,7 +104,9 @@ impl ShardMessage {
             ShardMessage::QuotasSpent { spent } => size_of_val(&spent[..]),
             ShardMessage::Report(report) => size_of_val(&report.groups[..]),
             ShardMessage::Transactions { messages, .. } => messages.len(),
-            ShardMessage::Queues { message, .. } => message.len(),
+            ShardMessage::Queues { message, .. } | ShardMessage::Move { message, .. } => {
+                message.len()
+            }
             // Answers to the receiving shard's own requests count as 0 bytes, since that shard's
             // limits on requests already bound them.
             ShardMessage::Done { .. } | ShardMessage::Quorum { .. } => 0,

@@ -450,6 +450,9 @@ impl CatalogControl {
         for placement in placed.filter(|placement| placement.group == group) {
             add_partition(&self.catalog, placement.key, groups);
         }
+        for moving in self.catalog.moves().filter(|moving| moving.target == group) {
+            add_partition(&self.catalog, moving.copy, groups);
+        }
     }
 
     /// Handles a message from another shard if it is about the catalog.

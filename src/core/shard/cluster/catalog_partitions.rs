@@ -21,23 +21,30 @@ pub(super) fn follow(
                 add_partition(catalog, *key, groups);
             }
         }
-        Applied::TopicDeleted { keys, .. } => {
-            for group in groups.iter_mut() {
-                for key in keys {
-                    group.log.delete_partition(*key);
-                }
-            }
-            deleted.extend(keys);
+        Applied::TopicDeleted { keys, .. } => delete(keys, groups, deleted),
+        Applied::MoveChanged { added, deleted: key } => {
+            delete(key.as_slice(), groups, deleted);
+            added.iter().for_each(|copy| add_partition(catalog, *copy, groups));
         }
         _ => {}
     }
 }
 
-/// Adds an empty partition to the group that the catalog names, if that group is on this shard and
-/// doesn't have the partition yet.
+fn delete(keys: &[PartitionKey], groups: &mut RaftGroups, deleted: &mut Vec<PartitionKey>) {
+    for group in groups.iter_mut() {
+        for key in keys {
+            group.log.delete_partition(*key);
+        }
+    }
+    deleted.extend(keys);
+}
+
+/// Adds an empty partition or copy to the group that the catalog names, if that group is on this
+/// shard and doesn't have it yet.
 pub(super) fn add_partition(catalog: &Catalog, key: PartitionKey, groups: &mut RaftGroups) {
-    let Some(placement) = catalog.placement(key) else { return };
-    if let Some(group) = groups.get_mut(placement.group) {
+    let group = catalog.placement(key).map(|placement| placement.group);
+    let group = group.or_else(|| Some(catalog.move_to(key)?.target));
+    if let Some(group) = group.and_then(|group| groups.get_mut(group)) {
         group.log.partitions.insert(Partition::new(key));
     }
 }
@@ -63,5 +70,6 @@ pub(super) fn adopt(catalog: &Catalog, groups: &mut RaftGroups) -> Vec<Partition
             add_partition(catalog, placement.key, groups);
         }
     }
+    catalog.moves().for_each(|moving| add_partition(catalog, moving.copy, groups));
     gone
 }

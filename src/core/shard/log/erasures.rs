@@ -66,7 +66,9 @@ impl Erasures {
                 None => continue,
             };
             let here = topic.partitions.iter().filter(|placement| placement.group == group);
-            partitions.extend(here.map(|placement| (placement.key, erasure)));
+            let moving = topic.partitions.iter().filter_map(|it| catalog.move_from(it.key));
+            let copies = moving.filter(|moving| moving.target == group).map(|moving| moving.copy);
+            partitions.extend(here.map(|it| it.key).chain(copies).map(|key| (key, erasure)));
         }
         self.partitions = partitions.into_iter().collect();
         let largest = self.partitions.values().copied().max();

@@ -6,9 +6,11 @@
 //!
 //! - `request_queue`: checked batches that wait to be appended
 //! - `append/`: turns the queue into entries. `control` adds what isn't records, `transactions` the
-//!   markers, `own` the broker's own batches, and `padding` sets compacted runs apart
+//!   markers, `own` the broker's own batches, `mirror` and `moves` excerpts, and `padding` sets
+//!   compacted runs apart
 //! - `erasures`: the partitions whose runs are set apart
 //! - `states`: the stores and leaders of consumer groups, transactions and queues
+//! - `moves`: the partitions that a move has closed, their images, and the adoption of copies
 //! - `transactions`: the counts of transactions, and what applied entries do to stable offsets
 //! - `replay`: puts an entry that was read from disk or came from the leader into its partitions
 //! - `entry`, `outcome`: what an entry does when it is applied, and what happens to a producer's
@@ -65,6 +67,7 @@ pub mod entry;
 pub mod erasures;
 pub mod evidence;
 pub mod marker;
+pub mod moves;
 pub mod outcome;
 pub mod packed;
 pub mod partitions;
@@ -427,7 +430,7 @@ impl Log {
                     self.settled.plan_now();
                 }
                 ControlItem::State(decided) => {
-                    self.stores.apply(&decided)?;
+                    self.stores.apply(&decided, &mut self.partitions)?;
                     if self.leaders.has(decided.kind, entry.term) {
                         event(LogEvent::State { kind: decided.kind, batch: decided.batch.number });
                     }

@@ -246,6 +246,10 @@ fn moves(
     let mut moves = Vec::new();
     for partition in log.partitions.within(slots) {
         let Some((topic, number)) = catalog.partition(partition.key) else { continue };
+        // The log start of a sealed partition may be on its way to the copy, and must not go back.
+        if log.is_closed(partition.key, catalog.version) {
+            continue;
+        }
         let config = &topic.config;
         let kept_from = |ms, bytes| {
             retained_from(partition, &log.settled, &evidence.retention(log, partition, ms, bytes))

@@ -6,13 +6,16 @@
 
 use crate::coordinator::{self, Coordinator};
 use crate::journal::format::RunKind;
+use crate::moves::{self, Closing, Excerpt};
 use crate::packs;
 use crate::queues::{self, Letters};
 use crate::replicated::{Batch, Store};
 use crate::shard::log::Log;
 use crate::shard::log::entry::ControlItem;
+use crate::shard::log::partitions::Partitions;
 use crate::transactions::{self, Ending, Leader};
 use hutong_protocol::model::codec::DecodeError;
+use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Term;
 
 /// A kind of replicated state. The number is the tag of its section in a checkpoint.
@@ -22,6 +25,7 @@ pub enum StateKind {
     Transactions = 17,
     Queues = 18,
     Packs = 19,
+    Moves = 20,
 }
 
 /// The committed state of each kind.
@@ -31,6 +35,7 @@ pub struct Stores {
     pub transactions: transactions::Store,
     pub queues: queues::Store,
     pub packs: packs::Store,
+    pub moves: moves::Store,
     /// The consumer groups' part of the checkpoint that is being encoded in steps.
     pub(super) draft: Option<coordinator::store::Draft>,
 }
@@ -45,6 +50,8 @@ pub struct Leaders {
     /// The state that the group's leader keeps about queues. It is only created once the shard has
     /// dealt with a share group.
     pub queues: Seat<queues::Leader>,
+    /// The partition that the leader is closing for its move. It closes one at a time.
+    pub closing: Option<Closing>,
 }
 
 /// A batch of one kind of state in an entry.
@@ -56,12 +63,14 @@ pub struct Decided {
     pub endings: Vec<Ending>,
     /// On the leader, the dead letters that go into the same entry.
     pub letters: Vec<Letters>,
+    /// On the leader, the excerpt for a copy that goes into the same entry.
+    pub excerpt: Option<Box<(PartitionKey, Excerpt)>>,
 }
 
 impl Decided {
     /// A batch that adds nothing to partitions.
     pub(crate) fn new(kind: StateKind, batch: Batch) -> Decided {
-        Decided { kind, batch, endings: Vec::new(), letters: Vec::new() }
+        Decided { kind, batch, endings: Vec::new(), letters: Vec::new(), excerpt: None }
     }
 }
 
@@ -115,8 +124,13 @@ impl Lead for queues::Leader {
 }
 
 impl StateKind {
-    pub(crate) const ALL: [StateKind; 4] =
-        [StateKind::ConsumerGroups, StateKind::Transactions, StateKind::Queues, StateKind::Packs];
+    pub(crate) const ALL: [StateKind; 5] = [
+        StateKind::ConsumerGroups,
+        StateKind::Transactions,
+        StateKind::Queues,
+        StateKind::Packs,
+        StateKind::Moves,
+    ];
 
     /// The kind of the journal runs that hold the records of this state.
     pub(crate) fn run(self) -> RunKind {
@@ -125,6 +139,7 @@ impl StateKind {
             StateKind::Transactions => RunKind::Transactions,
             StateKind::Queues => RunKind::Queues,
             StateKind::Packs => RunKind::Packs,
+            StateKind::Moves => RunKind::Moves,
         }
     }
 
@@ -135,6 +150,7 @@ impl StateKind {
             StateKind::Transactions => "transactions",
             StateKind::Queues => "queues",
             StateKind::Packs => "packs",
+            StateKind::Moves => "moves",
         }
     }
 }
@@ -146,6 +162,7 @@ impl Stores {
             StateKind::Transactions => &self.transactions,
             StateKind::Queues => &self.queues,
             StateKind::Packs => &self.packs,
+            StateKind::Moves => &self.moves,
         }
     }
 
@@ -155,14 +172,19 @@ impl Stores {
             StateKind::Transactions => &mut self.transactions,
             StateKind::Queues => &mut self.queues,
             StateKind::Packs => &mut self.packs,
+            StateKind::Moves => &mut self.moves,
         }
     }
 
-    /// Applies the records of a batch.
+    /// Applies the records of a batch. The adoption of a copy changes its partition, too.
     ///
     /// # Errors
     /// Why a record can't be decoded. Those before it are applied.
-    pub(crate) fn apply(&mut self, decided: &Decided) -> Result<(), String> {
+    pub(crate) fn apply(
+        &mut self,
+        decided: &Decided,
+        partitions: &mut Partitions,
+    ) -> Result<(), String> {
         let Decided { kind, batch, .. } = decided;
         let applied = match kind {
             StateKind::ConsumerGroups => self.apply_consumer_groups(&batch.records),
@@ -170,6 +192,7 @@ impl Stores {
             StateKind::Queues => self.queues.apply_all(&batch.records),
             StateKind::Packs => packs::Record::decode_all(&batch.records)
                 .try_for_each(|record| record.map(|record| _ = self.packs.apply(&record))),
+            StateKind::Moves => self.apply_moves(&batch.records, partitions),
         };
         applied.map_err(|why| format!("in a record about {}, {why}", kind.name()))
     }
@@ -214,6 +237,7 @@ impl Leaders {
         self.consumer_groups.leader = None;
         self.transactions.leader = None;
         self.queues.leader = None;
+        self.closing = None;
     }
 
     /// Whether the leader that has put a batch into an entry of this term is still here.
@@ -222,9 +246,9 @@ impl Leaders {
             StateKind::ConsumerGroups => self.consumer_groups.is_held_in(term),
             StateKind::Transactions => self.transactions.is_held_in(term),
             StateKind::Queues => self.queues.is_held_in(term),
-            // Records about packs need no event when they are applied: no client waits for them,
-            // and `shard/settle` reads their effect from the replicated state.
-            StateKind::Packs => false,
+            // Records about packs and moves need no event when they are applied: no client waits
+            // for them, and their leaders read their effect from the stores.
+            StateKind::Packs | StateKind::Moves => false,
         }
     }
 }

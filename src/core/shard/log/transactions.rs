@@ -57,7 +57,9 @@ impl Log {
     ) -> bool {
         self.lead(|log, term| {
             let store = &log.stores.transactions;
-            let written = log.partitions.iter().flat_map(|partition| {
+            // The transactions in the copy of a moving partition end in its source.
+            let own = log.partitions.iter().filter(|it| !log.stores.moves.is_copying(it.key));
+            let written = own.flat_map(|partition| {
                 partition.open_transactions().map(|(producer_id, _)| (producer_id, partition.key))
             });
             let older = if store.is_empty() { None } else { older() };

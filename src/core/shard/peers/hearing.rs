@@ -92,6 +92,8 @@ pub enum PeerEvent {
     Transact { group: RaftGroupId, messages: Bytes },
     /// A message about queues, for the leader of a group.
     Queues { group: RaftGroupId, message: Bytes },
+    /// A message about a move, for the leader of a group.
+    Move { group: RaftGroupId, message: Bytes },
     /// The cluster is about to rise to this level, and this node must mark its data directory for
     /// it.
     AsksMark { level: FeatureLevel, reply: ReplyTo },
@@ -245,6 +247,9 @@ impl Peers {
             }
             Request::Queues { group, message } => {
                 PeerEvent::Queues { group, message: bytes.slice_ref(message) }
+            }
+            Request::Move { group, message } => {
+                PeerEvent::Move { group, message: bytes.slice_ref(message) }
             }
             Request::Damaged { group } => PeerEvent::AsksDamaged { group, reply },
             Request::Give { node, place, entry } => {

@@ -112,4 +112,5 @@ requests! {
     Catalog  = 41, since 11, from Nodes, answer Empty;
     Relay    = 42, since 11, from Nodes, answer Full;
     Probe    = 43, since 11, from Nodes, answer Empty;
+    Move     = 44, since 11, from Nodes, answer Empty;
 }

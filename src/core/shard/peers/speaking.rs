@@ -133,6 +133,11 @@ impl Peers {
         self.ask_member(to, group, Asked::Nothing, &Request::Queues { group, message });
     }
 
+    /// Sends a message about a move to the leader of a group.
+    pub(crate) fn tell_move(&mut self, to: NodeId, group: RaftGroupId, message: &[u8]) {
+        self.ask_member(to, group, Asked::Nothing, &Request::Move { group, message });
+    }
+
     /// Asks a node to mark its data directory for a level. Returns whether the request was sent.
     pub(crate) fn ask_mark(&mut self, to: NodeId, level: FeatureLevel) -> bool {
         let place = RemoteShard { node: to, shard: ShardId(0) };

@@ -124,6 +124,11 @@ pub enum Request<'a> {
         group: RaftGroupId,
         message: &'a [u8],
     },
+    /// A message for the leader of a group, in the format of `moves/message`.
+    Move {
+        group: RaftGroupId,
+        message: &'a [u8],
+    },
     /// Asks which entries of a group are damaged at the receiver, and couldn't be repaired from any
     /// running node.
     Damaged {
@@ -196,6 +201,7 @@ impl Request<'_> {
             Request::Settled { question, .. } => question.kind(),
             Request::Transact { .. } => RequestKind::Transact,
             Request::Queues { .. } => RequestKind::Queues,
+            Request::Move { .. } => RequestKind::Move,
             Request::Damaged { .. } => RequestKind::Damaged,
             Request::Give { .. } => RequestKind::Give,
         })
@@ -237,7 +243,8 @@ impl Request<'_> {
                 out.push((*is_full).into());
             }
             Request::Transact { group, messages }
-            | Request::Queues { group, message: messages } => {
+            | Request::Queues { group, message: messages }
+            | Request::Move { group, message: messages } => {
                 out.extend(group.0.to_le_bytes());
                 out.extend(*messages);
             }
@@ -350,6 +357,7 @@ impl Request<'_> {
                 Request::Transact { group: reader.group()?, messages: reader.rest }
             }
             RequestKind::Queues => Request::Queues { group: reader.group()?, message: reader.rest },
+            RequestKind::Move => Request::Move { group: reader.group()?, message: reader.rest },
             RequestKind::Give => {
                 let node = NodeId(reader.u32()?);
                 let place = JournalPlace::decode(&mut reader)?;

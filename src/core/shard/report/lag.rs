@@ -11,23 +11,20 @@ use crate::shard::Shard;
 use crate::shard::boundary::ends::{EndsPart, PartitionEnds};
 use crate::shard::log::partitions::PartitionSlot;
 use hutong_protocol::limits::METRICS_PART_MAX;
-use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
+use hutong_protocol::model::ids::{FirstKey, PartitionKey, RaftGroupId};
 
 /// Where a part of the committed offsets begins.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OffsetsFrom {
     raft_group: RaftGroupId,
     consumer_group: String,
-    key: PartitionKey,
+    key: FirstKey,
 }
 
 impl OffsetsFrom {
     /// The place before all offsets.
-    pub const START: OffsetsFrom = OffsetsFrom {
-        raft_group: RaftGroupId(0),
-        consumer_group: String::new(),
-        key: PartitionKey(0),
-    };
+    pub const START: OffsetsFrom =
+        OffsetsFrom { raft_group: RaftGroupId(0), consumer_group: String::new(), key: FirstKey(0) };
 }
 
 /// Some of the consumer groups that this shard coordinates, with some of their offsets.
@@ -77,7 +74,7 @@ impl Shard {
             let first = if is_first { from.consumer_group.as_str() } else { "" };
             for (id, stored) in group.log.stores.consumer_groups.groups_from(first) {
                 let is_first = is_first && id == from.consumer_group;
-                let key = if is_first { from.key } else { PartitionKey(0) };
+                let key = if is_first { from.key } else { FirstKey(0) };
                 let members = members_of(coordinator, id, stored);
                 let next = part.add(&self.control.catalog, id, members, stored, key, &mut room);
                 if let Some(key) = next {
@@ -123,9 +120,9 @@ impl OffsetsPart {
         id: &str,
         members: usize,
         stored: &StoredGroup,
-        from: PartitionKey,
+        from: FirstKey,
         room: &mut usize,
-    ) -> Option<PartitionKey> {
+    ) -> Option<FirstKey> {
         if *room == 0 {
             return Some(from);
         }
@@ -139,12 +136,13 @@ impl OffsetsPart {
             }
             *room -= 1;
             // Offsets of deleted topics aren't removed at once.
-            let Some((topic, partition)) = catalog.partition(*key) else { continue };
+            let key = catalog.present_key(*key);
+            let Some((topic, partition)) = catalog.partition(key) else { continue };
             if self.topics.last().is_none_or(|last| **last != *topic.name) {
                 self.topics.push(topic.name.to_string());
             }
             offsets.push(CommittedAt {
-                key: *key,
+                key,
                 group: topic.partitions[partition as usize].group,
                 topic: self.topics.len() - 1,
                 partition,

@@ -130,6 +130,12 @@ impl<'a> Context<'a> {
         self.catalog.partition(key).map(|(topic, _)| &topic.config)
     }
 
+    /// The settings that decide how a partition's records are stored. Unlike [`Context::settings`],
+    /// it also knows the copy of a moving partition, of which nothing may be deleted or uploaded.
+    pub(super) fn storage_settings(&self, key: PartitionKey) -> Option<&'a TopicConfig> {
+        self.settings(self.catalog.move_to(key).map_or(key, |moving| moving.from))
+    }
+
     /// The rules of a partition's compaction, if its topic is compacted.
     pub(super) fn compaction(&self, key: PartitionKey) -> Option<Compaction> {
         self.settings(key)?.compaction
@@ -137,7 +143,7 @@ impl<'a> Context<'a> {
 
     /// The class of the dense files into which a partition's records are copied.
     pub(super) fn class_of(&self, key: PartitionKey) -> Class {
-        match self.settings(key) {
+        match self.storage_settings(key) {
             Some(topic) if topic.compaction.is_some() => Class::Compacted,
             Some(topic) if topic.retention_ms.is_some_and(|ms| ms <= PASSING_MS_MAX) => {
                 Class::Passing

@@ -62,5 +62,6 @@ fn partition_keys(group: &Checkpoint) -> impl Iterator<Item = PartitionKey> {
         .partitions
         .iter()
         .map(|partition| partition.key)
-        .chain(of_offsets.chain(group.stores.packs.ends.keys()).copied())
+        .chain(of_offsets.map(|key| PartitionKey(key.0)))
+        .chain(group.stores.packs.ends.keys().copied())
 }

@@ -23,11 +23,12 @@ use crate::shard::log::states::StateKind;
 use crate::shard::log::transactions::apply_edges;
 use crate::shard::start::fence::fence;
 use crate::shard::start::loss::{Loss, loss_of, vote_of};
+use crate::shard::start::moves::end_moves;
 use crate::shard::start::open::{Replayed, replay_group};
 use crate::shard::start::progress::Progress;
 use crate::shard::start::unmarked::Unmarked;
 use crate::transactions::{self, KnownEnds};
-use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, PartitionKey, RaftGroupId};
+use hutong_protocol::model::ids::{CATALOG_GROUP, FirstKey, NodeId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::{Chain, Offset, Position, Term};
 use hutong_protocol::model::release::FeatureLevel;
 
@@ -206,6 +207,7 @@ impl LastNode<'_> {
         for group in &new {
             settled.insert(*group, Checkpoint::before_all(Members::formed(vec![self.node])));
         }
+        end_moves(&mut settled, &mut catalog, &progress.until)?;
         hold_offsets(&mut settled, &catalog);
         fence(&mut settled, &mut catalog, &ends)?;
         let mut alone = Alone::without(&new, gone, &catalog);
@@ -377,7 +379,7 @@ fn apply_entries(
     Journals { commands, ends, .. }: &mut Journals,
 ) -> Result<(), Undecodable> {
     let Checkpoint { applied, partitions, stores, members, .. } = checkpoint;
-    for entry in entries {
+    for mut entry in entries {
         let undecodable = |why| Undecodable { index: entry.index, why };
         if let Some(why) = entry.undecodable {
             return Err(undecodable(why));
@@ -401,12 +403,13 @@ fn apply_entries(
                     if decided.kind == StateKind::Transactions {
                         ended.extend(note_ends(&decided.batch.records, &stores.transactions, ends));
                     }
-                    stores.apply(&decided).map_err(undecodable)?;
+                    stores.apply(&decided, partitions).map_err(undecodable)?;
                 }
                 ControlItem::Members(next) if next.version > members.version => *members = next,
                 ControlItem::Members(_) => {}
             }
         }
+        entry.edges.retain(|edge| !stores.moves.is_copying(edge.partition));
         unmarked.note_entry(&entry.edges, &ended);
         *applied = Chain { index: entry.index, term: entry.term, crc: entry.crc, end: entry.end };
     }
@@ -451,7 +454,8 @@ fn hold_offsets(settled: &mut BTreeMap<RaftGroupId, Checkpoint>, catalog: &Catal
     let partitions = settled.values().flat_map(|group| group.partitions.iter());
     let ends: BTreeMap<PartitionKey, Offset> =
         partitions.map(|partition| (partition.key, partition.log_end())).collect();
-    let end_of = |key: PartitionKey| {
+    let end_of = |key: FirstKey| {
+        let key = catalog.present_key(key);
         // Offsets of deleted topics are removed elsewhere.
         catalog.partition(key).map(|_| ends.get(&key).copied().unwrap_or(Offset(0)))
     };
@@ -464,7 +468,7 @@ fn hold_offsets(settled: &mut BTreeMap<RaftGroupId, Checkpoint>, catalog: &Catal
 }
 
 /// The records that change each offset past the end of its partition to that end.
-fn offsets_past(store: &Store, end_of: impl Fn(PartitionKey) -> Option<Offset>) -> Vec<Record> {
+fn offsets_past(store: &Store, end_of: impl Fn(FirstKey) -> Option<Offset>) -> Vec<Record> {
     let past = store.groups().map(|(id, group)| {
         let offsets = group.offsets.iter().filter_map(|(key, committed)| {
             let end = end_of(*key).filter(|end| committed.offset > end.0)?;
@@ -481,7 +485,7 @@ fn offsets_past(store: &Store, end_of: impl Fn(PartitionKey) -> Option<Offset>) 
 }
 
 /// The records that stage the offsets of open transactions, none past the end of its partition.
-fn staged_within(store: &Store, end_of: impl Fn(PartitionKey) -> Option<Offset>) -> Vec<Record> {
+fn staged_within(store: &Store, end_of: impl Fn(FirstKey) -> Option<Offset>) -> Vec<Record> {
     let mut records = Vec::new();
     for (id, group) in store.groups() {
         for (key, staged) in &group.staged {
@@ -546,12 +550,11 @@ mod tests {
     #[test]
     fn offsets_behind_the_ends_of_partitions_are_brought_back_to_them() {
         let mut store = Store::default();
-        let offsets = (0..4).map(|key| (PartitionKey(key), committed(10))).collect();
+        let offsets = (0..4).map(|key| (FirstKey(key), committed(10))).collect();
         store.apply(Record::OffsetsCommitted { group: "ahead".into(), offsets });
-        let offsets = vec![(PartitionKey(1), committed(4))];
+        let offsets = vec![(FirstKey(1), committed(4))];
         store.apply(Record::OffsetsCommitted { group: "behind".into(), offsets });
-        let end_of =
-            |key: PartitionKey| [Some(Offset(10)), Some(Offset(7)), None][key.0 as usize % 3];
+        let end_of = |key: FirstKey| [Some(Offset(10)), Some(Offset(7)), None][key.0 as usize % 3];
         let past = offsets_past(&store, end_of);
         assert_eq!(past.len(), 1, "who is not ahead stays");
         past.into_iter().for_each(|record| store.apply(record));
@@ -559,13 +562,13 @@ mod tests {
             store.group(group).unwrap().offsets.values().map(|committed| committed.offset).collect()
         };
         assert_eq!((read("ahead"), read("behind")), (vec![10, 7, 10, 10], vec![4]));
-        let held = &store.group("ahead").unwrap().offsets[&PartitionKey(1)];
+        let held = &store.group("ahead").unwrap().offsets[&FirstKey(1)];
         assert_eq!((held.metadata.as_str(), held.leader_epoch), ("kept", -1));
     }
 
     #[test]
     fn a_staged_offset_past_the_end_commits_as_the_end() {
-        let (key, mut store) = (PartitionKey(1), Store::default());
+        let (key, mut store) = (FirstKey(1), Store::default());
         let (group, offsets) = ("g".to_owned(), vec![(key, committed(9))]);
         store.apply(Record::OffsetsStaged { group, producer_id: 7, number: 1, offsets });
         staged_within(&store, |_| Some(Offset(4)))

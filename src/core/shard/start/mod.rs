@@ -5,6 +5,7 @@
 //! - `last_node`: turns a stopped node into a cluster of its own
 //! - `fence`: keeps such a node from giving out a producer id, an epoch or a partition key again
 //! - `unmarked`: finds the deleted partitions that its catalog still has
+//! - `moves`: ends the moves of partitions that were under way
 //! - `progress`: leaves out the offsets whose results a backup may lack
 //! - `expiry`: what retention would delete of a backup, and how to hold it
 
@@ -12,6 +13,7 @@ pub mod expiry;
 mod fence;
 pub mod last_node;
 pub mod loss;
+mod moves;
 pub mod open;
 pub mod progress;
 mod unmarked;

@@ -22,7 +22,9 @@ impl Unmarked {
     /// Begins with the state before the first entry.
     pub fn after(checkpoint: &Checkpoint) -> Unmarked {
         let mut unmarked = Unmarked::default();
-        for partition in checkpoint.partitions.iter() {
+        // The transactions in the copy of a moving partition end in its source.
+        let moves = &checkpoint.stores.moves;
+        for partition in checkpoint.partitions.iter().filter(|it| !moves.is_copying(it.key)) {
             for (producer_id, _) in partition.open_transactions() {
                 if checkpoint.stores.transactions.opened(producer_id).is_some() {
                     unmarked.waiting.entry(producer_id).or_default().insert(partition.key);

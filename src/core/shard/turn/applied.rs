@@ -36,7 +36,7 @@ impl Shard {
                     let raft_group = self.groups.at(index).log.id;
                     self.sharing(now).applied(raft_group, batch);
                 }
-                LogEvent::State { kind: StateKind::Packs, .. } => {}
+                LogEvent::State { kind: StateKind::Packs | StateKind::Moves, .. } => {}
                 LogEvent::LogStart { partition, request } => {
                     self.fetches.on_log_start(partition);
                     self.shares.on_committed(partition);

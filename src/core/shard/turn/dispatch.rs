@@ -159,7 +159,7 @@ impl Shard {
             Request::AlterPartitionReassignments(request) => {
                 self.admin(now).reassign(ticket, &request)
             }
-            Request::ListPartitionReassignments(_) => self.admin(now).list_reassignments(ticket),
+            Request::ListPartitionReassignments(request) => self.list_moves(now, ticket, &request),
         }
     }
 }

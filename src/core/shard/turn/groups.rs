@@ -37,6 +37,7 @@ impl Shard {
             self.cache.check_now();
         }
         self.transactions.is_used |= !group.log.stores.transactions.is_empty();
+        self.moves.is_used |= !group.log.stores.moves.seals().is_empty();
         self.release(index, now);
         self.follow_leader(index);
         self.resign(index, now.time);

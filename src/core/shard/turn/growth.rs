@@ -71,7 +71,7 @@ impl Shard {
         if result.is_ok() {
             let line = format!(
                 "Raft groups were added for the cluster's {shards} shards: {added}. New partitions \
-                 use them, and existing ones stay where they are"
+                 use them, and from level 5 on 'hutong cluster balance' moves existing ones"
             );
             self.outputs.push_back(Output::Log { level: LogLevel::Info, line });
         }

@@ -10,6 +10,7 @@ use crate::shard::clients::fetch::{FetchContext, Fetches};
 use crate::shard::clients::produce::Produce;
 use crate::shard::clients::shares::Sharing;
 use crate::shard::clients::transactions::Transacting;
+use crate::shard::moving::Moving;
 use crate::shard::repair::Repair;
 use crate::shard::turn::layout::Holding;
 use crate::shard::turn::leaders::Balance;
@@ -93,6 +94,24 @@ impl Shard {
             random: &mut self.random,
             outputs: &mut self.outputs,
             state: &mut self.shares,
+        }
+    }
+
+    pub(crate) fn moving(&mut self, now: Now) -> Moving<'_> {
+        Moving {
+            now,
+            config: &self.config,
+            catalog: &self.control.catalog,
+            cluster: &self.cluster,
+            groups: &mut self.groups,
+            connections: &mut self.connections,
+            sessions: &self.sessions,
+            quotas: &mut self.quotas,
+            fetches: &mut self.fetches,
+            repairs: &mut self.repairs,
+            peers: &mut self.peers,
+            outputs: &mut self.outputs,
+            state: &mut self.moves,
         }
     }
 

@@ -63,7 +63,10 @@ impl Shard {
             Input::DirectoryMarked { level, result } => {
                 self.upgrade().on_directory_marked(level, result)
             }
-            Input::DiskMeasured { space } => self.admin(now).disk_measured(space),
+            Input::DiskMeasured { space } => {
+                self.moves.space = space;
+                self.admin(now).disk_measured(space);
+            }
             Input::FilesRead { reply, result } => {
                 self.on_backup_read(reply, result.as_ref().err(), now);
                 self.on_files_read(reply, &result);
@@ -126,6 +129,7 @@ impl Shard {
                 self.transactions.on_shard_messages(group, messages);
             }
             ShardMessage::Queues { group, message } => self.shares.on_message(group, message, true),
+            ShardMessage::Move { group, message } => self.moves.on_message(group, message, true),
             ShardMessage::QuotasSpent { spent } => {
                 for (budget, cost) in spent {
                     self.quotas.note_spent(budget, cost, now.time);

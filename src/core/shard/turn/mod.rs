@@ -14,8 +14,8 @@
 //! - `groups`: one group's part of the turn: append, commit, answer
 //! - `cache`: keeps the journal cache within its memory
 //! - `applied`: what changes in the shard when entries are applied
-//! - `repairs`, `snapshots`, `settling`, `shares`, `transactions`: the parts of these that need the
-//!   whole shard
+//! - `repairs`, `snapshots`, `settling`, `shares`, `transactions`, `moves`: the parts of these that
+//!   need the whole shard
 //! - `bucket`: the results of requests to the bucket, and news of it
 //! - `upkeep`: time-outs, retention, checkpoints and new segments
 //! - `evidence`: gets the confirmations that deletions need
@@ -52,6 +52,7 @@ pub mod layout;
 pub mod leaders;
 pub mod level;
 mod lost_segments;
+mod moves;
 mod news;
 mod node_facts;
 pub mod nodes;
@@ -91,6 +92,10 @@ impl Shard {
         // Fetches go on if there are new records for them.
         self.wake_fetches(now);
         self.again |= self.shares.is_used && self.tend_shares(now);
+        // Partitions that move to other groups are copied, sealed and handed over.
+        if self.moves.is_used || self.control.catalog.moves().len() > 0 {
+            self.again |= self.tend_moves(now);
+        }
         // Damaged entries are looked for and repaired.
         self.drive_repairs(now);
         // Upkeep that is too much for one turn goes on.

@@ -218,6 +218,7 @@ impl Shard {
                 self.transactions.on_node_messages(group, messages)
             }
             PeerEvent::Queues { group, message } => self.shares.on_message(group, message, false),
+            PeerEvent::Move { group, message } => self.moves.on_message(group, message, false),
             PeerEvent::Leaves { node } => self.on_node_leaves(node, now),
             PeerEvent::Clock { node, says } => {
                 self.clocks.heard(node, says, self.cluster.members())

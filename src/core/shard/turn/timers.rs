@@ -18,7 +18,7 @@ impl Shard {
 
     /// The timers that exist once in a shard, and not once for each group.
     #[inline(always)]
-    fn timers(&self) -> [Option<Time>; 17] {
+    fn timers(&self) -> [Option<Time>; 18] {
         [
             // Clients
             self.connections.next_deadline(),
@@ -33,6 +33,11 @@ impl Shard {
             },
             match self.shares.is_used && self.state == State::Serving {
                 true => Some(self.shares.next_deadline(&self.groups)),
+                false => None,
+            },
+            // Moves
+            match self.moves.is_used && self.state == State::Serving {
+                true => Some(self.moves.next_deadline()),
                 false => None,
             },
             // Disks

@@ -58,6 +58,8 @@ impl Shard {
         self.upgrade().remind_of_level();
         // The queues of deleted share groups must be swept, even if no other group is left.
         self.shares.is_used |= self.groups.iter().any(|group| !group.log.stores.queues.is_empty());
+        // So must the arrivals of deleted partitions.
+        self.moves.is_used |= self.groups.iter().any(|group| !group.log.stores.moves.is_empty());
         self.check_for_lost_segments(now);
         // In a cluster, the check of the disks writes the flushed position to the vote files. A
         // node that is alone does it here.

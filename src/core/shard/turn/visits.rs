@@ -22,6 +22,10 @@ use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL_OLDEST};
 use hutong_protocol::model::time::{Now, Time};
 use hutong_protocol::security::names::PeerSecurity;
 
+/// For how long after a backup's question about the groups no partition is sealed. A move that
+/// finishes while the journals are cut makes the backup fail (`start/moves`).
+const SEALS_HELD_MS: u32 = 3000;
+
 /// The requests of backups that this shard is serving.
 #[derive(Debug, Default)]
 pub(crate) struct Backups {
@@ -125,6 +129,7 @@ impl Shard {
             // entries of all groups have all records of the ended transactions, no matter when the
             // backup asks each group.
             Visit::Cut { hold_ms } => {
+                self.moves.held_until = now.time.after_ms(SEALS_HELD_MS);
                 holds.insert(of, now.time.after_ms(hold_ms.min(CUT_HOLD_MS_MAX)));
                 holds.retain(|_, until| now.time < *until);
                 self.transactions.held_until = holds.values().copied().max().unwrap_or_default();

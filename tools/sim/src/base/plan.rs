@@ -48,6 +48,8 @@ pub struct Options {
     pub small_steps: bool,
     /// Whether mirrors copy a made-up log. It doesn't go with `transactions`.
     pub mirror: bool,
+    /// Whether partitions move between Raft groups. It goes with all other options.
+    pub moves: bool,
     /// Whether tiered storage moves old records to a simulated bucket. It requires `settles`.
     pub bucket: bool,
     /// The kinds of lasting faults to inject, such as links that stay down.
@@ -59,7 +61,7 @@ pub struct Options {
 impl Options {
     /// The options for a cluster of `nodes` nodes without a planted bug.
     pub fn new(seed: u64, nodes: usize) -> Options {
-        let [transactions, queues, racks, small_steps, mirror, print] = [false; 6];
+        let [transactions, queues, racks, small_steps, mirror, moves, print] = [false; 7];
         Options {
             seed,
             nodes,
@@ -70,6 +72,7 @@ impl Options {
             racks,
             small_steps,
             mirror,
+            moves,
             bucket: false,
             lasting: Lasting::default(),
             print,
@@ -87,6 +90,7 @@ impl Options {
             (self.racks, " --racks"),
             (self.small_steps, " --small-steps"),
             (self.mirror, " --mirror"),
+            (self.moves, " --moves"),
             (self.bucket, " --bucket"),
             (self.lasting.is_on(), lasting.as_str()),
         ];
@@ -168,6 +172,8 @@ pub struct Plan {
     pub adds_groups: bool,
     /// Whether the balancer's settings let it act on the little traffic of a run.
     pub moves_leaders: bool,
+    /// Whether an operator moves partitions between Raft groups.
+    pub moves_partitions: bool,
     /// When a node loses its disk for good, if that happens.
     pub wipe_at: u64,
     /// The mean time that data needs from one node to another.
@@ -301,6 +307,7 @@ impl Plan {
             change_every: RARE,
             adds_groups: false,
             moves_leaders: false,
+            moves_partitions: false,
             wipe_at: RARE,
             network: MS / 10,
             cut_every: RARE,

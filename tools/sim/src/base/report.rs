@@ -16,6 +16,7 @@ pub struct Report {
     pub queues: QueueCounts,
     pub racks: RackCounts,
     pub mirror: MirrorCounts,
+    pub moves: MoveCounts,
     pub bucket: BucketCounts,
     pub lasting: LastingCounts,
 }
@@ -32,6 +33,7 @@ impl Report {
         self.queues.add(other.queues);
         self.racks.add(other.racks);
         self.mirror.add(other.mirror);
+        self.moves.add(other.moves);
         self.bucket.add(other.bucket);
         self.lasting.add(other.lasting);
     }
@@ -228,6 +230,18 @@ counts! {
         misfits: "refused for their place",
         refused: "records of producers refused",
         produced: "taken after a promotion",
+    }
+}
+
+counts! {
+    /// The moves of partitions between Raft groups.
+    MoveCounts {
+        finished: "moves finished",
+        cancelled: "cancelled",
+        /// How often a sealed partition was reopened for another attempt.
+        reopened: "reopened",
+        excerpts: "excerpts",
+        gaps: "offsets left out of copies",
     }
 }
 

@@ -39,11 +39,13 @@ pub struct Compaction {
 }
 
 impl Checker<'_> {
-    /// The topic and the history of a partition, unless it is empty or may be deleted.
+    /// The topic and the history of a partition, unless it is empty or may be deleted. A move
+    /// deletes a key, too.
     pub fn history(&self, key: PartitionKey) -> Option<(&Topic, &History)> {
         let consensus = &self.checks.consensus;
         let topic = self.topics.by_id(&consensus.placement.ids.get(&key)?.0)?;
-        Some((topic, consensus.ledger.history(key).filter(|_| !topic.doomed)?))
+        let stays = !topic.doomed && !consensus.placement.discarded.contains(&key);
+        Some((topic, consensus.ledger.history(key).filter(|_| stays)?))
     }
 
     /// `records` claim to be all that is left of these offsets. Returns those that they lack.
@@ -242,6 +244,12 @@ impl Checker<'_> {
         let consensus = &self.checks.consensus;
         let place = consensus.placement.keys.get(&partition).zip(consensus.group_of(&partition));
         let Some((&key, group)) = place else { return Ok(next) };
+        // A follower may still serve the records that a moved partition has left with it. These
+        // were compacted otherwise than the copy.
+        let shard = self.hosts[node].running().nth(asked.place.shard.into());
+        if shard.is_some_and(|running| running.shard.catalog().move_to(key).is_some()) {
+            return Ok(next);
+        }
         if let Some((_, history)) = self.history(key).filter(|_| part.committed) {
             // The node leaves aborted records out, and may put a marker in place of the last one.
             let passed = history.records.get(from as usize..next as usize).unwrap_or_default();

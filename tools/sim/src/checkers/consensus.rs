@@ -17,7 +17,7 @@ use hutong_core::journal::source::SegmentSource;
 use hutong_core::metadata::Layout;
 use hutong_core::shard::Shard;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, SegmentId};
-use hutong_protocol::model::position::Position;
+use hutong_protocol::model::position::{Position, Term};
 use hutong_protocol::model::release::FeatureLevel;
 
 /// A journal entry that a node has flushed to its disk.
@@ -394,6 +394,12 @@ impl Consensus {
     /// Whether no later leader of a group is known.
     pub fn is_newest(&self, group: u32, term: u64) -> bool {
         self.leaders.range((group, term + 1)..=(group, u64::MAX)).next().is_none()
+    }
+
+    /// The term of a group's last leader.
+    pub fn last_term(&self, RaftGroupId(group): RaftGroupId) -> Term {
+        let last = self.leaders.range((group, 0)..=(group, u64::MAX)).next_back();
+        Term(last.map_or(0, |((_, term), _)| *term))
     }
 
     /// When a group's last leader was elected.

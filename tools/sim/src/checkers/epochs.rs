@@ -32,8 +32,8 @@ impl Epochs {
         let told = self.0.entry(partition).or_insert(Told { lowest: epoch, highest: epoch });
         *told = Told { lowest: told.lowest.min(epoch), highest: told.highest.max(epoch) };
         let same_number = self.0.iter().filter(|(other, _)| other.1 == partition.1);
-        let by_key =
-            same_number.filter_map(|(id, told)| Some((placement.keys.get(id)?, (id, told))));
+        let first_key = |id| placement.ids.iter().find(|(_, of)| *of == id).map(|(key, _)| key);
+        let by_key = same_number.filter_map(|(id, told)| Some((first_key(id)?, (id, told))));
         let mut floor = -1;
         for (id, told) in BTreeMap::from_iter(by_key).into_values() {
             if told.lowest <= floor {

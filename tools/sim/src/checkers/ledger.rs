@@ -8,7 +8,7 @@ use crate::kafka::shares::{Letter, letters};
 use crate::kafka::{Record, Role, wire};
 use crate::machine::true_wallclock;
 use hutong_core::journal::format::{Entry, EntryHead, RunKind};
-use hutong_core::packs;
+use hutong_core::{moves, packs};
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Position;
 
@@ -30,6 +30,8 @@ pub struct Ledger {
     pub has_gaps: bool,
     /// The committed journal records about objects in the bucket that weren't checked yet.
     pub about_packs: Vec<(RaftGroupId, packs::Record)>,
+    /// The offsets that partitions have got, and that `moves` hasn't checked yet.
+    pub grown: Vec<(PartitionKey, Range<i64>)>,
 }
 
 /// All that was ever committed in a partition.
@@ -161,6 +163,7 @@ struct Journal {
     /// Entries that were written and aren't known to be committed, by index and checksum.
     written: BTreeMap<(u64, u32), Written>,
     applied: u64,
+    moves: moves::Store,
 }
 
 #[derive(Debug)]
@@ -171,8 +174,9 @@ struct Written {
     /// For each partition in the journal entry, its records and their size in bytes.
     records: Vec<(PartitionKey, Vec<Record>, usize)>,
     log_starts: Vec<(PartitionKey, i64)>,
-    letters: Vec<Letter>,
+    letters: Vec<(PartitionKey, Letter)>,
     about_packs: Vec<packs::Record>,
+    about_moves: Vec<moves::Record>,
 }
 
 impl Written {
@@ -180,7 +184,7 @@ impl Written {
         let mut records = Vec::new();
         let mut log_starts = Vec::new();
         let mut dead = Vec::new();
-        let mut about_packs = Vec::new();
+        let (mut about_packs, mut about_moves) = (Vec::new(), Vec::new());
         for (run, data) in entry.runs() {
             match run.kind {
                 RunKind::Records => {
@@ -189,18 +193,32 @@ impl Written {
                     let found = wire::stored(bytes).unwrap_or_default();
                     records.push((run.partition, found, bytes.len()));
                     if has_letters {
-                        dead.extend(letters(bytes));
+                        dead.extend(
+                            letters(bytes).into_iter().map(|letter| (run.partition, letter)),
+                        );
                     }
                 }
                 RunKind::Packs => {
                     about_packs.extend(packs::Record::decode_all(entry.data(data)).flatten())
+                }
+                RunKind::Moves => {
+                    about_moves.extend(moves::Record::decode_all(entry.data(data)).flatten())
                 }
                 RunKind::LogStart => log_starts.push((run.partition, run.base_offset.0)),
                 _ => {}
             }
         }
         let (position, previous_crc) = (entry.header.position, entry.header.previous_crc);
-        Written { at, position, previous_crc, records, log_starts, letters: dead, about_packs }
+        Written {
+            at,
+            position,
+            previous_crc,
+            records,
+            log_starts,
+            letters: dead,
+            about_packs,
+            about_moves,
+        }
     }
 }
 
@@ -237,25 +255,36 @@ impl Ledger {
         }
         journal.applied = index;
         for entry in chain.into_iter().rev() {
-            self.letters.extend(entry.letters);
+            for record in entry.about_moves {
+                let Ok(Some((key, image))) = journal.moves.apply(record) else { continue };
+                let history = self.partitions.entry(key).or_default();
+                history.log_start = history.log_start.max(image.log_start.0);
+                history.open.retain(|_, offsets| offsets[0] >= image.log_start.0);
+            }
+            // The records of a copy were checked when its source committed them.
+            let letters =
+                entry.letters.into_iter().filter(|(key, _)| !journal.moves.is_copying(*key));
+            self.letters.extend(letters.map(|(_, letter)| letter));
             self.about_packs.extend(entry.about_packs.into_iter().map(|record| (group, record)));
             for (partition, records, bytes) in entry.records {
                 let history = self.partitions.entry(partition).or_default();
+                let has_gaps = self.has_gaps || journal.moves.is_copying(partition);
+                let first = history.records.len() as i64;
                 history.entry_times.insert(entry.position, entry.at);
                 history
                     .run_bytes
                     .extend(records.last().map(|record| (record.offset, bytes as u64)));
                 for record in records {
-                    for offset in
-                        (history.records.len() as i64..record.offset).filter(|_| self.has_gaps)
+                    for offset in (history.records.len() as i64..record.offset).filter(|_| has_gaps)
                     {
                         history.push(record.gap_at(offset), entry.position);
                     }
-                    if record.role != Role::Plain && record.is_first && !self.has_gaps {
+                    if record.role != Role::Plain && record.is_first && !has_gaps {
                         self.transactional.push((group, partition, record));
                     }
                     history.push(record, entry.position);
                 }
+                self.grown.push((partition, first..history.records.len() as i64));
             }
             for (partition, offset) in entry.log_starts {
                 let history = self.partitions.entry(partition).or_default();

@@ -10,7 +10,7 @@
 //! rules of transactions, `shares` those of share groups, and `mirror` those of a mirror topic.
 //! `erasure` searches the disks for values that compaction has removed. `packs` checks the bucket.
 //! `service` checks what clients get while a fault lasts, and `epochs` the leader epochs of a name
-//! that is used again.
+//! that is used again. `moves` compares the copy of a moving partition with its source.
 
 pub mod access;
 pub mod compaction;
@@ -27,6 +27,7 @@ pub mod liveness;
 pub mod majority;
 pub mod manifests;
 pub mod mirror;
+pub mod moves;
 pub mod offsets;
 pub mod order;
 pub mod packs;

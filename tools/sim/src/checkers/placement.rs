@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::base::PartitionId;
 use hutong_core::journal::format::{Entry, EntryHead, RunKind};
-use hutong_core::metadata::{Applied, Catalog, Command, Layout};
+use hutong_core::metadata::{Applied, Catalog, Command, Layout, MoveChange, PartitionPlacement};
 use hutong_protocol::model::ids::{NodeId, PartitionKey};
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::release::FeatureLevel;
@@ -23,12 +23,31 @@ pub struct Placement {
     pub layouts: Vec<Layout>,
     /// The groups of each topic's partitions.
     pub groups: BTreeMap<[u8; 16], Vec<u32>>,
-    /// The keys under which journals and dense files have the partitions, and the reverse.
+    /// The keys under which journals and dense files have the partitions now. `ids` also has their
+    /// earlier keys, and those of their copies.
     pub keys: BTreeMap<PartitionId, PartitionKey>,
     pub ids: BTreeMap<PartitionKey, PartitionId>,
     /// The topics that were deleted at a feature level which promises higher leader epochs for a
     /// later topic of the same name.
     pub deleted_with_floor: BTreeSet<[u8; 16]>,
+    /// The key of the partition from which each copy was made.
+    pub sources: BTreeMap<PartitionKey, PartitionKey>,
+    /// The keys that partitions have left.
+    pub left: BTreeSet<PartitionKey>,
+    /// The keys that moves have deleted: those in `left`, and those of cancelled copies.
+    pub discarded: BTreeSet<PartitionKey>,
+    /// The moves that have finished, and weren't checked yet.
+    pub finished: Vec<Finished>,
+    /// How many moves were cancelled, and how many attempts were given up.
+    pub cancelled: u64,
+    pub reopened: u64,
+}
+
+/// Where a partition was before its move, and where it is afterwards.
+#[derive(Clone, Copy, Debug)]
+pub struct Finished {
+    pub from: PartitionPlacement,
+    pub to: PartitionPlacement,
 }
 
 impl Placement {
@@ -37,6 +56,11 @@ impl Placement {
         let catalog = Catalog::new(groups, nodes, level);
         self.layouts = vec![catalog.layout().clone()];
         self.catalog = Some(catalog);
+    }
+
+    /// The catalog, once the run has begun.
+    pub fn catalog(&self) -> Option<&Catalog> {
+        self.catalog.as_ref()
     }
 
     /// The cluster's level.
@@ -94,8 +118,27 @@ impl Placement {
         let mut changed = false;
         for (_, data) in entry.runs().filter(|(run, _)| run.kind == RunKind::Command) {
             if let Ok(command) = Command::decode(entry.data(data)) {
+                let finishes = match &command {
+                    Command::Move(MoveChange::Finish { copy, .. }) => {
+                        catalog.move_to(*copy).copied()
+                    }
+                    _ => None,
+                };
+                let from = finishes.and_then(|moving| catalog.placement(moving.from));
                 let applied = catalog.apply(&command);
                 changed |= applied.is_ok();
+                if let Ok(Applied::MoveChanged { deleted, .. }) = applied {
+                    self.discarded.extend(deleted);
+                    match from.zip(finishes.and_then(|moving| catalog.placement(moving.copy))) {
+                        Some((from, to)) => {
+                            self.left.insert(from.key);
+                            self.finished.push(Finished { from, to });
+                        }
+                        None => self.cancelled += u64::from(deleted.is_some()),
+                    }
+                    let reopens = matches!(command, Command::Move(MoveChange::Reopen { .. }));
+                    self.reopened += u64::from(reopens);
+                }
                 if let Ok(Applied::TopicDeleted { id, .. }) = applied
                     && catalog.level() >= FeatureLevel::EPOCH_BASES
                 {
@@ -114,6 +157,10 @@ impl Placement {
                     self.keys.insert((topic.id.0, number), placement.key);
                     self.ids.insert(placement.key, (topic.id.0, number));
                 }
+            }
+            for moving in catalog.moves() {
+                self.sources.insert(moving.copy, moving.from);
+                self.ids.insert(moving.copy, self.ids[&moving.from]);
             }
         }
     }

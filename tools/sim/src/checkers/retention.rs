@@ -21,6 +21,10 @@ impl Checker<'_> {
             let Some((topic, history)) = self.history(key) else { continue };
             let partition = &self.checks.consensus.placement.ids[&key];
             let first = offsets.start.max(self.checks.visibility.deletable(partition));
+            // A copy follows the log start of its source, which was checked there.
+            let source = self.checks.consensus.placement.sources.get(&key);
+            let source = source.and_then(|source| self.checks.consensus.ledger.history(*source));
+            let first = first.max(source.map_or(0, |source| source.log_start));
             let left = history.bytes_from(offsets.end);
             let passed = history.records.get(first as usize..offsets.end as usize);
             // A node that has lost records from its dense files doesn't know their timestamps. It

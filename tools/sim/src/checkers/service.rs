@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use crate::base::{PartitionId, SECOND};
 use crate::checkers::{Checker, liveness};
 use crate::kafka::Topic;
-use crate::machine::{Host, Running};
+use crate::machine::{Host, Replica, Running};
 use hutong_core::shard::peers::kinds::RequestKind;
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId};
 
@@ -92,15 +92,17 @@ impl Checker<'_> {
     /// Whether a partition must accept records now. With more than three nodes, a majority of its
     /// Raft group may be cut off from the majority of group 0, and so can't get a new catalog. Such
     /// a replica only has to accept records if it already serves, knows the topic, and hears of no
-    /// newer catalog.
+    /// newer catalog. A partition that is sealed for its move waits for the catalog.
     pub fn owes_progress(&self, partition: &PartitionId) -> bool {
         let consensus = &self.checks.consensus;
         let Some(group) = consensus.group_of(partition) else { return false };
         let key = consensus.placement.keys[partition];
+        let is_sealed = |replica: &Replica| replica.log.stores.moves.seals().contains_key(&key);
         self.hosts.iter().enumerate().any(|(node, host)| {
             let has_catalog = host.is_ready()
                 && host.running().all(|running| running.shard.catalog().partition(key).is_some())
-                && host.catalog_version() == self.newest_catalog_near(node);
+                && host.catalog_version() == self.newest_catalog_near(node)
+                && !host.held(RaftGroupId(group)).is_some_and(is_sealed);
             self.reaches_majority(node, RaftGroupId(group))
                 && (has_catalog || self.reaches_majority(node, CATALOG_GROUP))
         })

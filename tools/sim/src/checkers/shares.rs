@@ -140,9 +140,12 @@ impl Shares {
 }
 
 impl Checker<'_> {
-    fn term(&self, node: usize, (topic, number): PartitionId) -> u64 {
-        let group = self.checks.consensus.placement.groups[&topic][number as usize];
-        self.checks.shares.terms.get(&(node, group)).copied().unwrap_or(0)
+    /// The leader epoch in which a node last led a partition. A term would fall at a move.
+    fn term(&self, node: usize, partition @ (topic, number): PartitionId) -> u64 {
+        let placement = &self.checks.consensus.placement;
+        let group = placement.groups[&topic][number as usize];
+        let term = self.checks.shares.terms.get(&(node, group)).copied().unwrap_or(0);
+        term + placement.epoch_base(&partition) as u64
     }
 
     /// A leader has confirmed a request's verdicts.

@@ -4,7 +4,7 @@
 //! `behaviour` has what they have in common, and `requests` the requests that several of them send.
 //! Each other file or folder is a kind of client: `admin`, `operator`, `warden`, `producer`,
 //! `consumer`, `member`, `keyed`, `transactions`, `shares`, `mirror`, `vandal`, `auditor`,
-//! `offset_auditor`, `prober`, `steward` and `tenant`.
+//! `offset_auditor`, `mover`, `prober`, `steward` and `tenant`.
 
 mod admin;
 mod auditor;
@@ -13,6 +13,7 @@ mod consumer;
 mod keyed;
 pub mod member;
 mod mirror;
+mod mover;
 mod offset_auditor;
 pub mod operator;
 mod prober;
@@ -36,6 +37,7 @@ use crate::clients::consumer::Consumer;
 use crate::clients::keyed::{Reader, Writer};
 use crate::clients::member::Member;
 use crate::clients::mirror::{Mirror, Owner};
+use crate::clients::mover::Mover;
 use crate::clients::offset_auditor::OffsetAuditor;
 use crate::clients::operator::Operator;
 use crate::clients::prober::Prober;
@@ -164,6 +166,11 @@ impl Clients {
         for _ in 0..world.random.between(1, 2) {
             self.add(Mirror::default(), world);
         }
+    }
+
+    /// Adds the operator who moves partitions.
+    pub fn begin_moves(&mut self, world: &mut World) {
+        self.add(Mover::new(&mut world.random), world);
     }
 
     /// The faults have stopped. Each transactional id must be able to commit again.

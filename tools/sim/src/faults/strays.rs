@@ -1,12 +1,16 @@
-//! Loses, repeats and delays the messages between coordinators and participants. The network does
-//! that, too, but seldom at the moments that matter.
+//! Loses, repeats and delays the messages between coordinators and participants, and those of
+//! moves. The network does that, too, but seldom at the moments that matter.
 
 use crate::base::{MS, SECOND, ShardAddress, ShardEvent, lie};
 use crate::world::World;
+use hutong_core::moves;
 use hutong_core::shard::input::Input;
 use hutong_core::shard::message::ShardMessage;
 use hutong_core::transactions::Envelope;
 use hutong_protocol::model::ids::ShardId;
+
+/// How many of the messages about moves go astray.
+const MOVE_STRAY_PERCENT: u64 = 10;
 
 impl World {
     /// A shard sends a message to another one. Returns whether it fails to arrive in its order.
@@ -16,7 +20,28 @@ impl World {
         to: ShardId,
         message: &ShardMessage,
     ) -> bool {
-        let ShardMessage::Transactions { group, messages } = message else { return false };
+        let (group, messages) = match message {
+            ShardMessage::Transactions { group, messages } => (group, messages),
+            ShardMessage::Move { group, message: bytes } => {
+                self.trace.event(self.now, &[27], || {
+                    format!(
+                        "  for group {group}: {:.200}",
+                        format!("{:?}", moves::Envelope::decode(bytes))
+                    )
+                });
+                if let Some(message) = lie::about_move(self.lie, bytes) {
+                    let message = ShardMessage::Move { group: *group, message };
+                    let from = ShardId(place.shard);
+                    self.input(
+                        ShardAddress { shard: to.0, ..place },
+                        Input::FromShard { from, message },
+                    );
+                    return true;
+                }
+                return self.is_delayed(place, to, message, MOVE_STRAY_PERCENT);
+            }
+            _ => return false,
+        };
         self.trace.event(self.now, &[26], || {
             format!("  for group {group}: {:?}", Envelope::decode_all(messages).collect::<Vec<_>>())
         });
@@ -25,6 +50,18 @@ impl World {
             return true;
         }
         let percent = self.plan.transactions.map_or(0, |load| load.stray_percent);
+        self.is_delayed(place, to, message, percent)
+    }
+
+    /// Delivers a message much later, with a probability of `percent`. Returns whether that is its
+    /// only delivery.
+    fn is_delayed(
+        &mut self,
+        place: ShardAddress,
+        to: ShardId,
+        message: &ShardMessage,
+        percent: u64,
+    ) -> bool {
         if !self.is_loaded() || !self.random.chance(percent) {
             return false;
         }

@@ -22,7 +22,7 @@ use hutong_core::shard::peers::backup_wire::GroupCut;
 use hutong_core::shard::peers::cut::{Cut, Indexes, Shards};
 use hutong_core::shard::start::last_node::LastNode;
 use hutong_core::shard::start::progress::Progress;
-use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId, SegmentId};
+use hutong_protocol::model::ids::{FirstKey, NodeId, PartitionKey, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::{LogIndex, Offset, Position, Term};
 
 /// A consumer's progress that a backup can contain: a committed offset, or the start of a queue.
@@ -32,7 +32,7 @@ enum Step {
     /// itself.
     Commit {
         group: String,
-        partition: PartitionKey,
+        partition: FirstKey,
         at: i64,
     },
     Queue {

@@ -73,6 +73,9 @@ impl Run {
         if options.mirror {
             clients.begin_mirror(&mut world);
         }
+        if options.moves {
+            clients.begin_moves(&mut world);
+        }
         if let Some(tiers) = plan.bucket {
             world.events.push(0, Event::Bucket(BucketStep::Tick));
             world.after(tiers.outage_every, Event::Bucket(BucketStep::Outage));

@@ -139,7 +139,8 @@ impl Run {
         let probe = self.clients.all::<Transactor>().find(|transactor| !transactor.is_done());
         let probe = probe.map(|transactor| format!("no commit by {transactor:?}"));
         let why = probe.or_else(|| world.checker().transactions_at_rest().err()).or(manifests);
-        match why.or_else(|| world.checker().queues_unfinished()) {
+        let moves = world.checker().moves_unfinished().filter(|_| world.plan.moves_partitions);
+        match moves.or(why).or_else(|| world.checker().queues_unfinished()) {
             None => self.audit(1),
             Some(why) if world.now > world.healed_at + liveness::DENSE_PATIENCE => {
                 return Err(format!("liveness: {why}; {}", liveness::state(&world.hosts)));

@@ -59,6 +59,7 @@ impl Run {
         let deadline = running.shard.next_deadline().unwrap_or(Time::NEVER).0;
         let elected = world.checks.turned(place, &running.shard, world.now)?;
         world.check_level()?;
+        world.checker().check_moves()?;
         world.checker().check_retention()?;
         world.checker().check_packs()?;
         world.checker().check_mirror()?;

@@ -272,6 +272,7 @@ fn new_plan(options: &Options, random: &mut Random) -> Plan {
     // node in a run with transactions only copies the first groups.
     plan.adds_groups = options.lie == Lie::Honest
         && (plan.has_changes() || !plan.is_cluster() && !options.transactions);
+    plan.moves_partitions = options.moves;
     plan.moves_leaders =
         options.lie == Lie::Honest && plan.is_cluster() && !options.seed.is_multiple_of(3);
     plan

@@ -44,7 +44,8 @@ impl Releases {
         let mut random = Random::new(seed ^ 0x7265_6c65_6173_6573);
         let lot = random.below(100);
         // Nothing is promised for failed links beside an older release.
-        let is_newest = plan.lasting.cuts_links() && random.chance(70);
+        let is_newest = plan.lasting.cuts_links() && random.chance(70)
+            || plan.moves_partitions && random.chance(70);
         let formed = match lot {
             _ if is_newest => FeatureLevel::NEWEST,
             ..88 if plan.bucket.is_some() => FeatureLevel::NEWEST,

@@ -81,6 +81,7 @@ impl World {
                 self.read_begins(place);
                 self.begin_work(place, Work::Read { name: (group, file), read, at, bytes });
             }
+            Output::MeasureDisk => self.input(place, Input::DiskMeasured { space: None }),
             other => return Err(format!("{other:?}, which nobody asked for")),
         }
         Ok(())

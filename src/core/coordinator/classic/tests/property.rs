@@ -10,7 +10,7 @@ use proptest::prelude::*;
 
 use super::super::*;
 use crate::coordinator::tests::{Callers, GROUP, Host, committed, joining, member_of, syncing};
-use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::ids::FirstKey;
 
 const CLIENTS: usize = 4;
 const PARTITIONS: u8 = 5;
@@ -169,7 +169,7 @@ impl World {
             && self.host.unapplied.is_empty()
             && self.host.with(|c, context, _| c.may_commit(context, &member, 8)).is_ok()
         {
-            let key = PartitionKey(partition.into());
+            let key = FirstKey(partition.into());
             let offsets = self.host.store.group(GROUP).map(|stored| &stored.offsets);
             let known = offsets.and_then(|offsets| offsets.get(&key)).map_or(0, |o| o.offset);
             let offsets = vec![(key, committed(known + 1))];

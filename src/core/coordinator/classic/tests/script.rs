@@ -22,7 +22,7 @@ use bytes::Bytes;
 
 use super::super::*;
 use crate::coordinator::tests::{Callers, GROUP, Host, committed, syncing};
-use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::ids::FirstKey;
 
 /// Runs a script and compares the answers.
 pub fn check(script: &str, expected: &str) {
@@ -202,7 +202,7 @@ impl Rig {
         }
         let caller = self.callers.add(name.to_owned());
         let offset = committed(words.0[2].parse().expect("an offset"));
-        let offsets = vec![(PartitionKey(1), offset)];
+        let offsets = vec![(FirstKey(1), offset)];
         self.host
             .with(|c, context, _| c.commit(context, caller, GROUP.into(), offsets))
             .expect("there is room for a group");
@@ -227,7 +227,7 @@ impl Rig {
             None => match self.host.store.group(GROUP) {
                 None => "none".to_owned(),
                 Some(stored) => {
-                    let offset = stored.offsets.get(&PartitionKey(1)).map(|o| o.offset);
+                    let offset = stored.offsets.get(&FirstKey(1)).map(|o| o.offset);
                     let generation = stored.classic().map(|state| state.generation);
                     format!("stored, generation {generation:?}, offset {offset:?}")
                 }

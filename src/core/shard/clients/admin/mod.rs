@@ -14,9 +14,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use kafka_protocol::messages::{
-    AlterClientQuotasResponse, AlterConfigsResponse, AlterShareGroupOffsetsResponse,
-    AlterUserScramCredentialsResponse, CreateAclsResponse, CreatePartitionsResponse,
-    CreateTopicsResponse, DeleteAclsResponse, DeleteRecordsResponse,
+    AlterClientQuotasResponse, AlterConfigsResponse, AlterPartitionReassignmentsResponse,
+    AlterShareGroupOffsetsResponse, AlterUserScramCredentialsResponse, CreateAclsResponse,
+    CreatePartitionsResponse, CreateTopicsResponse, DeleteAclsResponse, DeleteRecordsResponse,
     DeleteShareGroupOffsetsResponse, DeleteTopicsResponse, DescribeLogDirsRequest,
     ElectLeadersResponse, IncrementalAlterConfigsResponse, UpdateFeaturesResponse,
 };
@@ -124,6 +124,7 @@ pub enum Response {
     AlterShareOffsets(AlterShareGroupOffsetsResponse),
     DeleteShareOffsets(DeleteShareGroupOffsetsResponse),
     ElectLeaders(ElectLeadersResponse),
+    Reassign(AlterPartitionReassignmentsResponse),
 }
 
 /// The timeout for changes of settings, because these requests have no field for it.
@@ -223,6 +224,7 @@ impl AdminRequests {
             Response::AlterShareOffsets(response) => connections.respond(ticket, response),
             Response::DeleteShareOffsets(response) => connections.respond(ticket, response),
             Response::ElectLeaders(response) => connections.respond(ticket, response),
+            Response::Reassign(response) => connections.respond(ticket, response),
             Response::UpdateFeatures(response) => {
                 let response = features::in_version(response, ticket.version());
                 connections.respond(ticket, &response);
@@ -348,6 +350,7 @@ impl Response {
             Response::AlterQuotas(response) => error_of!(response.entries[part]),
             Response::AlterShareOffsets(response) => error_of!(*response),
             Response::DeleteShareOffsets(response) => error_of!(*response),
+            Response::Reassign(response) => error_of!(*reassignments::partition_at(response, part)),
             Response::CreateAcls(response) => {
                 return acls::fill_created(response, &outcome(result));
             }
@@ -444,6 +447,8 @@ pub fn error_code(error: &CatalogError) -> ErrorCode {
         CatalogError::TooManyPartitions(_) | CatalogError::TooManyQueues(_) => {
             ErrorCode::POLICY_VIOLATION
         }
+        CatalogError::InvalidMove(_) => ErrorCode::INVALID_REPLICA_ASSIGNMENT,
+        CatalogError::NoSuchMove => ErrorCode::NO_REASSIGNMENT_IN_PROGRESS,
         CatalogError::Throttled => ErrorCode::THROTTLING_QUOTA_EXCEEDED,
         CatalogError::Access(fault, _) => match fault {
             AccessFault::Level => ErrorCode::UNSUPPORTED_VERSION,

@@ -89,6 +89,8 @@ impl Admin<'_> {
         let placement = topic.and_then(|topic| place(topic, partition));
         let placement = placement.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
         let group = self.groups.get(placement.group).filter(|group| group.log.is_serving());
+        let version = self.control.catalog.version;
+        let group = group.filter(|group| group.log.is_open(&placement, version));
         let group = group.ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
         let partition = group.log.partitions.by_key(placement.key);
         let partition = partition.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;

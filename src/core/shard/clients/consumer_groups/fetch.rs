@@ -19,7 +19,7 @@ use crate::shard::boundary::request_ids::Ticket;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::mirror_fields::MIRROR_TAG;
 use hutong_protocol::kafka::topic_id_requests::TOPIC_IDS_FROM;
-use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::ids::FirstKey;
 
 /// The first version whose request names many groups.
 pub(super) const MANY_GROUPS_FROM: i16 = 8;
@@ -119,8 +119,9 @@ impl Coordination<'_> {
         }
         let mut keys =
             stored.into_iter().flat_map(|group| group.offsets.keys().chain(group.staged.keys()));
-        let is_unheard_of = |key: &PartitionKey| {
-            self.catalog.partition(*key).is_none() && !self.catalog.was_deleted(*key)
+        let is_unheard_of = |key: &FirstKey| {
+            let key = self.catalog.present_key(*key);
+            self.catalog.partition(key).is_none() && !self.catalog.was_deleted(key)
         };
         if keys.any(is_unheard_of) {
             // This node's catalog is out of date. A topic that it doesn't know yet may still have
@@ -174,7 +175,7 @@ impl Coordination<'_> {
         let keys = stored.offsets.keys().chain(stored.staged.keys().filter(|_| stable));
         let mut topics = BTreeMap::<&str, Vec<_>>::new();
         for key in keys.copied().collect::<BTreeSet<_>>() {
-            if let Some((topic, number)) = self.catalog.partition(key) {
+            if let Some((topic, number)) = self.catalog.partition(self.catalog.present_key(key)) {
                 let partition = stored_partition(number, key, stable, stored);
                 topics.entry(&*topic.name).or_default().push(partition);
             }
@@ -195,7 +196,7 @@ impl Coordination<'_> {
 /// transaction may still change the offset.
 fn stored_partition(
     number: i32,
-    key: PartitionKey,
+    key: FirstKey,
     stable: bool,
     stored: &StoredGroup,
 ) -> OffsetFetchResponsePartitions {

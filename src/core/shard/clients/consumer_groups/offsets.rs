@@ -32,7 +32,7 @@ use hutong_protocol::kafka::topic_id_requests::TOPIC_IDS_FROM;
 use hutong_protocol::limits::{
     COMMIT_METADATA_BYTES_MAX, COORDINATOR_UNAPPLIED_BYTES_MAX, OFFSET_METADATA_CHARS_MAX,
 };
-use hutong_protocol::model::ids::{PartitionKey, RaftGroupId, TopicId};
+use hutong_protocol::model::ids::{FirstKey, RaftGroupId, TopicId};
 use hutong_protocol::model::release::FeatureLevel;
 
 impl Coordination<'_> {
@@ -150,13 +150,13 @@ impl Coordination<'_> {
         })
     }
 
-    pub(super) fn key_of(&self, topic: &str, partition: i32) -> Result<PartitionKey, ErrorCode> {
+    pub(super) fn key_of(&self, topic: &str, partition: i32) -> Result<FirstKey, ErrorCode> {
         self.rights.topic(topic)?;
         let unknown = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
         partition_of(self.catalog.topic(topic.as_bytes()).ok_or(unknown)?, partition)
     }
 
-    pub(super) fn key_of_id(&self, id: Uuid, partition: i32) -> Result<PartitionKey, ErrorCode> {
+    pub(super) fn key_of_id(&self, id: Uuid, partition: i32) -> Result<FirstKey, ErrorCode> {
         let topic = self.catalog.topic_by_id(&TopicId(*id.as_bytes()));
         let topic = topic.ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?;
         self.rights.topic(&topic.name)?;
@@ -296,8 +296,10 @@ pub(super) fn checked_metadata(metadata: Option<&str>) -> Result<String, ErrorCo
     Ok(metadata.to_owned())
 }
 
-fn partition_of(topic: &Topic, number: i32) -> Result<PartitionKey, ErrorCode> {
-    place(topic, number).map(|placement| placement.key).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+fn partition_of(topic: &Topic, number: i32) -> Result<FirstKey, ErrorCode> {
+    place(topic, number)
+        .map(|placement| placement.first_key)
+        .ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
 }
 
 fn refuse_commit(response: &mut OffsetCommitResponse, code: ErrorCode) {

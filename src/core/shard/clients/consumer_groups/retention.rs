@@ -15,7 +15,7 @@ use super::{ConsumerGroups, Coordination};
 use crate::coordinator::classic::State;
 use crate::coordinator::modern::embedded::CONSUMER;
 use crate::coordinator::{CommittedOffset, Coordinator, LiveGroup, Record, StoredGroup};
-use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
+use hutong_protocol::model::ids::{FirstKey, RaftGroupId};
 use hutong_protocol::model::time::{Time, Wallclock};
 
 /// How often committed offsets are checked for expiry. It is the default of Kafka's
@@ -94,7 +94,7 @@ impl Coordination<'_> {
         let live = coordinator.group(id);
         let read_by = |subscribed: &Subscribed<'_>| {
             self.old(&stored.offsets, |key, offset| {
-                let topic = self.catalog.partition(*key);
+                let topic = self.catalog.partition(self.catalog.present_key(*key));
                 let read = topic.is_some_and(|(topic, _)| subscribed.contains(&topic.name));
                 !read && self.is_past(offset, offset.committed_at)
             })
@@ -114,7 +114,7 @@ impl Coordination<'_> {
             .then(|| Record::OffsetsExpired { group: id.to_owned(), offsets: old })
     }
 
-    fn old_of_empty(&self, stored: &StoredGroup) -> Vec<(PartitionKey, i64)> {
+    fn old_of_empty(&self, stored: &StoredGroup) -> Vec<(FirstKey, i64)> {
         let empty_since = stored.classic().map(|state| state.changed_at);
         self.old(&stored.offsets, |_, offset| {
             // An administrator may have committed the offset after the last member left. The
@@ -126,10 +126,10 @@ impl Coordination<'_> {
 
     fn old(
         &self,
-        offsets: &BTreeMap<PartitionKey, CommittedOffset>,
-        is_old: impl Fn(&PartitionKey, &CommittedOffset) -> bool,
-    ) -> Vec<(PartitionKey, i64)> {
-        let gone = |key: &PartitionKey| self.catalog.was_deleted(*key);
+        offsets: &BTreeMap<FirstKey, CommittedOffset>,
+        is_old: impl Fn(&FirstKey, &CommittedOffset) -> bool,
+    ) -> Vec<(FirstKey, i64)> {
+        let gone = |key: &FirstKey| self.catalog.was_deleted(self.catalog.present_key(*key));
         let old = offsets.iter().filter(|(key, offset)| gone(key) || is_old(key, offset));
         old.map(|(key, offset)| (*key, offset.committed_at)).collect()
     }

@@ -17,7 +17,7 @@ use crate::coordinator::{CommittedOffset, Record};
 use crate::shard::boundary::request_ids::Ticket;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::COMMIT_METADATA_BYTES_MAX;
-use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
+use hutong_protocol::model::ids::{FirstKey, RaftGroupId};
 
 /// The first version whose clients all try again while a coordinator loads.
 const LOADING_FROM: i16 = 2;
@@ -98,7 +98,7 @@ impl Coordination<'_> {
         &self,
         request: &TxnOffsetCommitRequest,
         allowed: Result<(), ErrorCode>,
-    ) -> (TxnOffsetCommitResponse, Vec<(PartitionKey, CommittedOffset)>) {
+    ) -> (TxnOffsetCommitResponse, Vec<(FirstKey, CommittedOffset)>) {
         let mut offsets = Vec::new();
         let topics = request.topics.iter().map(|topic| {
             let partitions = topic.partitions.iter().map(|partition| {

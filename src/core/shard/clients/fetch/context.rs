@@ -78,7 +78,7 @@ pub(crate) fn check_leader(
     if !group.log.is_serving() {
         return ErrorCode::NOT_LEADER_OR_FOLLOWER;
     }
-    check_epoch(group, placement, epoch)
+    check_epoch(group, placement, epoch, context.catalog)
 }
 
 /// Checks that a replica has a partition, and is in the epoch that the client expects.
@@ -87,9 +87,11 @@ pub(super) fn check_epoch(
     group: &RaftGroup,
     placement: PartitionPlacement,
     epoch: i32,
+    catalog: &Catalog,
 ) -> ErrorCode {
     let own = placement.epoch(group.log.replica.term());
     match epoch {
+        _ if !group.log.is_open(&placement, catalog.version) => ErrorCode::NOT_LEADER_OR_FOLLOWER,
         _ if group.log.partitions.slot(placement.key).is_none() => {
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
         }

@@ -8,7 +8,7 @@ use kafka_protocol::messages::{FetchRequest, fetch_request};
 use crate::metadata::Topic;
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::fetch::context::{FetchContext, check_leader, place};
-use crate::shard::clients::fetch::for_queues::ReadFor;
+use crate::shard::clients::fetch::for_broker::ReadFor;
 use crate::shard::clients::fetch::progress::{Asked, Budget, FetchPartition, Progress};
 use crate::shard::clients::fetch::racks::{LEAVES_FOLLOWER_FROM, check_rack};
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -36,7 +36,7 @@ pub struct Job {
 pub(crate) enum Purpose {
     Fetch(Fetch),
     ListOffsets(Ticket),
-    Queue(ReadFor),
+    Broker(ReadFor),
 }
 
 /// The topics, the session and the wait of a Fetch request.

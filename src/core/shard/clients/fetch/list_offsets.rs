@@ -27,11 +27,12 @@ use crate::shard::clients::fetch::context::{FetchContext, check_leader, place};
 use crate::shard::clients::fetch::lookups::{Lookup, Lookups, Search, Wanted, name_epoch};
 use crate::shard::clients::fetch::progress::readable_end;
 use crate::shard::clients::fetch::reader::Goal;
+use crate::shard::log::moves::LeaderEpochs;
 use crate::shard::log::settled::Settled;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::fetch::READ_COMMITTED;
 use hutong_protocol::kafka::records_end;
-use hutong_protocol::model::position::{Offset, Term};
+use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::Time;
 
 /// Kafka's special timestamps, which stand for a place in the log.
@@ -130,27 +131,25 @@ fn find(
     match found {
         Some((group, partition)) if error.is_none() => {
             let end = readable_end(partition, committed_only);
-            let (settled, current) = (&group.log.settled, group.log.replica.term());
-            find_in(partition, placement, settled, current, wanted.timestamp, end)
+            let epochs = group.log.epochs_of(partition, placement);
+            find_in(partition, &epochs, &group.log.settled, wanted.timestamp, end)
         }
         _ => Found::Error(error),
     }
 }
 
-/// Looks for an offset up to `end` in a partition. `current` is the term of its leader.
+/// Looks for an offset up to `end` in a partition.
 fn find_in(
     partition: &Partition,
-    placement: PartitionPlacement,
+    epochs: &LeaderEpochs<'_>,
     settled: &Settled,
-    current: Term,
     timestamp: i64,
     end: Offset,
 ) -> Found {
-    let epoch = |term: Option<Term>| placement.epoch(term.unwrap_or(current));
-    let at = |offset| Found::Offset(offset, epoch(partition.epoch_at(offset)));
+    let at = |offset| Found::Offset(offset, epochs.at(offset));
     match timestamp {
-        LATEST => Found::Latest(end, epoch(None), partition.records_end()),
-        EARLIEST => Found::Offset(partition.log_start(), epoch(partition.first_epoch())),
+        LATEST => Found::Latest(end, epochs.current(), partition.records_end()),
+        EARLIEST => at(partition.log_start()),
         EARLIEST_LOCAL => at(settled.local_start(partition)),
         LATEST_TIERED => match settled.packed.end(partition.key) {
             packed if packed > partition.log_start() => at(Offset(packed.0 - 1)),
@@ -240,12 +239,8 @@ pub(crate) fn on_leader_epoch(
             let (Some((group, partition)), true) = (found, error.is_none()) else {
                 return answer.with_error_code(error.code());
             };
-            let asked = placement.term_of(wanted.leader_epoch);
-            match asked.and_then(|asked| partition.end_of_epoch(asked, group.log.replica.term())) {
-                Some((term, end)) => {
-                    let epoch = placement.epoch(term).min(wanted.leader_epoch);
-                    answer.with_leader_epoch(epoch).with_end_offset(end.0)
-                }
+            match group.log.epochs_of(partition, placement).end_of(wanted.leader_epoch) {
+                Some((epoch, end)) => answer.with_leader_epoch(epoch).with_end_offset(end.0),
                 None => answer,
             }
         });

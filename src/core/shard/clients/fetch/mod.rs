@@ -22,7 +22,7 @@
 //! - `racks`: consumers read from a follower in their own rack
 //! - `response`: the response to a fetch
 //! - `list_offsets`, `lookups`: ListOffsets and OffsetForLeaderEpoch
-//! - `for_queues`: reads for share groups, which answer by themselves
+//! - `for_broker`: reads for share groups and for moves, which answer by themselves
 //! - `disk_readers`: counts which clients get records from the disk
 
 use std::collections::BTreeSet;
@@ -61,7 +61,7 @@ pub mod blocks;
 mod chunks;
 mod context;
 mod disk_readers;
-mod for_queues;
+mod for_broker;
 mod ids;
 mod incremental;
 mod job;
@@ -82,7 +82,7 @@ mod source;
 mod sweeps;
 
 pub(crate) use context::{FetchContext, place};
-pub(crate) use for_queues::{Found, Read, ReadFor};
+pub(crate) use for_broker::{Found, Read, ReadFor};
 pub(crate) use pack_cache::PackReadFailure;
 pub(crate) use progress::readable_end;
 pub(crate) use reader::Piece;
@@ -106,7 +106,7 @@ pub(crate) struct Fetches {
     ready: Vec<JobId>,
     /// Waiting parts whose stable offset or log start may have moved.
     maybe_moved: Vec<PartId>,
-    /// The finished reads for queues, until the share groups take them.
+    /// The finished reads for queues and for moves, until these take them.
     found: Vec<(ReadFor, Result<Found, ErrorCode>)>,
     /// The groups whose consumers were just sent to followers.
     sent_away: Vec<RaftGroupId>,
@@ -392,7 +392,7 @@ impl Fetches {
                 let response = lookups.finish(job.progress.parts.iter().map(|part| part.error));
                 context.connections.respond(ticket, &response);
             }
-            Purpose::Queue(reader) => {
+            Purpose::Broker(reader) => {
                 for part in &job.progress.parts {
                     if part.reader.as_ref().is_some_and(|reader| reader.disk_bytes > 0) {
                         self.count_disk_read(now, part, reader.connection(), context);

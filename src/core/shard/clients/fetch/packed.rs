@@ -68,7 +68,7 @@ impl Fetches {
             Purpose::ListOffsets(ticket) => (ticket.connection().0, SEARCH_TIMEOUT),
             // A queue waits only briefly for a failing bucket, because other queues wait for their
             // turns meanwhile.
-            Purpose::Queue(_) => (
+            Purpose::Broker(_) => (
                 !u64::from(job.progress.parts[0].asked.key.0),
                 if cache.is_failing { CHECK_PAUSE } else { wait },
             ),

@@ -48,7 +48,7 @@ pub(super) fn check_rack(
     let cluster = context.cluster;
     if cluster.rack_of(cluster.node()) == rack {
         if part.error == ErrorCode::NOT_LEADER_OR_FOLLOWER && group.serves_own_rack() {
-            part.error = check_epoch(group, placement, epoch);
+            part.error = check_epoch(group, placement, epoch, context.catalog);
         }
         return;
     }

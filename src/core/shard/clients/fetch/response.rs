@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::shard::boundary::output::ResponseSlice;
 use crate::shard::boundary::request_ids::Ticket;
-use crate::shard::clients::fetch::context::FetchContext;
+use crate::shard::clients::fetch::context::{FetchContext, place};
 use crate::shard::clients::fetch::job::{Fetch, Job, Named};
 use crate::shard::clients::fetch::progress::FetchPartition;
 use crate::shard::clients::fetch::racks::send_to_leader;
@@ -49,11 +49,15 @@ pub fn fetch_response(job: &Job, fetch: &Fetch, context: &FetchContext<'_>) -> V
         }
         for part in rest.by_ref().take(*count) {
             let mut header = partition_header(part, context);
+            if header.error == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
+                follow_move(&mut header, named, part, context);
+            }
             if fetch.stays_at_follower {
                 send_to_leader(&mut header, context.cluster, listener);
             }
             hints.extend(context.cluster.hint(header.current_leader, listener));
-            let reader = if part.error.is_none() { part.reader.as_ref() } else { None };
+            let is_read = part.error.is_none() && header.error.is_none();
+            let reader = part.reader.as_ref().filter(|_| is_read);
             match reader.and_then(|reader| reader.sieve.as_ref()) {
                 Some(sieve) => encoder.partition_with(&header, Some(&sieve.list())),
                 None => encoder.partition_with(&header, part.asked.committed_only.then_some(&[])),
@@ -77,6 +81,25 @@ pub fn fetch_response(job: &Job, fetch: &Fetch, context: &FetchContext<'_>) -> V
     response.finish()
 }
 
+/// Sends the consumer to the new leader if its partition has moved while the fetch waited.
+#[cold]
+fn follow_move(
+    header: &mut FetchPartitionHeader,
+    named: &Named,
+    part: &FetchPartition,
+    context: &FetchContext<'_>,
+) {
+    let topic = match named {
+        Named::Name(name) => context.catalog.topic(name.as_bytes()),
+        Named::Id(id) => context.catalog.topic_by_id(id),
+    };
+    let placement = topic.and_then(|topic| place(topic, part.partition));
+    if let Some(moved) = placement.filter(|it| it.has_moved() && it.key != part.asked.key) {
+        header.error = ErrorCode::NOT_LEADER_OR_FOLLOWER;
+        header.current_leader = context.cluster.leader_of(moved);
+    }
+}
+
 /// The fields of a part in the response.
 pub(crate) fn partition_header(
     part: &FetchPartition,
@@ -87,6 +110,12 @@ pub(crate) fn partition_header(
         header.high_watermark = partition.high_watermark().0;
         header.last_stable_offset = partition.stable_offset().0;
         header.log_start_offset = partition.log_start().0;
+    } else if context.catalog.was_deleted(part.asked.key)
+        && (part.error.is_none() || part.preferred_replica >= 0)
+    {
+        // The partition has moved or was deleted, while the disk was read for another one.
+        header.error = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
+        return header;
     }
     let group = || part.group_id.and_then(|id| context.groups.get(id));
     let is_led_here = || group().is_some_and(|group| group.log.is_serving());

@@ -409,11 +409,13 @@ impl<'a> Produce<'a> {
         record_batch::check_as_sent(&batch, records).map_err(ProduceOutcome::BadBatch)?;
         let max_timestamp = check_records(config, clock, &batch, records, bytes_left)
             .map_err(ProduceOutcome::BadBatch)?;
-        let (key, append_time) = (placement.key, config.append_time);
+        let append_time = config.append_time;
         let (ack_level, pass) = match TRANSACTIONAL {
             // A transaction's records are always made durable, since its commit must never stand
             // for records that can still be lost.
-            true => (AckLevel::Durable, Some(self.pass_for(header, request, &batch, group, key)?)),
+            true => {
+                (AckLevel::Durable, Some(self.pass_for(header, request, &batch, group, placement)?))
+            }
             false if batch.is_transactional() => return Err(transactional::MISMATCH),
             false => (ack_level, None),
         };

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::Produce;
-use crate::metadata::NO_TRANSACTIONS;
+use crate::metadata::{NO_TRANSACTIONS, PartitionPlacement};
 use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::transactions::admitted;
 use crate::shard::clients::transactions::codes::{code_of, protocol_of, sentence_of};
@@ -15,7 +15,6 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::kafka::produce::ProduceRequest;
 use hutong_protocol::kafka::record_batch::BatchHeader;
-use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::time::Now;
 
 /// The refusal of a transactional batch without a transactional id, and of the reverse.
@@ -54,7 +53,7 @@ impl Produce<'_> {
         request: &ProduceRequest<'_>,
         batch: &BatchHeader,
         group: GroupIndex,
-        key: PartitionKey,
+        placement: &PartitionPlacement,
     ) -> Result<Pass, ProduceOutcome> {
         if !self.catalog.offers_transactions() {
             return Err(Refused(ErrorCode::INVALID_REQUEST, NO_TRANSACTIONS));
@@ -67,14 +66,14 @@ impl Produce<'_> {
         }
         let log = &mut self.groups.at_mut(group).log;
         let producer = Producer { id: batch.producer_id, epoch: batch.producer_epoch };
-        let (protocol, parts) = (protocol_of(header), &[Part::Partition(key)]);
+        let (protocol, parts) = (protocol_of(header), &[Part::Partition(placement.first_key)]);
         let enrolment = Enrolment { id, producer, protocol, parts };
         let admitted = admitted(log, &enrolment, self.refusals);
         if admitted == Err(Fault::Busy)
             && batch.base_sequence == 0
             && let Some(leader) = &mut log.leaders.transactions.leader
         {
-            leader.expect_first_batch(producer.id, key);
+            leader.expect_first_batch(producer.id, placement.key);
         }
         match admitted {
             Ok((_, pass)) => Ok(pass),

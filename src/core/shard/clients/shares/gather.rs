@@ -65,7 +65,7 @@ impl Sharing<'_> {
                         let now = self.now.time;
                         let purpose = ReadFor::Call(caller, call.ticket.connection());
                         let (fetches, mut context) = self.fetching();
-                        match fetches.read_for_queue(now, purpose, read, &mut context) {
+                        match fetches.read_for_broker(now, purpose, read, &mut context) {
                             Some(found) => self.take_found(call, reading, found),
                             None => return Some(Phase::Reading(reading)),
                         }
@@ -96,6 +96,13 @@ impl Sharing<'_> {
             part.error = ErrorCode::UNKNOWN_TOPIC_ID;
         }
         let mut spot = Spot::find(self.catalog, &group, part.named)?;
+        if part.raft_group != Some(spot.place.group) {
+            // The partition has moved while the request waited. Records that it has are delivered.
+            if part.taken.acquired.is_empty() {
+                part.error = ErrorCode::NOT_LEADER_OR_FOLLOWER;
+            }
+            return None;
+        }
         spot.from_start = call.from_start;
         let (place, committed_only) = (spot.place, spot.config.committed_only);
         let read =

@@ -41,7 +41,12 @@ impl Sharing<'_> {
         let mut beside = topic.partitions.iter().filter(|placement| placement.group == group);
         let count = beside.clone().count();
         if let Some(place) = beside.nth(spot.partition as usize % count.max(1)) {
-            return Ok(place.key);
+            let log = &self.groups.get(group).ok_or(None)?.log;
+            return if log.is_open(place, self.catalog.version) {
+                Ok(place.key)
+            } else {
+                Err(None)
+            };
         }
         let command = Command::AddPartitionIn { id: topic.id, group };
         self.catalog.check(&command).map_err(|why| format!("topic {name} can't grow. {why}"))?;
@@ -104,7 +109,7 @@ impl Sharing<'_> {
         let (place, bytes_max, now) = (spot.place, Some(ENTRY_BYTES_TARGET), self.now.time);
         let read = Read { place, offsets, bytes_max, committed_only: false, since: None };
         let (fetches, mut context) = self.fetching();
-        Some(fetches.read_for_queue(now, ReadFor::Letters(place.group, id), read, &mut context))
+        Some(fetches.read_for_broker(now, ReadFor::Letters(place.group, id), read, &mut context))
     }
 
     /// Writes the dead letters of records that have just been read.

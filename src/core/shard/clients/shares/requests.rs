@@ -9,6 +9,7 @@ use super::Sharing;
 use super::calls::{Call, Part};
 use super::members::check_ids;
 use super::spot::{Named, Spot, Start};
+use crate::metadata::PartitionPlacement;
 use crate::metadata::access::quota::QuotaKey;
 use crate::queues::{AcknowledgementBatch, Owner, Refusal, acknowledgements};
 use crate::replicated::Caller;
@@ -200,7 +201,7 @@ impl Sharing<'_> {
         session.partitions.iter().for_each(|named| self.state.lines.leave(*named, &session.group));
         let member = is_lost.then_some(session.claimant);
         for spot in session.held.iter().filter_map(|id| Spot::of_queue(self.catalog, *id)) {
-            spot.with(self.groups, self.now, |live, env| match member {
+            spot.unlock(self.groups, self.now, |live, env| match member {
                 Some(member) if session.renews => live.keep_for(env, owner, member),
                 _ => live.release_all(env, owner, member),
             });
@@ -217,8 +218,13 @@ impl Sharing<'_> {
             self.rights().topic(&topic.name)?;
             place(topic, partition).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
         });
+        let is_open = |place: &PartitionPlacement| {
+            let log = self.groups.get(place.group).map(|group| &group.log);
+            let led = log.filter(|log| log.leaders.queues.leader.is_some());
+            led.is_some_and(|log| log.is_open(place, self.catalog.version))
+        };
         let error = match found {
-            Ok(place) if self.leader(place.group).is_none() => ErrorCode::NOT_LEADER_OR_FOLLOWER,
+            Ok(place) if !is_open(&place) => ErrorCode::NOT_LEADER_OR_FOLLOWER,
             _ => found.err().unwrap_or_default(),
         };
         Part::new(named, found.ok().map(|place| place.group), error)

@@ -125,7 +125,8 @@ impl<'a> Spot<'a> {
     /// Whether the queue has begun, and where it must begin otherwise. `None` unless this shard
     /// leads the partition.
     pub(super) fn start(&self, log: &Log, now: Now) -> Option<Start> {
-        let number = log.leaders.queues.leader.as_ref()?.number(&log.stores.queues, self.id);
+        let leader = log.leaders.queues.leader.as_ref().filter(|_| self.is_open(log))?;
+        let number = leader.number(&log.stores.queues, self.id);
         let partition = log.partitions.by_key(self.place.key)?;
         let (first, end) = (partition.log_start().0, self.end(partition));
         Some(match (number, self.altered(), self.config.reset) {
@@ -144,6 +145,11 @@ impl<'a> Spot<'a> {
                 }
             }
         })
+    }
+
+    /// Whether no move keeps consumers from the queue.
+    fn is_open(&self, log: &Log) -> bool {
+        log.is_open(&self.place, self.version)
     }
 
     /// The offset behind the last record that the group may read.
@@ -182,8 +188,10 @@ impl<'a> Spot<'a> {
             (log.stores.queues.get(self.id)?, log.partitions.by_key(self.place.key)?);
         let (leader, env) = (log.leaders.queues.leader.as_ref()?, self.env(log, now)?);
         let live = leader.live(self.id);
-        let census =
-            live.map_or_else(|| leader.load(stored, &env).census(&env), |live| live.census(&env));
+        let census = live.map_or_else(
+            || leader.load(self.id, stored, &env).census(&env),
+            |live| live.census(&env),
+        );
         let (start, end) = (within(partition, stored.start()), partition.records_end().0);
         // Deleted records only leave the committed state with the leader's next change, so the lag
         // is capped by the records that still exist.
@@ -207,9 +215,30 @@ impl<'a> Spot<'a> {
         self.with_letters(groups, now, |live, env| (work(live, env), None))
     }
 
+    /// Lets `work` end locks. That needs no place in the image of a sealed partition, so it goes on
+    /// during a move.
+    pub(super) fn unlock(
+        &self,
+        groups: &mut RaftGroups,
+        now: Now,
+        work: impl FnOnce(&mut Live, &Env<'_>),
+    ) {
+        self.change(groups, now, |live, env| (work(live, env), None));
+    }
+
     /// Lets `work` change the queue and make dead letters. `None` unless this shard leads the
     /// queue, and it has begun.
     pub(super) fn with_letters<T>(
+        &self,
+        groups: &mut RaftGroups,
+        now: Now,
+        work: impl FnOnce(&mut Live, &Env<'_>) -> (T, Option<Letters>),
+    ) -> Option<T> {
+        groups.get(self.place.group).filter(|group| self.is_open(&group.log))?;
+        self.change(groups, now, work)
+    }
+
+    fn change<T>(
         &self,
         groups: &mut RaftGroups,
         now: Now,

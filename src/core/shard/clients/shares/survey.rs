@@ -112,7 +112,7 @@ impl Sharing<'_> {
                 continue;
             };
             let (fetches, mut context) = self.fetching();
-            match fetches.read_for_queue(now, ReadFor::Survey, read, &mut context) {
+            match fetches.read_for_broker(now, ReadFor::Survey, read, &mut context) {
                 Some(found) => bytes += self.on_surveyed(found).unwrap_or(0),
                 None => self.state.survey.is_reading = true,
             }

@@ -131,11 +131,12 @@ impl Sharing<'_> {
         {
             match Spot::of_queue(self.catalog, id) {
                 Some(spot) => {
-                    spot.with(self.groups, now, |live, env| live.expire(env));
+                    spot.unlock(self.groups, now, |live, env| live.expire(env));
                     self.state.lines.wake(spot.named(), spot.group);
                 }
                 // The catalog lacks the queue's subscription. The queue has had locks, so the
-                // catalog once had it. So the subscription has ended, and the queue is deleted.
+                // catalog once had it. So the subscription has ended or the partition has left, and
+                // the queue is deleted.
                 None => self.leader(raft_group).expect("it was just seen").delete(id),
             }
         }

@@ -86,7 +86,7 @@ impl Transacting<'_> {
         producer: Producer,
         header: &RequestHeader,
     ) -> Result<RaftGroupId, ErrorCode> {
-        let (group, _) = self.placement(topic, number)?;
+        let group = self.placement(topic, number)?.group;
         let (caller, now) = (self.state.waitlist.next_caller(), self.now.time);
         let leader = self.leader(group).ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
         leader.abort(caller, producer, now).map_err(|fault| code_of(fault, header))?;

@@ -14,13 +14,14 @@ use kafka_protocol::messages::{
 use super::Transacting;
 use super::codes::protocol_of;
 use super::waiting::{Attempt, Reply, Waiting};
+use crate::metadata::PartitionPlacement;
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::fetch::place;
 use crate::shard::clients::producer_ids::BLOCK_WAIT_MAX;
 use crate::transactions::{Caller, EndRequest, Enrolment, Part, Producer, Protocol};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::TRANSACTION_WAIT_MS;
-use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
+use hutong_protocol::model::ids::RaftGroupId;
 
 /// The first version of EndTxn whose clients all send it again if they are asked to. After one
 /// refusal, a producer of kafkajs can neither commit, abort nor begin.
@@ -100,7 +101,7 @@ impl Transacting<'_> {
             let allowed = routed.and_then(|_| self.rights.topic(&topic.name));
             let partitions = topic.partitions.iter().map(|number| {
                 let found = allowed.and_then(|()| self.placement(&topic.name, *number));
-                parts.extend(found.map(|(group, key)| (group, Part::Partition(key))));
+                parts.extend(found.map(|it| (it.group, Part::Partition(it.first_key))));
                 coordinator =
                     found.map_or(Err(ErrorCode::OPERATION_NOT_ATTEMPTED), |_| coordinator);
                 AddPartitionsToTxnPartitionResult::default()
@@ -157,12 +158,10 @@ impl Transacting<'_> {
         &self,
         topic: &str,
         number: i32,
-    ) -> Result<(RaftGroupId, PartitionKey), ErrorCode> {
+    ) -> Result<PartitionPlacement, ErrorCode> {
         let topic = self.catalog.topic(topic.as_bytes());
         let found = topic.and_then(|topic| place(topic, number));
-        found
-            .map(|placement| (placement.group, placement.key))
-            .ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+        found.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
     }
 
     /// Like `route`, for requests that must be recorded. On a full disk they are refused like those

@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
 use super::waiting::{Reply, Waiting};
 use super::{Transacting, text};
 use crate::coordinator::modern::pattern::Pattern;
-use crate::metadata::Catalog;
+use crate::metadata::{Catalog, PartitionPlacement};
 use crate::partition::producers::NO_MARKER;
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::access::rights::Rights;
@@ -51,9 +51,13 @@ impl Describing {
         self.partitions.entry(producer_id).or_default().extend(keys);
     }
 
-    fn describe(&mut self, StoredId { state, parts }: &StoredId) -> TransactionState {
+    fn describe(
+        &mut self,
+        StoredId { state, parts }: &StoredId,
+        catalog: &Catalog,
+    ) -> TransactionState {
         let keys = parts.iter().filter_map(|part| match part {
-            Part::Partition(key) => Some(*key),
+            Part::Partition(key) => Some(catalog.present_key(*key)),
             Part::Offsets(_) => None,
         });
         self.add(state.producer.id, keys);
@@ -148,7 +152,7 @@ impl Transacting<'_> {
                 {
                     missing.extend(std::iter::repeat_n(coordinator, leader.describe(caller, id)));
                 }
-                Ok(describing.describe(stored))
+                Ok(describing.describe(stored, self.catalog))
             });
             let refused =
                 |code: ErrorCode| TransactionState::default().with_error_code(code.code());
@@ -182,7 +186,7 @@ impl Transacting<'_> {
     }
 
     fn producers_of(&self, topic: &str, number: i32) -> Result<Vec<ProducerState>, ErrorCode> {
-        let (group, key) = self.placement(topic, number)?;
+        let PartitionPlacement { group, key, .. } = self.placement(topic, number)?;
         let elsewhere = ErrorCode::NOT_LEADER_OR_FOLLOWER;
         // Followers answer as well, because Kafka's tool asks a broker about all its replicas.
         let group = self.groups.get(group).ok_or(elsewhere)?;

@@ -66,7 +66,7 @@ impl Transacting<'_> {
         });
         for (placement, batch) in found.take(TRANSACTION_PARTS_MAX) {
             producer.get_or_insert(Producer { id: batch.producer_id, epoch: batch.producer_epoch });
-            parts.entry(placement.group).or_default().push(Part::Partition(placement.key));
+            parts.entry(placement.group).or_default().push(Part::Partition(placement.first_key));
         }
         let wait_ms = u32::try_from(request.timeout_ms).unwrap_or(0).min(TRANSACTION_WAIT_MS);
         producer.is_none_or(|producer| self.enrol(attempt, id, producer, &parts, wait_ms))

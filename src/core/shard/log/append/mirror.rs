@@ -7,14 +7,12 @@
 
 use super::own::{self, OwnBatch};
 use super::{Fate, NONE, Workspace};
-use crate::journal::format::Run;
 use crate::shard::log::Log;
 use crate::shard::log::entry::ControlItem;
 use crate::shard::log::outcome::ProduceOutcome;
-use crate::shard::log::transactions::{Edge, TransactionEnd};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::mirror::{FROM_BYTES, split};
-use hutong_protocol::kafka::record_batch::{BatchHeader, batches, set_base_offset_and_epoch};
+use hutong_protocol::kafka::record_batch::{BatchHeader, set_base_offset_and_epoch};
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::Now;
 
@@ -55,24 +53,7 @@ pub(super) fn place(log: &mut Log, workspace: &mut Workspace, number: usize, now
         return MISFIT;
     }
     let index = own::run_of(key, slot, &log.partitions, workspace);
-    let run = &mut workspace.runs[index as usize];
-    for (_, batch) in batches(all) {
-        let (line, offset) = (&mut run.line, Offset(batch.base_offset));
-        if offset.0 > line.last_offset.0 + 1 {
-            line.batches |= Run::HAS_GAPS;
-        }
-        run.unused += batch.last_offset() - line.last_offset.0 - i64::from(batch.record_count);
-        line.batches += 1;
-        line.last_offset = Offset(batch.last_offset());
-        let timestamp = if batch.max_timestamp < 0 { now.wallclock.0 } else { batch.max_timestamp };
-        line.max_timestamp = line.max_timestamp.max(timestamp);
-        if batch.is_control() {
-            let producer_id = batch.producer_id;
-            let end = Some(TransactionEnd { commit: true, coordinator_epoch: 0 });
-            workspace.edges.push(Edge { partition: key, producer_id, offset, end });
-        }
-    }
-    run.line.bytes += all.len() as u32;
+    own::add_with_offsets(all, index, workspace, now);
     let at = workspace.own.partition_point(|(of, _)| *of <= index);
     let epoch_base = log.queue.get(number).epoch_base;
     let copied = OwnBatch::Mirrored { batches: excerpt.slice(FROM_BYTES..), epoch_base };

@@ -29,6 +29,7 @@ use hutong_protocol::model::time::Now;
 
 mod control;
 mod mirror;
+mod moves;
 mod own;
 mod padding;
 mod transactions;
@@ -44,7 +45,7 @@ pub struct Workspace {
     /// For each partition slot, the index of its run in this entry, or `NONE`.
     run_of_slot: Vec<u32>,
     /// The batches of this entry whose offsets are already set: transaction markers, dead letters
-    /// and a mirror's batches. They are keyed and sorted by the index of their run.
+    /// and excerpts. They are keyed and sorted by the index of their run.
     own: Vec<(u32, own::OwnBatch)>,
     edges: Vec<Edge>,
 }
@@ -194,7 +195,7 @@ fn append_entry(
         let epochs = own::Epochs { catalog, term: plan.term };
         own::place_all(&control, &log.partitions, workspace, epochs, plan.now);
     }
-    decide(log, workspace, count, plan.now);
+    decide(log, workspace, count, catalog.version, plan.now);
     workspace.lines.clear();
     let control_runs = control.iter().zip(&commands).map(|(item, data)| control_run(item, data));
     workspace.lines.extend(control_runs);
@@ -211,9 +212,14 @@ fn append_entry(
 
 /// Decides for each of the first `count` batches of the queue whether it is appended or refused.
 /// Those that are appended get their offsets and runs.
-fn decide(log: &mut Log, workspace: &mut Workspace, count: usize, now: Now) {
+fn decide(log: &mut Log, workspace: &mut Workspace, count: usize, catalog_version: u64, now: Now) {
     workspace.fates.clear();
+    let has_closed = log.has_closed(catalog_version);
     for number in 0..count {
+        if has_closed && let Some(refusal) = moves::refusal(log, number, catalog_version) {
+            workspace.fates.push(refusal);
+            continue;
+        }
         let batch = log.queue.get(number);
         let fate = match log.partitions.get_live(batch.partition, batch.key) {
             Some(partition) if batch.pass.is_some() => {

@@ -1,16 +1,18 @@
 //! The batches in a new entry that no producer has sent: the markers of transactions, dead letters
-//! and a mirror's batches. They stand in front of the producers' batches of their partition.
+//! and the excerpts of mirrors and moves. They stand in front of the producers' batches of their
+//! partition.
 
 use bytes::Bytes;
 
-use super::{NONE, RunInProgress, Workspace, mirror, transactions};
+use super::{NONE, RunInProgress, Workspace, mirror, moves, transactions};
 use crate::journal::format::{Run, RunKind};
 use crate::metadata::Catalog;
 use crate::metadata::epochs::NO_EPOCH;
 use crate::shard::log::entry::ControlItem;
 use crate::shard::log::partitions::{PartitionSlot, Partitions};
-use hutong_protocol::kafka::control_batch::MARKER_BYTES;
-use hutong_protocol::kafka::record_batch::{BatchHeader, set_base_offset_and_epoch};
+use crate::shard::log::transactions::{Edge, TransactionEnd};
+use hutong_protocol::kafka::control_batch::{MARKER_BYTES, Marker};
+use hutong_protocol::kafka::record_batch::{BatchHeader, batches, set_base_offset_and_epoch};
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::{Offset, Term};
@@ -28,6 +30,8 @@ pub(super) enum OwnBatch {
         batches: Bytes,
         epoch_base: i32,
     },
+    /// The batches of a moving partition, which keep their leader epochs.
+    Moved(Bytes),
     /// The zero bytes in front of a run that must begin with a disk block.
     Padding(u16),
 }
@@ -43,6 +47,7 @@ impl OwnBatch {
         match self {
             OwnBatch::Marker(bytes) => copy(bytes),
             OwnBatch::Letters(bytes) => copy(bytes),
+            OwnBatch::Moved(bytes) => copy(bytes),
             OwnBatch::Mirrored { batches, epoch_base } => {
                 mirror::copy(batches, into, epoch_base.wrapping_add(term))
             }
@@ -67,8 +72,8 @@ impl Epochs<'_> {
     }
 }
 
-/// Places the transaction markers and dead letters among `control`, the broker's own items for a
-/// new entry: each gets an offset, and joins its partition's run.
+/// Places the transaction markers, dead letters and excerpts among `control`, the broker's own
+/// items for a new entry: each gets its offsets, and joins its partition's run.
 pub(super) fn place_all(
     control: &[ControlItem],
     partitions: &Partitions,
@@ -80,6 +85,9 @@ pub(super) fn place_all(
         let ControlItem::State(decided) = item else { continue };
         for ending in &decided.endings {
             transactions::place_markers(ending, partitions, workspace, epochs, now);
+        }
+        if let Some(excerpt) = &decided.excerpt {
+            moves::place(excerpt, partitions, workspace, now);
         }
         for letters in &decided.letters {
             let header = BatchHeader::read(&letters.batch).expect("the broker has built it");
@@ -123,6 +131,33 @@ pub(super) fn place(
     line.max_timestamp = line.max_timestamp.max(max_timestamp);
     set_base_offset_and_epoch(batch, offset.0, epochs.of(key));
     Some((run, offset))
+}
+
+/// Extends the run at `index` by batches that have their offsets already, and notes where they
+/// begin and end transactions. The run also covers the offsets that they leave out.
+#[cold]
+pub(super) fn add_with_offsets(all: &[u8], index: u32, workspace: &mut Workspace, now: Now) {
+    let run = &mut workspace.runs[index as usize];
+    for (place, batch) in batches(all) {
+        let (line, offset) = (&mut run.line, Offset(batch.base_offset));
+        if offset.0 > line.last_offset.0 + 1 {
+            line.batches |= Run::HAS_GAPS;
+        }
+        run.unused += batch.last_offset() - line.last_offset.0 - i64::from(batch.record_count);
+        line.batches += 1;
+        line.last_offset = Offset(batch.last_offset());
+        let timestamp = if batch.max_timestamp < 0 { now.wallclock.0 } else { batch.max_timestamp };
+        line.max_timestamp = line.max_timestamp.max(timestamp);
+        if batch.is_transactional() {
+            let end = Marker::read(&all[place]).map(|marker| TransactionEnd {
+                commit: marker.commit,
+                coordinator_epoch: marker.coordinator_epoch,
+            });
+            let (partition, producer_id) = (line.partition, batch.producer_id);
+            workspace.edges.push(Edge { partition, producer_id, offset, end });
+        }
+    }
+    run.line.bytes += all.len() as u32;
 }
 
 /// The index of a partition's run in the new entry. An empty run is added if the partition has none

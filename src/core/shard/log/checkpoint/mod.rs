@@ -152,10 +152,11 @@ impl<'a> Content<'a> {
 
     fn encode(&self, level: FeatureLevel) -> Vec<u8> {
         let mut out = self.header();
-        // Queues and packs only exist at feature levels whose checkpoints have tagged sections. So
-        // a group that has either uses that format, even if this node's catalog doesn't know of
-        // such a level yet.
-        let is_proven = !self.stores.queues.is_empty() || !self.stores.packs.is_empty();
+        // Queues, packs and moves only exist at feature levels whose checkpoints have tagged
+        // sections. So a group that has any uses that format, even if this node's catalog doesn't
+        // know of such a level yet.
+        let Stores { queues, packs, moves, .. } = self.stores;
+        let is_proven = !queues.is_empty() || !packs.is_empty() || !moves.is_empty();
         let version = match level >= FeatureLevel::CHECKPOINT_SECTIONS || is_proven {
             true => sections::encode(self, &mut out),
             false => untagged::encode(self, &mut out),

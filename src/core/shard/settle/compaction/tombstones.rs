@@ -136,7 +136,13 @@ pub(super) fn ripe_here(
 ///
 /// A deleted value must be gone for good first: no start can settle it from the journal again, and
 /// no older file has it that would be used again after the loss of a newer one.
+///
+/// Nothing is ripe while the partition moves. A node only copies values once it knows of the move.
+/// So it has never agreed to drop their tombstones, and the copy gets these, too.
 fn ripe_before(context: &Context<'_>, partition: &Partition, age_ms: i64) -> Offset {
+    if context.catalog.move_from(partition.key).is_some() {
+        return Offset(0);
+    }
     let (key, settled) = (partition.key, &context.group.log.settled);
     let until = cleaned_ago(context, key, age_ms).min(settled.saved_until(partition));
     settled.manifest.outdated(key).map(|(_, from)| from).fold(until, Offset::min)

@@ -164,7 +164,8 @@ impl Keeping {
         let mut partitions = context.group.log.settled.erasures.partitions.clone();
         // The catalog may lag behind this journal. So a partition that it doesn't know yet is
         // treated as if it had `max.compaction.lag.ms`.
-        let unknown = settlers.iter().filter(|settler| context.settings(settler.key).is_none());
+        let unknown =
+            settlers.iter().filter(|settler| context.storage_settings(settler.key).is_none());
         partitions.extend(unknown.map(|settler| (settler.key, Erasure::ByDeadline)));
         let may_copy =
             context.catalog.level() >= FeatureLevel::ERASING_IN_PLACE && !partitions.is_empty();

@@ -95,7 +95,8 @@ pub fn check_long_poll(hosts: &[Host], placement: &Placement, asked: &Asked) -> 
         return Ok(());
     }
     let led = running.shard.groups().iter().filter(|group| group.log.is_serving());
-    for partition in led.flat_map(|group| group.log.partitions.iter()) {
+    let partitions = led.flat_map(|group| group.log.partitions.iter());
+    for partition in partitions.filter(|it| running.shard.catalog().move_to(it.key).is_none()) {
         let id = placement.ids.get(&partition.key);
         let stable = partition.log_start().0..partition.stable_offset().0;
         if wanted.iter().any(|(partition, from)| Some(partition) == id && stable.contains(from)) {

@@ -27,6 +27,7 @@ enum Part {
     Transactions,
     ConsumerGroups,
     Queues,
+    Moves,
     Partition(PartitionKey),
 }
 
@@ -59,6 +60,7 @@ impl Checker<'_> {
                 (Part::Transactions, sum(|out| group.log.stores.transactions.encode(out))),
                 (Part::ConsumerGroups, sum(|out| group.log.stores.consumer_groups.encode(out))),
                 (Part::Queues, sum(|out| group.log.stores.queues.encode(out))),
+                (Part::Moves, sum(|out| group.log.stores.moves.encode(out))),
             ];
             for partition in group.log.partitions.iter() {
                 let Some((topic, history)) = self.history(partition.key) else { continue };

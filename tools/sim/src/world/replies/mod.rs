@@ -120,6 +120,7 @@ impl World {
             }
             What::Change(change) => self.changed(asked.place.node, change, frame),
             What::Access | What::Subscribe | What::Reuse => Ok(Reply::Frame(frame.clone())),
+            What::Reassign => Ok(Reply::Done),
             What::Share(ask) => self.read_share_reply(asked, ask, frame),
             What::Transaction(question) => {
                 self.read_transaction_reply(asked, question, frame, is_awaited)

@@ -1,5 +1,6 @@
-//! Reads for queues. Each is a job with one partition, so it shares the caches, the disk reads and
-//! the repairs of fetches. It never waits for records, and answers no client.
+//! The broker's own reads, for queues and for moves. Each is a job with one partition, so it shares
+//! the caches, the disk reads and the repairs of fetches. It never waits for records, and answers
+//! no client.
 
 use std::ops::Range;
 
@@ -12,11 +13,11 @@ use crate::shard::clients::fetch::reader::{Goal, Piece};
 use crate::shard::clients::fetch::{FetchContext, Fetches};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::{self, BatchHeader};
-use hutong_protocol::model::ids::{ConnectionId, RaftGroupId};
+use hutong_protocol::model::ids::{ConnectionId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::Time;
 
-/// The purpose for which a queue's records are read, which decides who gets the result.
+/// The purpose for which the broker reads records, which decides who gets the result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReadFor {
     /// A ShareFetch request, and its client.
@@ -25,19 +26,21 @@ pub(crate) enum ReadFor {
     Letters(RaftGroupId, QueueId),
     /// The records are read to count them and to find their ages, for the metrics.
     Survey,
+    /// The next excerpt for the copy with this key.
+    Move(PartitionKey),
 }
 
 impl ReadFor {
-    /// The client that gets the records. `None` if the queue reads them for itself.
+    /// The client that gets the records. `None` if the broker reads them for itself.
     pub(super) fn connection(self) -> Option<ConnectionId> {
         match self {
             ReadFor::Call(_, connection) => Some(connection),
-            ReadFor::Letters(..) | ReadFor::Survey => None,
+            ReadFor::Letters(..) | ReadFor::Survey | ReadFor::Move(_) => None,
         }
     }
 }
 
-/// The batches that a queue needs.
+/// The batches that a queue or a move needs.
 #[derive(Clone, Debug)]
 pub(crate) struct Read {
     pub place: PartitionPlacement,
@@ -85,9 +88,9 @@ impl Found {
 }
 
 impl Fetches {
-    /// Begins a read for a queue. Returns `None` if it needs the disk, and its result then comes
-    /// from [`Fetches::take_found`].
-    pub(crate) fn read_for_queue(
+    /// Begins a read. Returns `None` if it needs the disk, and its result then comes from
+    /// [`Fetches::take_found`] or [`Fetches::take_found_for_moves`].
+    pub(crate) fn read_for_broker(
         &mut self,
         now: Time,
         reader: ReadFor,
@@ -103,14 +106,26 @@ impl Fetches {
         };
         let part = FetchPartition { asked, ..part };
         let budget = bytes_max.map(|bytes_max| Budget { bytes_max, bytes_min: 1 });
-        let job = Job::new(Purpose::Queue(reader), Progress::new(vec![part], budget));
+        let job = Job::new(Purpose::Broker(reader), Progress::new(vec![part], budget));
         let (id, before) = (self.jobs.insert(job), self.found.len());
         self.run(id, now, context);
         self.found.drain(before..).next().map(|(_, found)| found)
     }
 
-    /// The results of the reads that had to wait.
+    /// The results of the reads for queues that had to wait.
     pub(crate) fn take_found(&mut self) -> Vec<(ReadFor, Result<Found, ErrorCode>)> {
-        std::mem::take(&mut self.found)
+        self.found.extract_if(.., |(reader, _)| !matches!(reader, ReadFor::Move(_))).collect()
+    }
+
+    /// The results of the reads for moves that had to wait, by the keys of their copies.
+    pub(crate) fn take_found_for_moves(&mut self) -> Vec<(PartitionKey, Result<Found, ErrorCode>)> {
+        let mut all = Vec::new();
+        for (reader, found) in std::mem::take(&mut self.found) {
+            match reader {
+                ReadFor::Move(copy) => all.push((copy, found)),
+                _ => self.found.push((reader, found)),
+            }
+        }
+        all
     }
 }

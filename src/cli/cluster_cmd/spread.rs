@@ -1,0 +1,73 @@
+//! The part of `hutong cluster balance` that moves partitions, so that existing topics use all
+//! shards. The controller makes the plan (`metadata/spreading`).
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, Result};
+
+use crate::cli::moves::{Watch, all_accepted};
+use crate::cli::output::{human_bytes, or_dash, plural, print, table};
+use hutong_client::cluster::Cluster;
+use hutong_client::topic::metadata;
+use hutong_client::topic::moves::{self, Moves};
+use hutong_client::topic::sizes::Sizes;
+use hutong_protocol::kafka::move_fields::{Goal, Listed, Listing};
+use hutong_protocol::limits::MOVES_MAX;
+use hutong_protocol::model::text::printable;
+
+/// Shows the partitions that should move. Unless it is a dry run, it moves them, and waits for up
+/// to `wait` seconds. Returns whether there were any.
+pub(super) fn run(cluster: &mut Cluster, dry_run: bool, wait: u64) -> Result<bool> {
+    cluster.turn_to_up_to_date()?;
+    let plan = moves::list(cluster, Listing::Proposed).context("can't plan moves of partitions")?;
+    if plan.is_empty() {
+        return Ok(false);
+    }
+    print(&preview(cluster, &plan, dry_run)?)?;
+    if dry_run {
+        return Ok(true);
+    }
+    let mut by_topic = BTreeMap::<_, Vec<_>>::new();
+    for ((topic, number), listed) in &plan {
+        if let Listed::Proposed { to, .. } = listed {
+            by_topic.entry(topic).or_default().push(Goal::Group(*to).for_partition(*number));
+        }
+    }
+    for (topic, partitions) in by_topic {
+        all_accepted(topic, moves::alter(cluster, topic, partitions)?)?;
+    }
+    if wait == 0 {
+        return Ok(true);
+    }
+    Watch::begin(cluster, &plan.keys().cloned().collect())?.wait(cluster, wait)?;
+    match moves::list(cluster, Listing::Proposed)?.is_empty() || plan.len() < MOVES_MAX {
+        true => print("done: the partitions have moved\n")?,
+        false => print("the partitions have moved, and more should: run this command again\n")?,
+    }
+    Ok(true)
+}
+
+/// A table of the moves with their sizes and reasons, and their sum.
+fn preview(cluster: &mut Cluster, plan: &Moves, dry_run: bool) -> Result<String> {
+    let mut names = Vec::from_iter(plan.keys().map(|(name, _)| name.clone()));
+    names.dedup();
+    let topics = cluster.metadata(Some(&names))?.topics;
+    let sizes = Sizes::of_all(cluster, &topics);
+    let topics = BTreeMap::from_iter(topics.iter().map(|topic| (metadata::name(topic), topic)));
+    let (mut rows, mut total) = (Vec::new(), 0);
+    for ((name, number), listed) in plan {
+        let Listed::Proposed { from, to, motive } = listed else { continue };
+        let size = topics.get(name).and_then(|topic| sizes.of_partition(topic, *number));
+        total += size.map_or(0, |size| size.bytes);
+        let size = or_dash(size.map(|size| human_bytes(size.bytes)));
+        let groups = format!("{from} -> {to}");
+        rows.push([printable(name), number.to_string(), groups, size, motive.to_string()]);
+    }
+    Ok(format!(
+        "{}\n{} with {} {}\n",
+        table(0, &["TOPIC", "PARTITION", "GROUP", "SIZE", "BECAUSE"], rows),
+        plural(plan.len(), "partition"),
+        human_bytes(total),
+        if dry_run { "would be copied; nothing was changed" } else { "will be copied" }
+    ))
+}

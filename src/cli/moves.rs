@@ -1,0 +1,149 @@
+//! Waits for the moves of partitions that a command has begun, and describes their states.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow, bail};
+
+use super::output::{human_bytes, plural, print};
+use hutong_client::cluster::Cluster;
+use hutong_client::topic::moves::{self, Moves, Partition};
+use hutong_protocol::kafka::move_fields::{Listed, Listing, Progress};
+use hutong_protocol::model::ids::RaftGroupId;
+use hutong_protocol::model::moves::Obstacle;
+use hutong_protocol::model::text::printable;
+
+/// The pause between two questions about the moves.
+const PAUSE: Duration = Duration::from_millis(200);
+/// How often a line says how far the moves are.
+const REPORT_PAUSE: Duration = Duration::from_secs(5);
+
+/// The moves that a command has begun and that aren't over, each with its target group.
+pub struct Watch(BTreeMap<Partition, RaftGroupId>);
+
+impl Watch {
+    /// Begins to watch partitions whose moves the controller has just confirmed.
+    pub fn begin(cluster: &mut Cluster, partitions: &BTreeSet<Partition>) -> Result<Watch> {
+        let mut targets = BTreeMap::new();
+        for (partition, listed) in moves::list(cluster, Listing::WithCancelled)? {
+            match listed {
+                _ if !partitions.contains(&partition) => {}
+                Listed::Moving { to, .. } => _ = targets.insert(partition, to),
+                Listed::Cancelled(why) => {
+                    bail!("the move of {} was cancelled, because {why}", name(&partition))
+                }
+                Listed::Proposed { .. } => {}
+            }
+        }
+        Ok(Watch(targets))
+    }
+
+    /// How many of the moves aren't over.
+    pub fn count(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Waits until each partition is in its target group, for `seconds` at most.
+    pub fn wait(mut self, cluster: &mut Cluster, seconds: u64) -> Result<()> {
+        let began = Instant::now();
+        let (mut report_at, mut failures) = (began + REPORT_PAUSE, Vec::new());
+        while !self.0.is_empty() {
+            let is_late = began.elapsed().as_secs() >= seconds;
+            let left = self.check(cluster, &mut failures, is_late || report_at <= Instant::now());
+            match left {
+                Ok(_) if self.0.is_empty() => break,
+                Ok(left) if is_late => bail!(
+                    "timed out after {seconds} s: {}. The moves continue, and 'hutong topic moves' \
+                     shows them",
+                    summary(&left)
+                ),
+                Ok(left) if report_at <= Instant::now() => {
+                    report_at = Instant::now() + REPORT_PAUSE;
+                    print(&format!("{}\n", summary(&left)))?;
+                }
+                Ok(_) => {}
+                Err(error) if is_late => {
+                    return Err(error.context("can't tell whether the partitions have moved"));
+                }
+                // The controller may be restarting.
+                Err(_) => {
+                    if let Ok(another) = cluster.another() {
+                        *cluster = another;
+                    }
+                }
+            }
+            std::thread::sleep(PAUSE);
+        }
+        match failures.as_slice() {
+            [] => Ok(()),
+            [only] => Err(anyhow!("{only}")),
+            [first, ..] => bail!("{first}; {} have failed in all", plural(failures.len(), "move")),
+        }
+    }
+
+    /// Stops watching the moves that are over, and returns the others. Those that haven't arrived
+    /// are added to `failures`.
+    fn check(
+        &mut self,
+        cluster: &mut Cluster,
+        failures: &mut Vec<String>,
+        with_progress: bool,
+    ) -> Result<Moves> {
+        cluster.turn_to_up_to_date()?;
+        let mut listed = moves::list(cluster, Listing::WithCancelled)?;
+        let is_moving = |partition: &Partition, target: &RaftGroupId| match listed.get(partition) {
+            Some(Listed::Moving { to, .. }) => to == target,
+            _ => false,
+        };
+        let over = self.0.iter().filter(|(partition, target)| !is_moving(partition, target));
+        let groups = moves::groups(cluster, over.map(|(partition, _)| partition))?;
+        for (partition, target) in self.0.extract_if(.., |it, target| !is_moving(it, target)) {
+            let why = match (groups.get(&partition), listed.get(&partition)) {
+                (Some(group), _) if *group == target => continue,
+                (None, _) => "its topic was deleted".to_owned(),
+                (_, Some(Listed::Cancelled(why))) => why.to_string(),
+                _ => "another move has taken its place".to_owned(),
+            };
+            failures.push(format!("the move of {} was cancelled, because {why}", name(&partition)));
+        }
+        listed.retain(|partition, _| self.0.contains_key(partition));
+        if with_progress {
+            moves::add_progress(cluster, &mut listed)?;
+        }
+        Ok(listed)
+    }
+}
+
+/// Fails with the first refusal among the outcomes of a request about a topic's partitions.
+pub fn all_accepted(topic: &str, outcomes: Vec<(i32, Result<()>)>) -> Result<()> {
+    let (all, accepted) = (outcomes.len(), outcomes.iter().filter(|(_, it)| it.is_ok()).count());
+    let outcome = outcomes.into_iter().try_for_each(|(number, outcome)| {
+        outcome.with_context(|| name(&(topic.to_owned(), number)))
+    });
+    match accepted {
+        0 => outcome,
+        _ => outcome.with_context(|| format!("only {accepted} of {all} partitions were accepted")),
+    }
+}
+
+/// A partition as Kafka writes it: `topic-0`.
+fn name((topic, number): &Partition) -> String {
+    format!("{}-{number}", printable(topic))
+}
+
+/// How many partitions are still moving, how much is left to copy, and what keeps one waiting.
+fn summary(left: &Moves) -> String {
+    let known = || {
+        left.iter().filter_map(|(partition, listed)| match listed {
+            Listed::Moving { progress, .. } => Some((partition, (*progress)?)),
+            _ => None,
+        })
+    };
+    let bytes = human_bytes(known().map(|(_, progress)| progress.bytes_left).sum());
+    let waits = known().find_map(|(partition, Progress { obstacle, .. })| {
+        let obstacle = obstacle.filter(|obstacle| *obstacle != Obstacle::Turn)?;
+        Some(format!("; {} waits, because {obstacle}", name(partition)))
+    });
+    let count = plural(left.len(), "partition");
+    format!("{count} still moving, with about {bytes} to copy{}", waits.unwrap_or_default())
+}

@@ -1,0 +1,125 @@
+//! Moves partitions to other Raft groups of a Hutong cluster, and asks how far the moves are.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context, Result};
+use kafka_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
+use kafka_protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
+use kafka_protocol::messages::{
+    AlterPartitionReassignmentsRequest, DescribeTopicPartitionsRequest,
+    ListPartitionReassignmentsResponse,
+};
+
+use crate::cluster::{Cluster, topic};
+use crate::connection::check;
+use hutong_protocol::kafka::move_fields::{Listed, Listing};
+use hutong_protocol::kafka::partition_group::group_of;
+use hutong_protocol::model::ids::RaftGroupId;
+
+/// A topic's name and the number of one of its partitions.
+pub type Partition = (String, i32);
+
+/// Listed partitions with their states.
+pub type Moves = BTreeMap<Partition, Listed>;
+
+/// Asks the controller to begin or cancel moves of a topic's partitions. Returns the outcome for
+/// each, with its number.
+pub fn alter(
+    cluster: &mut Cluster,
+    name: &str,
+    partitions: Vec<ReassignablePartition>,
+) -> Result<Vec<(i32, Result<()>)>> {
+    let asked = ReassignableTopic::default().with_name(topic(name)).with_partitions(partitions);
+    let request = AlterPartitionReassignmentsRequest::default()
+        .with_timeout_ms(cluster.timeout_ms())
+        .with_topics(vec![asked]);
+    let answer = cluster.ask_controller(&request, |answer| {
+        answer.responses.iter().flat_map(|it| &it.partitions).map(|it| it.error_code).collect()
+    })?;
+    check(answer.error_code, answer.error_message.as_ref())?;
+    let told = answer.responses.iter().flat_map(|topic| &topic.partitions);
+    Ok(told
+        .map(|it| (it.partition_index, check(it.error_code, it.error_message.as_ref())))
+        .collect())
+}
+
+/// Asks the controller for a list. It is empty if the cluster is no Hutong, or can't move
+/// partitions.
+pub fn list(cluster: &mut Cluster, listing: Listing) -> Result<Moves> {
+    rows(cluster.ask_controller(&listing.request(), |answer| vec![answer.error_code])?)
+}
+
+/// Adds the progress of moves, which only their partitions' leaders know. A leader that doesn't
+/// answer is left out.
+pub fn add_progress(cluster: &mut Cluster, moves: &mut Moves) -> Result<()> {
+    let Some(names) = topics_of(moves.keys()) else { return Ok(()) };
+    let mut leaders = BTreeSet::new();
+    for told in cluster.metadata(Some(&names))?.topics {
+        let name = super::metadata::name(&told);
+        let moving = told.partitions.iter().filter(|partition| {
+            let listed = moves.get(&(name.clone(), partition.partition_index));
+            matches!(listed, Some(Listed::Moving { progress: None, .. }))
+        });
+        leaders.extend(moving.map(|partition| partition.leader_id.0));
+    }
+    for leader in leaders {
+        let request = Listing::WithCancelled.request();
+        let answer = cluster.broker(leader).and_then(|broker| rows(broker.send(&request)?));
+        for (partition, told) in answer.unwrap_or_default() {
+            if let Listed::Moving { progress: progress @ Some(_), .. } = told
+                && let Some(Listed::Moving { progress: known, .. }) = moves.get_mut(&partition)
+            {
+                *known = progress;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Asks the controller for the Raft groups of all partitions of these partitions' topics. A topic
+/// that doesn't exist is left out.
+pub fn groups<'a>(
+    cluster: &mut Cluster,
+    partitions: impl Iterator<Item = &'a Partition>,
+) -> Result<BTreeMap<Partition, RaftGroupId>> {
+    let mut groups = BTreeMap::new();
+    let Some(names) = topics_of(partitions) else { return Ok(groups) };
+    let mut cursor: Option<Cursor> = None;
+    loop {
+        let from = cursor.as_ref().map_or("", |cursor| cursor.topic_name.as_str());
+        let left = names.iter().filter(|name| name.as_str() >= from);
+        let topics = left.map(|name| TopicRequest::default().with_name(topic(name))).collect();
+        let request = DescribeTopicPartitionsRequest::default().with_topics(topics);
+        let answer = cluster.controller()?.send(&request.with_cursor(cursor))?;
+        for told in &answer.topics {
+            let name = told.name.as_ref().context("the answer names no topic")?;
+            let known = told.partitions.iter().filter_map(|partition| {
+                Some(((name.to_string(), partition.partition_index), group_of(partition)?))
+            });
+            groups.extend(known);
+        }
+        let Some(next) = answer.next_cursor else { return Ok(groups) };
+        let next = Cursor::default()
+            .with_topic_name(next.topic_name)
+            .with_partition_index(next.partition_index);
+        cursor = Some(next);
+    }
+}
+
+/// The names of these partitions' topics, unless there are none.
+fn topics_of<'a>(partitions: impl Iterator<Item = &'a Partition>) -> Option<Vec<String>> {
+    let names = BTreeSet::from_iter(partitions.map(|(name, _)| name));
+    (!names.is_empty()).then(|| names.into_iter().cloned().collect())
+}
+
+fn rows(answer: ListPartitionReassignmentsResponse) -> Result<Moves> {
+    check(answer.error_code, answer.error_message.as_ref())?;
+    let rows = answer.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().filter_map(|partition| {
+            Some(((topic.name.to_string(), partition.partition_index), Listed::of(partition)?))
+        })
+    });
+    Ok(rows.collect())
+}

@@ -1,0 +1,178 @@
+//! Chooses the Raft group to which a partition moves, and creates one if none fits.
+//!
+//! The catalog is replayed from its journal, so the results must never change.
+
+use std::fmt;
+
+use super::catalog::{Catalog, Topic};
+use super::error::CatalogError;
+use super::layout::Layout;
+use super::placement::PartitionPlacement;
+use hutong_protocol::limits::NODES_MAX;
+use hutong_protocol::model::codec::{DecodeError, Reader, put_list, read_list};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId, ShardId};
+
+/// Where a partition is asked to be.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Target {
+    Group(RaftGroupId),
+    /// A group on just these nodes. The first of them should lead it, if possible on `shard`.
+    Nodes {
+        nodes: Vec<NodeId>,
+        shard: ShardId,
+    },
+    /// Any group with this many replicas. `down` has the nodes that were unreachable.
+    Copies {
+        copies: i16,
+        down: Vec<NodeId>,
+    },
+}
+
+/// A group, and the layout that creates it if it is new.
+type Resolved = (RaftGroupId, Option<Layout>);
+
+impl Catalog {
+    /// The group that a target stands for. It is the partition's own if that will do.
+    pub(super) fn resolve(
+        &self,
+        topic: &Topic,
+        placement: &PartitionPlacement,
+        target: &Target,
+    ) -> Result<Resolved, CatalogError> {
+        let choice = Choice::new(self, topic, placement);
+        match target {
+            Target::Group(group) => choice.named(*group).map_err(CatalogError::InvalidMove),
+            Target::Nodes { nodes, shard } => {
+                choice.on_nodes(nodes, *shard).map_err(CatalogError::InvalidMove)
+            }
+            Target::Copies { copies, down } => choice.with_copies(*copies, down),
+        }
+    }
+}
+
+/// The choice of a group for one partition.
+struct Choice<'a> {
+    catalog: &'a Catalog,
+    /// The group that has the partition, and the one to which it is moving. Without a move they are
+    /// the same.
+    own: [RaftGroupId; 2],
+    /// How many of the topic's partitions each group has once all moves have finished.
+    counts: Vec<u32>,
+}
+
+impl<'a> Choice<'a> {
+    fn new(catalog: &'a Catalog, topic: &Topic, placement: &PartitionPlacement) -> Choice<'a> {
+        let mut counts = vec![0; catalog.groups() as usize];
+        for other in &topic.partitions {
+            counts[catalog.destination(other).0 as usize] += 1;
+        }
+        Choice { catalog, own: [placement.group, catalog.destination(placement)], counts }
+    }
+
+    fn named(&self, group: RaftGroupId) -> Result<Resolved, String> {
+        if self.catalog.layout.holders(group).is_empty() {
+            return Err(format!("There is no Raft group {group}: see 'hutong cluster status'."));
+        }
+        if !self.may_take(group) {
+            return Err("Raft group 0 is kept free of partitions: name another one.".to_owned());
+        }
+        Ok((group, None))
+    }
+
+    fn on_nodes(&self, nodes: &[NodeId], shard: ShardId) -> Result<Resolved, String> {
+        let layout = &self.catalog.layout;
+        layout.check_holders(nodes)?;
+        let is_on_them = |group: &RaftGroupId| {
+            let holders = layout.holders(*group);
+            holders.len() == nodes.len() && holders.iter().all(|node| nodes.contains(node))
+        };
+        let has_leader = |group: RaftGroupId| layout.holders(group)[0] == nodes[0];
+        let fitting = layout.group_ids().filter(|group| self.may_take(*group)).filter(is_on_them);
+        let best = fitting.min_by_key(|group| {
+            let has_shard = layout.leading_shard(*group) == Some((nodes[0], shard));
+            (!has_leader(*group), !has_shard, self.rank(*group))
+        });
+        if let Some(group) = best.filter(|group| has_leader(*group)) {
+            return Ok((group, None));
+        }
+        match layout.with_group_on(nodes) {
+            Ok(next) => Ok((RaftGroupId(self.catalog.groups()), Some(next))),
+            Err(why) => best.map(|group| (group, None)).ok_or(why),
+        }
+    }
+
+    fn with_copies(&self, factor: i16, down: &[NodeId]) -> Result<Resolved, CatalogError> {
+        let (catalog, told) = (self.catalog, Some(down.to_vec()));
+        let copies = catalog.checked_replication_factor(factor, &told)?;
+        let has_them = |group: &RaftGroupId| catalog.layout.holders(*group).len() == copies;
+        if let Some(group) = self.own.into_iter().find(has_them) {
+            return Ok((group, None));
+        }
+        let next = catalog.layout.with_groups_of(copies, down, catalog.spares_catalog());
+        let next = next.map_err(CatalogError::InvalidReplicationFactor)?;
+        let groups = catalog.groups_of(next.as_ref().unwrap_or(&catalog.layout), copies, &told);
+        let best = groups.into_iter().min_by_key(|group| self.rank(*group));
+        let none = || CatalogError::InvalidMove(format!("No Raft group has {copies} replicas."));
+        Ok((best.ok_or_else(none)?, next))
+    }
+
+    fn may_take(&self, group: RaftGroupId) -> bool {
+        group.0 > 0 || self.own.contains(&group) || !self.catalog.spares_catalog()
+    }
+
+    /// Staying is best, and then going on with a move. Otherwise the topic is spread as a new one.
+    fn rank(&self, group: RaftGroupId) -> (usize, u32, u32, RaftGroupId) {
+        let own = self.own.iter().position(|own| *own == group).unwrap_or(self.own.len());
+        let count = self.counts.get(group.0 as usize).copied().unwrap_or(0);
+        (own, count, self.catalog.partitions_in(group), group)
+    }
+}
+
+impl Target {
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        let put_nodes = |out: &mut Vec<u8>, nodes: &[NodeId]| {
+            put_list(out, nodes, |out, node| out.extend(node.0.to_le_bytes()));
+        };
+        match self {
+            Target::Group(group) => {
+                out.push(1);
+                out.extend(group.0.to_le_bytes());
+            }
+            Target::Nodes { nodes, shard } => {
+                out.push(2);
+                out.extend(shard.0.to_le_bytes());
+                put_nodes(out, nodes);
+            }
+            Target::Copies { copies, down } => {
+                out.push(3);
+                out.extend(copies.to_le_bytes());
+                put_nodes(out, down);
+            }
+        }
+    }
+
+    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Target, DecodeError> {
+        let nodes = |reader: &mut Reader<'_>| {
+            read_list(reader, NODES_MAX, |reader| reader.u32().map(NodeId))
+        };
+        Ok(match reader.u8()? {
+            1 => Target::Group(RaftGroupId(reader.u32()?)),
+            2 => Target::Nodes { shard: ShardId(reader.u16()?), nodes: nodes(reader)? },
+            3 => Target::Copies { copies: reader.i16()?, down: nodes(reader)? },
+            tag => return Err(DecodeError::UnknownTag { what: "target of a move", tag }),
+        })
+    }
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Target::Group(group) => write!(f, "group {group}"),
+            Target::Nodes { nodes, .. } => {
+                let nodes = Vec::from_iter(nodes.iter().map(NodeId::to_string));
+                write!(f, "nodes {}", nodes.join(", "))
+            }
+            Target::Copies { copies, .. } => write!(f, "a group of {copies} replicas"),
+        }
+    }
+}

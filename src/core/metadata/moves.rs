@@ -1,0 +1,391 @@
+//! The catalog's part in moving a partition to another Raft group. `crate::moves` has the steps.
+//!
+//! A move gives the partition's *copy* a fresh key in the target group. Clients can't see that key
+//! until the move finishes. Then the old key counts as deleted, and after a cancellation the new
+//! one does. So all code that cleans up after deleted topics also cleans up after moves.
+
+use std::collections::BTreeMap;
+
+use super::catalog::{Catalog, Topic};
+use super::epochs::Terms;
+use super::error::CatalogError;
+use super::move_target::Target;
+use super::placement::PartitionPlacement;
+use hutong_protocol::limits::{MOVES_MAX, PARTITIONS_MAX};
+use hutong_protocol::model::codec::{DecodeError, Reader, put_list, read_list};
+use hutong_protocol::model::ids::{FirstKey, PartitionKey, RaftGroupId, TopicId};
+use hutong_protocol::model::moves::Cancellation;
+use hutong_protocol::model::position::{LogIndex, Term};
+use hutong_protocol::model::release::FeatureLevel;
+
+/// The refusal of a move below level 5.
+const NO_MOVES: &str =
+    "Moving a partition needs cluster level 5: raise it with 'hutong cluster upgrade'.";
+
+/// A move that has begun, and is neither finished nor cancelled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Move {
+    /// The partition's key in the source group.
+    pub from: PartitionKey,
+    /// The key of the copy.
+    pub copy: PartitionKey,
+    pub target: RaftGroupId,
+    /// Counts the seals from 1. Only the present attempt can finish the move.
+    pub attempt: u32,
+}
+
+/// The facts with which a source group's leader asks to finish a move.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Handover {
+    /// The term of the source group, above whose leader epoch the next one must lie.
+    pub source_term: Term,
+    /// The term in which the target group has adopted the copy.
+    pub target_term: Term,
+    /// An entry of the target group by which it has adopted the copy.
+    pub arrived: LogIndex,
+}
+
+/// A command about a move.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MoveChange {
+    /// Begins a move, in place of the partition's unfinished one. If the partition is in the target
+    /// group already, it only ends the unfinished move.
+    Begin { id: TopicId, partition: i32, target: Target },
+    /// Makes the copy the partition.
+    Finish { copy: PartitionKey, attempt: u32, handover: Handover },
+    /// Gives an attempt up, so that the source may lift its seal. The copy stays.
+    Reopen { copy: PartitionKey, attempt: u32 },
+    /// Deletes the copy.
+    Cancel { copy: PartitionKey, why: Cancellation },
+}
+
+/// The key that a command has added, and the one that it has deleted.
+type ChangedKeys = (Option<PartitionKey>, Option<PartitionKey>);
+
+/// All that the catalog knows of moves.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Moves {
+    /// The unfinished moves by the keys of their copies, so the oldest is first.
+    unfinished: BTreeMap<PartitionKey, Move>,
+    /// The key of each moving partition's copy.
+    copies: BTreeMap<PartitionKey, PartitionKey>,
+    /// The present key of each partition that has moved.
+    present_keys: BTreeMap<FirstKey, PartitionKey>,
+    /// Why the last move of a partition was cancelled, for up to `MOVES_MAX` partitions.
+    cancelled: BTreeMap<FirstKey, Cancellation>,
+}
+
+impl Catalog {
+    /// The unfinished moves, oldest first.
+    pub fn moves(&self) -> impl ExactSizeIterator<Item = &Move> {
+        self.moves.unfinished.values()
+    }
+
+    /// The unfinished move of the partition with this key.
+    pub fn move_from(&self, key: PartitionKey) -> Option<&Move> {
+        self.move_to(*self.moves.copies.get(&key)?)
+    }
+
+    /// The unfinished move whose copy has this key.
+    pub fn move_to(&self, copy: PartitionKey) -> Option<&Move> {
+        self.moves.unfinished.get(&copy)
+    }
+
+    /// Why a partition's last move was cancelled, if it was.
+    pub fn cancellation(&self, key: FirstKey) -> Option<Cancellation> {
+        self.moves.cancelled.get(&key).copied()
+    }
+
+    /// The partitions whose last move was cancelled, each with the reason.
+    pub(crate) fn cancellations(&self) -> impl Iterator<Item = (FirstKey, Cancellation)> {
+        self.moves.cancelled.iter().map(|(key, why)| (*key, *why))
+    }
+
+    /// The group in which a partition is once its unfinished move has finished.
+    pub(super) fn destination(&self, placement: &PartitionPlacement) -> RaftGroupId {
+        self.move_from(placement.key).map_or(placement.group, |moving| moving.target)
+    }
+
+    /// The key that a partition has now.
+    pub fn present_key(&self, key: FirstKey) -> PartitionKey {
+        self.moves.present_keys.get(&key).copied().unwrap_or(PartitionKey(key.0))
+    }
+
+    /// Cancels all moves, and forgets from which entries on moved partitions are whole. Only the
+    /// catalog of a node that begins as a cluster of its own may be changed without a command.
+    pub fn abandon_moves(&mut self) {
+        for copy in Vec::from_iter(self.moves.unfinished.keys().copied()) {
+            self.cancel(copy, Cancellation::Restored);
+        }
+        for key in Vec::from_iter(self.moves.present_keys.values().copied()) {
+            let placement = self.placement(key).expect("a present key has a partition");
+            self.replace(key, PartitionPlacement { arrived: LogIndex(0), ..placement });
+        }
+    }
+
+    pub(super) fn check_move(&self, change: &MoveChange) -> Result<(), CatalogError> {
+        if self.level < FeatureLevel::PARTITION_MOVES {
+            return Err(CatalogError::InvalidMove(NO_MOVES.to_owned()));
+        }
+        let is_current = match *change {
+            MoveChange::Begin { ref id, partition, ref target } => {
+                let (topic, placement) = self.movable(id, partition)?;
+                return self.resolve(topic, &placement, target).map(drop);
+            }
+            MoveChange::Finish { copy, attempt, .. } | MoveChange::Reopen { copy, attempt } => {
+                self.move_to(copy).is_some_and(|moving| moving.attempt == attempt)
+            }
+            MoveChange::Cancel { copy, .. } => self.move_to(copy).is_some(),
+        };
+        if is_current { Ok(()) } else { Err(CatalogError::NoSuchMove) }
+    }
+
+    /// Carries out a command that `check_move` has accepted.
+    pub(super) fn change_move(&mut self, change: &MoveChange) -> Result<ChangedKeys, CatalogError> {
+        Ok(match *change {
+            MoveChange::Begin { ref id, partition, ref target } => {
+                return self.begin_move(id, partition, target);
+            }
+            MoveChange::Finish { copy, handover, .. } => (None, self.finish(copy, handover)),
+            MoveChange::Reopen { copy, .. } => {
+                let moving = self.moves.unfinished.get_mut(&copy).expect("it was checked");
+                moving.attempt = moving.attempt.saturating_add(1);
+                (None, None)
+            }
+            MoveChange::Cancel { copy, why } => (None, self.cancel(copy, why)),
+        })
+    }
+
+    /// A partition for which another move may begin.
+    fn movable(
+        &self,
+        id: &TopicId,
+        partition: i32,
+    ) -> Result<(&Topic, PartitionPlacement), CatalogError> {
+        let topic = self.topic_by_id(id).ok_or(CatalogError::UnknownTopic(*id))?;
+        let placement = usize::try_from(partition).ok().and_then(|at| topic.partitions.get(at));
+        let refusal = match placement {
+            None => format!("Topic {} has no partition {partition}.", topic.name),
+            Some(at) if self.moves().len() >= MOVES_MAX && self.move_from(at.key).is_none() => {
+                format!("{MOVES_MAX} partitions are moving already: wait until some have arrived.")
+            }
+            Some(_) if self.next_key == u32::MAX => {
+                "The cluster has used up its four billion partition keys.".to_owned()
+            }
+            Some(placement) => return Ok((topic, *placement)),
+        };
+        Err(CatalogError::InvalidMove(refusal))
+    }
+
+    fn begin_move(
+        &mut self,
+        id: &TopicId,
+        partition: i32,
+        target: &Target,
+    ) -> Result<ChangedKeys, CatalogError> {
+        let (topic, placement) = self.movable(id, partition)?;
+        let (target, layout) = self.resolve(topic, &placement, target)?;
+        if let Some(layout) = layout {
+            self.set_layout(layout);
+        }
+        let (mut added, mut deleted) = (None, None);
+        if self.destination(&placement) != target {
+            deleted = self.move_from(placement.key).map(|replaced| replaced.copy);
+            deleted.and_then(|copy| self.end_move(copy));
+            if placement.group != target {
+                let copy = PartitionKey(self.next_key);
+                self.next_key += 1;
+                self.insert_move(Move { from: placement.key, copy, target, attempt: 1 });
+                added = Some(copy);
+            }
+        }
+        self.moves.cancelled.remove(&placement.first_key);
+        Ok((added, deleted))
+    }
+
+    /// Returns the key that the partition had.
+    fn finish(&mut self, copy: PartitionKey, handover: Handover) -> Option<PartitionKey> {
+        let Move { from, target, .. } = self.end_move(copy)?;
+        let old = self.placement(from)?;
+        let mut terms: Terms = vec![0; self.groups() as usize];
+        terms[old.group.0 as usize] = handover.source_term.0 as u32;
+        terms[target.0 as usize] = handover.target_term.0 as u32;
+        self.epoch_floor.pass(&[old], &terms);
+        let (epoch_base, arrived) = (self.epoch_floor.base_in(target), handover.arrived);
+        let new = PartitionPlacement { key: copy, group: target, epoch_base, arrived, ..old };
+        self.replace(from, new);
+        self.moves.present_keys.insert(old.first_key, copy);
+        self.follow_replicas(copy);
+        Some(from)
+    }
+
+    /// Returns the key of the copy.
+    fn cancel(&mut self, copy: PartitionKey, why: Cancellation) -> Option<PartitionKey> {
+        let from = self.end_move(copy)?.from;
+        let first_key = self.placement(from)?.first_key;
+        if self.moves.cancelled.len() >= MOVES_MAX {
+            self.moves.cancelled.pop_first();
+        }
+        self.moves.cancelled.insert(first_key, why);
+        Some(copy)
+    }
+
+    /// A copy counts as a partition of its group, so that the group isn't given up.
+    fn insert_move(&mut self, moving: Move) {
+        self.loads[moving.target.0 as usize] += 1;
+        self.moves.copies.insert(moving.from, moving.copy);
+        self.moves.unfinished.insert(moving.copy, moving);
+    }
+
+    fn end_move(&mut self, copy: PartitionKey) -> Option<Move> {
+        let moving = self.moves.unfinished.remove(&copy)?;
+        self.moves.copies.remove(&moving.from);
+        self.loads[moving.target.0 as usize] -= 1;
+        Some(moving)
+    }
+
+    /// Forgets the moves of a deleted topic's partitions. Returns the keys of their copies.
+    pub(super) fn forget_moves(&mut self, deleted: &[PartitionPlacement]) -> Vec<PartitionKey> {
+        let mut copies = Vec::new();
+        for placement in deleted {
+            self.moves.present_keys.remove(&placement.first_key);
+            self.moves.cancelled.remove(&placement.first_key);
+            let copy = self.moves.copies.get(&placement.key).copied();
+            copies.extend(copy.and_then(|copy| self.end_move(copy)).map(|moving| moving.copy));
+        }
+        copies
+    }
+
+    /// Whether the encoded catalog needs a section about moves.
+    pub(super) fn knows_moves(&self) -> bool {
+        self.moves != Moves::default()
+    }
+
+    /// Appends the section about moves. `snapshot` has its drawing.
+    pub(super) fn encode_moves(&self, out: &mut Vec<u8>) {
+        put_list(out, &self.moves.present_keys, |out, (first_key, key)| {
+            out.extend([first_key.0, key.0].map(u32::to_le_bytes).as_flattened());
+            out.extend(self.placement(*key).map_or(0, |at| at.arrived.0).to_le_bytes());
+        });
+        put_list(out, self.moves.unfinished.values(), |out, moving| {
+            let fields = [moving.from.0, moving.copy.0, moving.target.0, moving.attempt];
+            out.extend(fields.map(u32::to_le_bytes).as_flattened());
+        });
+        put_list(out, &self.moves.cancelled, |out, (first_key, why)| {
+            out.extend(first_key.0.to_le_bytes());
+            out.push(*why as u8);
+        });
+    }
+
+    /// Reads the section about moves, and with `rest` the catalog behind it. That catalog has each
+    /// partition under its first key.
+    pub(super) fn decode_moves(
+        bytes: &[u8],
+        rest: impl FnOnce(&[u8]) -> Result<Catalog, DecodeError>,
+    ) -> Result<Catalog, DecodeError> {
+        let reader = &mut Reader::new(bytes);
+        let key = |reader: &mut Reader<'_>| reader.u32().map(PartitionKey);
+        let moved: Vec<_> = read_list(reader, PARTITIONS_MAX, |reader| {
+            Ok((FirstKey(reader.u32()?), key(reader)?, LogIndex(reader.u64()?)))
+        })?;
+        let unfinished: Vec<_> = read_list(reader, MOVES_MAX, |reader| {
+            let (from, copy) = (key(reader)?, key(reader)?);
+            Ok(Move { from, copy, target: RaftGroupId(reader.u32()?), attempt: reader.u32()? })
+        })?;
+        let cancelled: Vec<_> = read_list(reader, MOVES_MAX, |reader| {
+            Ok((FirstKey(reader.u32()?), Cancellation::decode(reader)?))
+        })?;
+        let is_sorted = moved.is_sorted_by(|one, next| one.0 < next.0)
+            && unfinished.is_sorted_by(|one, next| one.copy < next.copy)
+            && cancelled.is_sorted_by(|one, next| one.0 < next.0);
+        let mut catalog = rest(reader.rest)?;
+        catalog.moves.cancelled = cancelled.into_iter().collect();
+        let fits = is_sorted
+            && moved.into_iter().all(|(first, key, at)| catalog.restore_moved(first, key, at))
+            && unfinished.into_iter().all(|moving| catalog.restore_move(moving));
+        match fits && catalog.knows_moves() && catalog.level >= FeatureLevel::PARTITION_MOVES {
+            true => Ok(catalog),
+            false => Err(DecodeError::Inconsistent("no commands lead to its moves".to_owned())),
+        }
+    }
+
+    /// Gives a decoded partition its present key. Returns whether it can have that key.
+    fn restore_moved(&mut self, first_key: FirstKey, key: PartitionKey, arrived: LogIndex) -> bool {
+        let old = self.placement(PartitionKey(first_key.0)).filter(|old| !old.has_moved());
+        let Some(old) = old.filter(|_| key.0 > first_key.0 && self.was_deleted(key)) else {
+            return false;
+        };
+        self.replace(old.key, PartitionPlacement { key, arrived, ..old });
+        self.moves.present_keys.insert(first_key, key);
+        true
+    }
+
+    /// Adds a decoded move. Returns whether the catalog can have it.
+    fn restore_move(&mut self, moving: Move) -> bool {
+        let fits = self.placement(moving.from).is_some_and(|from| from.group != moving.target)
+            && self.move_from(moving.from).is_none()
+            && self.was_deleted(moving.copy)
+            && moving.target.0 < self.groups();
+        if fits {
+            self.insert_move(moving);
+        }
+        fits
+    }
+}
+
+impl MoveChange {
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        let mut begin = |tag: u8, copy: &PartitionKey| {
+            out.push(tag);
+            out.extend(copy.0.to_le_bytes());
+        };
+        match self {
+            MoveChange::Begin { id, partition, target } => {
+                out.push(1);
+                out.extend(id.0);
+                out.extend(partition.to_le_bytes());
+                target.encode(out);
+            }
+            MoveChange::Finish { copy, attempt, handover } => {
+                begin(2, copy);
+                out.extend(attempt.to_le_bytes());
+                let Handover { source_term, target_term, arrived } = handover;
+                let numbers = [source_term.0, target_term.0, arrived.0];
+                out.extend(numbers.map(u64::to_le_bytes).as_flattened());
+            }
+            MoveChange::Reopen { copy, attempt } => {
+                begin(3, copy);
+                out.extend(attempt.to_le_bytes());
+            }
+            MoveChange::Cancel { copy, why } => {
+                begin(4, copy);
+                out.push(*why as u8);
+            }
+        }
+    }
+
+    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<MoveChange, DecodeError> {
+        Ok(match reader.u8()? {
+            1 => MoveChange::Begin {
+                id: reader.topic_id()?,
+                partition: reader.i32()?,
+                target: Target::decode(reader)?,
+            },
+            2 => MoveChange::Finish {
+                copy: PartitionKey(reader.u32()?),
+                attempt: reader.u32()?,
+                handover: Handover {
+                    source_term: Term(reader.u64()?),
+                    target_term: Term(reader.u64()?),
+                    arrived: LogIndex(reader.u64()?),
+                },
+            },
+            3 => MoveChange::Reopen { copy: PartitionKey(reader.u32()?), attempt: reader.u32()? },
+            4 => MoveChange::Cancel {
+                copy: PartitionKey(reader.u32()?),
+                why: Cancellation::decode(reader)?,
+            },
+            tag => return Err(DecodeError::UnknownTag { what: "change of a move", tag }),
+        })
+    }
+}

@@ -1,0 +1,230 @@
+//! Plans the moves that spread existing topics over all shards, for `hutong cluster balance`.
+//!
+//! The plan counts partitions by the shard that leads their group, since two groups of one shard
+//! share its CPU. In a cluster, a move must also make the two groups more equal. Otherwise only the
+//! leaders are uneven, and moving those copies nothing.
+//!
+//! The plan is only a proposal, so its results may change from release to release.
+
+use std::collections::BTreeMap;
+
+use super::catalog::{Catalog, Topic};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId, ShardId, shard_of_group};
+use hutong_protocol::model::moves::Motive;
+
+/// A shard may lead this many times the average number of partitions, and one more, before topics
+/// that are spread well move for its sake.
+const TOLERANCE: f64 = 1.25;
+
+type Shard = (NodeId, ShardId);
+/// The shard that leads each group, from group 0 on.
+type Leaders = [Option<Shard>];
+
+/// A move that the plan proposes.
+#[derive(Clone, Copy, Debug)]
+pub struct Proposed<'a> {
+    pub topic: &'a Topic,
+    pub partition: i32,
+    pub target: RaftGroupId,
+    pub motive: Motive,
+}
+
+/// The partitions of one topic that are to have the same number of replicas.
+struct Share<'a> {
+    topic: &'a Topic,
+    /// The numbers of the partitions that may still move, by their shard and group.
+    movable: BTreeMap<(Shard, RaftGroupId), Vec<i32>>,
+    /// How many partitions each shard leads, and how many each group has.
+    counts: BTreeMap<Shard, usize>,
+    in_groups: BTreeMap<RaftGroupId, usize>,
+    /// The partitions that must leave group 0.
+    in_catalog: Vec<i32>,
+}
+
+/// The plan for the partitions with one number of replicas.
+struct Plan<'a> {
+    /// The groups that take partitions, by the shard that leads them.
+    groups: BTreeMap<Shard, Vec<RaftGroupId>>,
+    /// How many partitions each group has.
+    loads: Vec<usize>,
+    /// How many partitions each shard leads.
+    totals: BTreeMap<Shard, usize>,
+    /// Whether the cluster has one node, so that no leader can move.
+    is_alone: bool,
+    moves: Vec<Proposed<'a>>,
+}
+
+impl Catalog {
+    /// Up to `most` moves after which each topic is led evenly by all shards. Unfinished moves
+    /// count as finished. `own_shards` is the number of this node's shards, which a single node
+    /// doesn't keep in its layout.
+    pub fn spreading(&self, most: usize, own_shards: u16) -> Vec<Proposed<'_>> {
+        let (layout, mut moves) = (&self.layout, Vec::new());
+        let leaders = Vec::from_iter(layout.group_ids().map(|group| {
+            let (node, shard) = layout.leading_shard(group)?;
+            let is_alone = layout.count_members() == 1;
+            Some((node, if is_alone { shard_of_group(group, own_shards) } else { shard }))
+        }));
+        for (copies, mut shares) in self.shares(&leaders) {
+            let mut plan = Plan::new(self, &leaders, copies, &shares);
+            let room = most - moves.len();
+            if plan.groups.is_empty() {
+                continue;
+            }
+            for share in &mut shares {
+                while plan.moves.len() < room && plan.spread(share).is_some() {}
+            }
+            while plan.moves.len() < room && plan.relieve(&mut shares).is_some() {}
+            moves.append(&mut plan.moves);
+        }
+        moves
+    }
+
+    /// All partitions that a plan may move, by their number of replicas.
+    fn shares(&self, leaders: &Leaders) -> BTreeMap<usize, Vec<Share<'_>>> {
+        let (layout, mut all) = (&self.layout, BTreeMap::<_, Vec<_>>::new());
+        let spares_catalog = self.spares_catalog();
+        for topic in self.topics().filter(|topic| !must_stay(topic)) {
+            let mut of_topic = BTreeMap::new();
+            for (number, placement) in (0..).zip(&topic.partitions) {
+                let group = self.destination(placement);
+                let must_leave = group.0 == 0 && spares_catalog;
+                let copies =
+                    if must_leave { layout.copies_usual() } else { layout.holders(group).len() };
+                let share = of_topic.entry(copies).or_insert_with(|| Share {
+                    topic,
+                    movable: BTreeMap::new(),
+                    counts: BTreeMap::new(),
+                    in_groups: BTreeMap::new(),
+                    in_catalog: Vec::new(),
+                });
+                if must_leave {
+                    share.in_catalog.push(number);
+                } else if let Some(shard) = leaders[group.0 as usize] {
+                    *share.counts.entry(shard).or_default() += 1;
+                    *share.in_groups.entry(group).or_default() += 1;
+                    if group == placement.group {
+                        share.movable.entry((shard, group)).or_default().push(number);
+                    }
+                }
+            }
+            of_topic
+                .into_iter()
+                .for_each(|(copies, share)| all.entry(copies).or_default().push(share));
+        }
+        all
+    }
+}
+
+/// Whether only an operator may move a topic. Dead letters need a partition beside each queue. The
+/// journal that a partition leaves doesn't erase its values by a deadline.
+fn must_stay(topic: &Topic) -> bool {
+    let has_deadline = topic.config.compaction.is_some_and(|rules| rules.max_lag_ms < i64::MAX);
+    topic.config.takes_letters || has_deadline
+}
+
+impl Share<'_> {
+    fn count(&self, shard: &Shard) -> usize {
+        self.counts.get(shard).copied().unwrap_or(0)
+    }
+
+    fn count_in(&self, group: RaftGroupId) -> usize {
+        self.in_groups.get(&group).copied().unwrap_or(0)
+    }
+
+    /// The shards and groups that have a partition to give.
+    fn givers(&self) -> impl Iterator<Item = (Shard, RaftGroupId)> {
+        self.movable.iter().filter(|(_, numbers)| !numbers.is_empty()).map(|(place, _)| *place)
+    }
+}
+
+impl<'a> Plan<'a> {
+    fn new(catalog: &Catalog, leaders: &Leaders, copies: usize, shares: &[Share<'_>]) -> Plan<'a> {
+        let (layout, mut groups) = (&catalog.layout, BTreeMap::<_, Vec<_>>::new());
+        for group in catalog.groups_of(layout, copies, &Some(Vec::new())) {
+            if let Some(shard) = leaders[group.0 as usize] {
+                groups.entry(shard).or_default().push(group);
+            }
+        }
+        let mut totals = BTreeMap::from_iter(groups.keys().map(|shard| (*shard, 0)));
+        for (shard, count) in shares.iter().flat_map(|share| &share.counts) {
+            *totals.entry(*shard).or_default() += count;
+        }
+        let loads = layout.group_ids().map(|group| catalog.partitions_in(group) as usize).collect();
+        Plan { groups, loads, totals, is_alone: layout.count_members() == 1, moves: Vec::new() }
+    }
+
+    /// Adds one move that spreads a topic better, if there is one.
+    fn spread(&mut self, share: &mut Share<'a>) -> Option<()> {
+        let to = self.groups.keys().min_by_key(|shard| (share.count(shard), self.totals[shard]))?;
+        let to = self.place_on(*to, share)?;
+        if let Some(partition) = share.in_catalog.pop() {
+            self.add(share, partition, to, Motive::LeavesCatalog);
+            return Some(());
+        }
+        let helps = |(shard, group): &(Shard, RaftGroupId)| {
+            share.count(shard) > share.count(&to.0) + 1
+                && (self.is_alone || share.count_in(*group) > share.count_in(to.1) + 1)
+        };
+        let from = share.givers().filter(helps).max_by_key(|(shard, group)| {
+            (share.count(shard), self.totals[shard], share.count_in(*group))
+        })?;
+        let partition = self.take(share, from)?;
+        self.add(share, partition, to, Motive::SpreadsTopic);
+        Some(())
+    }
+
+    /// Adds one move from the shard with the most partitions to the one with the fewest, if the
+    /// first has too many. The moved partition's topic is spread no worse by it.
+    fn relieve(&mut self, shares: &mut [Share<'a>]) -> Option<()> {
+        let idlest = *self.groups.keys().min_by_key(|shard| self.totals[shard])?;
+        let (&busiest, &most) = self.totals.iter().max_by_key(|(_, total)| **total)?;
+        let average = self.totals.values().sum::<usize>() as f64 / self.groups.len() as f64;
+        if most as f64 <= TOLERANCE * average + 1.0 {
+            return None;
+        }
+        let (share, from, to) = shares.iter_mut().find_map(|share| {
+            let to = self.place_on(idlest, share)?;
+            let from = share.givers().find(|(shard, group)| {
+                *shard == busiest && (self.is_alone || self.load(*group) > self.load(to.1) + 1)
+            })?;
+            (share.count(&busiest) > share.count(&idlest)).then_some((share, from, to))
+        })?;
+        let partition = self.take(share, from)?;
+        self.add(share, partition, to, Motive::RelievesShard);
+        Some(())
+    }
+
+    fn load(&self, group: RaftGroupId) -> usize {
+        self.loads[group.0 as usize]
+    }
+
+    /// The group of a shard that takes a topic's next partition.
+    fn place_on(&self, shard: Shard, share: &Share<'a>) -> Option<(Shard, RaftGroupId)> {
+        let groups = self.groups[&shard].iter().copied();
+        Some((shard, groups.min_by_key(|group| (share.count_in(*group), self.load(*group)))?))
+    }
+
+    fn take(&mut self, share: &mut Share<'a>, (shard, group): (Shard, RaftGroupId)) -> Option<i32> {
+        let partition = share.movable.get_mut(&(shard, group))?.pop()?;
+        *share.counts.get_mut(&shard)? -= 1;
+        *share.in_groups.get_mut(&group)? -= 1;
+        *self.totals.get_mut(&shard)? -= 1;
+        self.loads[group.0 as usize] -= 1;
+        Some(partition)
+    }
+
+    fn add(
+        &mut self,
+        share: &mut Share<'a>,
+        partition: i32,
+        (shard, target): (Shard, RaftGroupId),
+        motive: Motive,
+    ) {
+        self.loads[target.0 as usize] += 1;
+        *share.counts.entry(shard).or_default() += 1;
+        *share.in_groups.entry(target).or_default() += 1;
+        *self.totals.entry(shard).or_default() += 1;
+        self.moves.push(Proposed { topic: share.topic, partition, target, motive });
+    }
+}

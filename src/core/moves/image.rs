@@ -1,0 +1,113 @@
+//! The state that a moving partition has beside its batches. The target finds open and aborted
+//! transactions in the batches themselves.
+
+use hutong_protocol::model::codec::{DecodeError, Reader, put_bytes, put_list, read_list};
+use hutong_protocol::model::position::Offset;
+
+/// The state of a sealed partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Image {
+    pub log_start: Offset,
+    pub epochs: Epochs,
+    /// The idempotent producers, as in a checkpoint.
+    pub producers: Vec<u8>,
+    /// The records that rebuild the partition's queues under the key of the copy.
+    pub queues: Vec<u8>,
+}
+
+/// The leader epochs of the records that a partition has got in other groups.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Epochs {
+    /// Each epoch that has records, with its first offset. Both ascend.
+    pub starts: Vec<(i32, Offset)>,
+    /// The offset behind the last of these records.
+    pub end: Offset,
+}
+
+/// Some bytes of an encoded image. An image can be larger than a journal entry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ImagePart {
+    pub attempt: u32,
+    /// The checksum of the whole image. Two leaders of the source may make different images, since
+    /// each member forgets silent producers by itself.
+    pub sum: u32,
+    /// How many bytes of the image come before these.
+    pub at: u64,
+    pub bytes: Vec<u8>,
+    pub is_last: bool,
+}
+
+impl Image {
+    /// The image's bytes.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut out = self.log_start.0.to_le_bytes().to_vec();
+        self.epochs.encode(&mut out);
+        put_bytes(&mut out, &self.producers);
+        put_bytes(&mut out, &self.queues);
+        out
+    }
+
+    /// Reads the image in `bytes`, which must contain nothing else.
+    ///
+    /// # Errors
+    /// If the bytes are no image.
+    pub fn decode(bytes: &[u8]) -> Result<Image, DecodeError> {
+        let reader = &mut Reader::new(bytes);
+        let image = Image {
+            log_start: Offset(reader.i64()?),
+            epochs: Epochs::decode(reader)?,
+            producers: reader.bytes(usize::MAX)?.to_vec(),
+            queues: reader.bytes(usize::MAX)?.to_vec(),
+        };
+        reader.end()?;
+        Ok(image)
+    }
+}
+
+impl Epochs {
+    /// The leader epoch of the record at an offset, if it is one of these records.
+    pub fn at(&self, offset: Offset) -> Option<i32> {
+        let begun = self.starts.iter().rfind(|(_, start)| *start <= offset);
+        begun.filter(|_| offset < self.end).map(|(epoch, _)| *epoch)
+    }
+
+    /// The largest epoch up to `asked` that has records, or `asked` itself if none has. Also
+    /// returns the offset at which the next epoch begins.
+    pub fn end_of(&self, asked: i32) -> (i32, Offset) {
+        let (before, after) = self.starts.split_at(self.starts.partition_point(|it| it.0 <= asked));
+        (before.last().map_or(asked, |it| it.0), after.first().map_or(self.end, |it| it.1))
+    }
+
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        out.extend(self.end.0.to_le_bytes());
+        put_list(out, &self.starts, |out, (epoch, start)| {
+            out.extend(epoch.to_le_bytes());
+            out.extend(start.0.to_le_bytes());
+        });
+    }
+
+    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Epochs, DecodeError> {
+        let end = Offset(reader.i64()?);
+        let start = |reader: &mut Reader<'_>| Ok((reader.i32()?, Offset(reader.i64()?)));
+        Ok(Epochs { starts: read_list(reader, usize::MAX, start)?, end })
+    }
+}
+
+impl ImagePart {
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        out.extend([self.attempt, self.sum].map(u32::to_le_bytes).as_flattened());
+        out.extend(self.at.to_le_bytes());
+        put_bytes(out, &self.bytes);
+        out.push(self.is_last.into());
+    }
+
+    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<ImagePart, DecodeError> {
+        Ok(ImagePart {
+            attempt: reader.u32()?,
+            sum: reader.u32()?,
+            at: reader.u64()?,
+            bytes: reader.bytes(usize::MAX)?.to_vec(),
+            is_last: reader.boolean()?,
+        })
+    }
+}

@@ -1,0 +1,170 @@
+//! The messages between the leaders of a move's source and target. Any of them may be lost, late or
+//! repeated. `docs/dev/peer-protocol.md` has the drawing.
+
+use bytes::Bytes;
+
+use super::image::ImagePart;
+use hutong_protocol::model::codec::{DecodeError, Reader, put_bytes, put_option};
+use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
+use hutong_protocol::model::moves::Cancellation;
+use hutong_protocol::model::position::{LogIndex, Offset, Term};
+
+/// A message about one move.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Envelope {
+    /// The sender's group.
+    pub from: RaftGroupId,
+    pub copy: PartitionKey,
+    /// The source's number for an offer. The answer repeats it.
+    pub serial: u64,
+    pub body: Body,
+}
+
+/// The contents of a message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Body {
+    /// From the source. The copy still lacks about `bytes_left` bytes.
+    Offers { log_start: Offset, bytes_left: u64, offer: Offer },
+    /// From the target, once all that it has taken is applied.
+    Holds(Holding),
+    /// From the target: the move must be cancelled.
+    Refuses(Cancellation),
+}
+
+/// What the source has for the target.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Offer {
+    /// The source only asks how far the copy is.
+    Nothing,
+    Excerpt(Excerpt),
+    Image(ImagePart),
+}
+
+/// Whole batches of one leader epoch. Offsets that they leave out have no records any more.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Excerpt {
+    /// The end of the copy at which the batches fit.
+    pub from: Offset,
+    pub batches: Bytes,
+}
+
+/// The committed state of a copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Holding {
+    pub end: Offset,
+    /// Whether all replicas of the target have caught up with their leader.
+    pub is_in_sync: bool,
+    /// The checksum of the image whose first parts have come, and the size of these parts.
+    pub draft: Option<(u32, u64)>,
+    /// Set once the adoption is on the disks of all voters.
+    pub adoption: Option<Adoption>,
+}
+
+/// A target's word that it has adopted a copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Adoption {
+    pub attempt: u32,
+    pub term: Term,
+    /// The entry with the adoption, or a later one.
+    pub index: LogIndex,
+}
+
+impl Envelope {
+    /// The message's bytes.
+    pub fn encode(&self) -> Bytes {
+        let mut out = [self.from.0, self.copy.0].map(u32::to_le_bytes).as_flattened().to_vec();
+        out.extend(self.serial.to_le_bytes());
+        match &self.body {
+            Body::Offers { log_start, bytes_left, offer } => {
+                out.push(1);
+                out.extend(log_start.0.to_le_bytes());
+                out.extend(bytes_left.to_le_bytes());
+                offer.encode(&mut out);
+            }
+            Body::Holds(holding) => {
+                out.push(2);
+                holding.encode(&mut out);
+            }
+            Body::Refuses(why) => out.extend([3, *why as u8]),
+        }
+        out.into()
+    }
+
+    /// Reads the message in `bytes`, which must contain nothing else.
+    ///
+    /// # Errors
+    /// If the bytes are no message.
+    pub fn decode(bytes: &Bytes) -> Result<Envelope, DecodeError> {
+        let reader = &mut Reader::new(bytes);
+        let (from, copy) = (RaftGroupId(reader.u32()?), PartitionKey(reader.u32()?));
+        let serial = reader.u64()?;
+        let body = match reader.u8()? {
+            1 => Body::Offers {
+                log_start: Offset(reader.i64()?),
+                bytes_left: reader.u64()?,
+                offer: Offer::decode(reader, bytes)?,
+            },
+            2 => Body::Holds(Holding::decode(reader)?),
+            3 => Body::Refuses(Cancellation::decode(reader)?),
+            tag => return Err(DecodeError::UnknownTag { what: "message about a move", tag }),
+        };
+        reader.end()?;
+        Ok(Envelope { from, copy, serial, body })
+    }
+}
+
+impl Offer {
+    fn encode(&self, out: &mut Vec<u8>) {
+        match self {
+            Offer::Nothing => out.push(0),
+            Offer::Excerpt(Excerpt { from, batches }) => {
+                out.push(1);
+                out.extend(from.0.to_le_bytes());
+                put_bytes(out, batches);
+            }
+            Offer::Image(part) => {
+                out.push(2);
+                part.encode(out);
+            }
+        }
+    }
+
+    fn decode(reader: &mut Reader<'_>, message: &Bytes) -> Result<Offer, DecodeError> {
+        Ok(match reader.u8()? {
+            0 => Offer::Nothing,
+            1 => Offer::Excerpt(Excerpt {
+                from: Offset(reader.i64()?),
+                batches: message.slice_ref(reader.bytes(usize::MAX)?),
+            }),
+            2 => Offer::Image(ImagePart::decode(reader)?),
+            tag => return Err(DecodeError::UnknownTag { what: "offer of a move", tag }),
+        })
+    }
+}
+
+impl Holding {
+    fn encode(&self, out: &mut Vec<u8>) {
+        out.extend(self.end.0.to_le_bytes());
+        out.push(self.is_in_sync.into());
+        put_option(out, self.draft, |out, (sum, bytes)| {
+            out.extend(sum.to_le_bytes());
+            out.extend(bytes.to_le_bytes());
+        });
+        put_option(out, self.adoption, |out, Adoption { attempt, term, index }| {
+            out.extend(attempt.to_le_bytes());
+            out.extend([term.0, index.0].map(u64::to_le_bytes).as_flattened());
+        });
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Holding, DecodeError> {
+        Ok(Holding {
+            end: Offset(reader.i64()?),
+            is_in_sync: reader.boolean()?,
+            draft: reader.option(|reader| Ok((reader.u32()?, reader.u64()?)))?,
+            adoption: reader.option(|reader| {
+                let attempt = reader.u32()?;
+                Ok(Adoption { attempt, term: Term(reader.u64()?), index: LogIndex(reader.u64()?) })
+            })?,
+        })
+    }
+}

@@ -1,0 +1,65 @@
+//! The records about moves, and their bytes. `docs/dev/journal-format.md` has the drawing.
+
+use super::image::ImagePart;
+use super::store::Seal;
+use hutong_protocol::model::codec::{DecodeError, Reader, read_all};
+use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::position::Term;
+
+/// A record about a move. To apply one, no clock, setting or catalog is needed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Record {
+    /// In the source: the partition with this key is closed to clients.
+    Sealed(PartitionKey, Seal),
+    /// In the source: the seal is lifted. If the partition has left, `left_by` is a version of the
+    /// catalog that knows that. Otherwise it is 0.
+    Unsealed { key: PartitionKey, left_by: u64 },
+    /// In the target: the partition with this key is a copy that takes excerpts.
+    Copying(PartitionKey),
+    /// In the target: the next part of a copy's image, in an entry of this term. With the last
+    /// part, the target adopts the copy.
+    Image(PartitionKey, Term, ImagePart),
+    /// In the target: the partition with this key was deleted.
+    Forgotten(PartitionKey),
+}
+
+impl Record {
+    /// Appends the record's bytes.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        let (tag, key) = match self {
+            Record::Sealed(key, _) => (1, key),
+            Record::Unsealed { key, .. } => (2, key),
+            Record::Copying(key) => (3, key),
+            Record::Image(key, ..) => (4, key),
+            Record::Forgotten(key) => (5, key),
+        };
+        out.push(tag);
+        out.extend(key.0.to_le_bytes());
+        match self {
+            Record::Sealed(_, seal) => seal.encode(out),
+            Record::Unsealed { left_by, .. } => out.extend(left_by.to_le_bytes()),
+            Record::Image(_, term, part) => {
+                out.extend(term.0.to_le_bytes());
+                part.encode(out);
+            }
+            Record::Copying(_) | Record::Forgotten(_) => {}
+        }
+    }
+
+    /// The records in `bytes`, up to the first that can't be read.
+    pub fn decode_all(bytes: &[u8]) -> impl Iterator<Item = Result<Record, DecodeError>> {
+        read_all(bytes, Record::decode)
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Record, DecodeError> {
+        let (tag, key) = (reader.u8()?, PartitionKey(reader.u32()?));
+        Ok(match tag {
+            1 => Record::Sealed(key, Seal::decode(reader)?),
+            2 => Record::Unsealed { key, left_by: reader.u64()? },
+            3 => Record::Copying(key),
+            4 => Record::Image(key, Term(reader.u64()?), ImagePart::decode(reader)?),
+            5 => Record::Forgotten(key),
+            tag => return Err(DecodeError::UnknownTag { what: "record about a move", tag }),
+        })
+    }
+}

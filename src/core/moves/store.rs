@@ -1,0 +1,207 @@
+//! The seals and the copies of one Raft group after all applied records.
+
+use std::collections::BTreeMap;
+
+use super::image::{Epochs, Image, ImagePart};
+use super::record::Record;
+use hutong_protocol::model::codec::{DecodeError, Reader, put_list, read_list};
+use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::position::Term;
+
+/// Closes a partition for one attempt to hand it over to its copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Seal {
+    pub copy: PartitionKey,
+    pub attempt: u32,
+}
+
+/// How far a leader has closed a partition whose seal isn't applied yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Closing {
+    /// No transaction may begin in the partition, so that the open ones can end.
+    Draining(PartitionKey),
+    /// The seal waits for the journal, or for its commit.
+    Sealing(PartitionKey),
+}
+
+/// A partition that comes from another group, or has come from one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Arrival {
+    /// The copy takes excerpts. Its open transactions are the source's business, and get no markers
+    /// here. `draft` has the parts of an image that have come so far, as one part.
+    Copying { draft: Option<ImagePart> },
+    /// The copy is whole. It is the partition if the catalog finishes this attempt.
+    Adopted { attempt: u32, term: Term, epochs: Epochs },
+}
+
+/// All that a Raft group remembers of moves.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Store {
+    seals: BTreeMap<PartitionKey, Seal>,
+    /// A version of the catalog that knows of all partitions which have left and lost their seals.
+    /// An older catalog would bring them back, so a replica with one serves no partition.
+    left_by: u64,
+    arrivals: BTreeMap<PartitionKey, Arrival>,
+}
+
+impl Store {
+    /// The sealed partitions with their seals.
+    #[inline]
+    pub fn seals(&self) -> &BTreeMap<PartitionKey, Seal> {
+        &self.seals
+    }
+
+    /// The partitions that come or have come from other groups.
+    pub fn arrivals(&self) -> &BTreeMap<PartitionKey, Arrival> {
+        &self.arrivals
+    }
+
+    /// Whether a catalog of this version may still have partitions here that have left.
+    #[inline]
+    pub fn is_ahead_of(&self, catalog_version: u64) -> bool {
+        catalog_version < self.left_by
+    }
+
+    /// Whether a partition is a copy that isn't whole yet.
+    pub fn is_copying(&self, key: PartitionKey) -> bool {
+        matches!(self.arrivals.get(&key), Some(Arrival::Copying { .. }))
+    }
+
+    /// The parts of a copy's image that have come so far, as one part.
+    pub fn draft(&self, key: PartitionKey) -> Option<&ImagePart> {
+        match self.arrivals.get(&key)? {
+            Arrival::Copying { draft } => draft.as_ref(),
+            Arrival::Adopted { .. } => None,
+        }
+    }
+
+    /// Applies a record. If it adopts a copy, returns the copy's key and its image.
+    ///
+    /// # Errors
+    /// If the parts of an image don't fit together.
+    pub fn apply(&mut self, record: Record) -> Result<Option<(PartitionKey, Image)>, DecodeError> {
+        match record {
+            Record::Sealed(key, seal) => _ = self.seals.insert(key, seal),
+            Record::Unsealed { key, left_by } => {
+                self.seals.remove(&key);
+                self.left_by = self.left_by.max(left_by);
+            }
+            Record::Copying(key) => _ = self.arrivals.insert(key, Arrival::Copying { draft: None }),
+            Record::Forgotten(key) => _ = self.arrivals.remove(&key),
+            Record::Image(key, term, part) => {
+                return Ok(self.add_part(key, term, part)?.map(|image| (key, image)));
+            }
+        }
+        Ok(None)
+    }
+
+    fn add_part(
+        &mut self,
+        key: PartitionKey,
+        term: Term,
+        part: ImagePart,
+    ) -> Result<Option<Image>, DecodeError> {
+        let whole = match self.arrivals.remove(&key) {
+            _ if part.at == 0 => part,
+            Some(Arrival::Copying { draft: Some(mut draft) }) if draft.is_followed_by(&part) => {
+                draft.bytes.extend(part.bytes);
+                ImagePart { is_last: part.is_last, ..draft }
+            }
+            _ => return Err(DecodeError::Inconsistent("an image lacks a part".to_owned())),
+        };
+        if !whole.is_last {
+            self.arrivals.insert(key, Arrival::Copying { draft: Some(whole) });
+            return Ok(None);
+        }
+        let image = Image::decode(&whole.bytes)?;
+        let (attempt, epochs) = (whole.attempt, image.epochs.clone());
+        self.arrivals.insert(key, Arrival::Adopted { attempt, term, epochs });
+        Ok(Some(image))
+    }
+
+    /// Fits the store to a catalog that has abandoned its moves, and may have lost commands.
+    /// `exists` tells its partitions.
+    pub(crate) fn abandon(&mut self, exists: impl Fn(PartitionKey) -> bool) {
+        self.seals.clear();
+        self.left_by = 0;
+        self.arrivals.retain(|key, it| exists(*key) && matches!(it, Arrival::Adopted { .. }));
+    }
+}
+
+impl ImagePart {
+    /// Whether `next` goes on where these first bytes of an image end.
+    pub(crate) fn is_followed_by(&self, next: &ImagePart) -> bool {
+        (self.attempt, self.sum, self.bytes.len() as u64) == (next.attempt, next.sum, next.at)
+    }
+}
+
+impl Seal {
+    pub(super) fn encode(self, out: &mut Vec<u8>) {
+        out.extend([self.copy.0, self.attempt].map(u32::to_le_bytes).as_flattened());
+    }
+
+    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Seal, DecodeError> {
+        Ok(Seal { copy: PartitionKey(reader.u32()?), attempt: reader.u32()? })
+    }
+}
+
+impl Arrival {
+    fn encode(&self, out: &mut Vec<u8>) {
+        match self {
+            Arrival::Copying { draft: None } => out.push(1),
+            Arrival::Copying { draft: Some(draft) } => {
+                out.push(2);
+                draft.encode(out);
+            }
+            Arrival::Adopted { attempt, term, epochs } => {
+                out.push(3);
+                out.extend(attempt.to_le_bytes());
+                out.extend(term.0.to_le_bytes());
+                epochs.encode(out);
+            }
+        }
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Arrival, DecodeError> {
+        Ok(match reader.u8()? {
+            1 => Arrival::Copying { draft: None },
+            2 => Arrival::Copying { draft: Some(ImagePart::decode(reader)?) },
+            3 => Arrival::Adopted {
+                attempt: reader.u32()?,
+                term: Term(reader.u64()?),
+                epochs: Epochs::decode(reader)?,
+            },
+            tag => return Err(DecodeError::UnknownTag { what: "state of a copy", tag }),
+        })
+    }
+}
+
+impl crate::replicated::Store for Store {
+    fn is_empty(&self) -> bool {
+        self.seals.is_empty() && self.left_by == 0 && self.arrivals.is_empty()
+    }
+
+    fn encode(&self, out: &mut Vec<u8>) {
+        out.extend(self.left_by.to_le_bytes());
+        put_list(out, &self.seals, |out, (key, seal)| {
+            out.extend(key.0.to_le_bytes());
+            seal.encode(out);
+        });
+        put_list(out, &self.arrivals, |out, (key, arrival)| {
+            out.extend(key.0.to_le_bytes());
+            arrival.encode(out);
+        });
+    }
+
+    fn load(&mut self, bytes: &[u8]) -> Result<(), DecodeError> {
+        let reader = &mut Reader::new(bytes);
+        self.left_by = reader.u64()?;
+        self.seals = read_list(reader, usize::MAX, |reader| {
+            Ok((PartitionKey(reader.u32()?), Seal::decode(reader)?))
+        })?;
+        self.arrivals = read_list(reader, usize::MAX, |reader| {
+            Ok((PartitionKey(reader.u32()?), Arrival::decode(reader)?))
+        })?;
+        reader.end()
+    }
+}

@@ -1,0 +1,46 @@
+//! The excerpts of moving partitions in a new entry, and the batches that a move keeps out of it.
+
+use super::own::{self, OwnBatch};
+use super::{Fate, Workspace};
+use crate::moves::{Closing, Excerpt};
+use crate::shard::log::Log;
+use crate::shard::log::outcome::ProduceOutcome;
+use crate::shard::log::partitions::Partitions;
+use hutong_protocol::kafka::record_batch::BatchHeader;
+use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::time::Now;
+
+/// Gives a checked excerpt a run of its own. Nothing else is appended to a copy meanwhile, so the
+/// excerpt fits unless the copy was deleted.
+#[cold]
+pub(super) fn place(
+    (key, excerpt): &(PartitionKey, Excerpt),
+    partitions: &Partitions,
+    workspace: &mut Workspace,
+    now: Now,
+) {
+    let fits = partitions.by_key(*key).is_some_and(|copy| copy.log_end() == excerpt.from);
+    let Some(slot) = partitions.slot(*key).filter(|_| fits) else { return };
+    let run = own::run_of(*key, slot, partitions, workspace);
+    own::add_with_offsets(&excerpt.batches, run, workspace, now);
+    workspace.own.push((run, OwnBatch::Moved(excerpt.batches.clone())));
+}
+
+/// The refusal of the batch at index `number` of the request queue, if its partition is closed, or
+/// if it would begin a transaction where the open ones are being drained.
+#[cold]
+pub(super) fn refusal(log: &mut Log, number: usize, catalog_version: u64) -> Option<Fate> {
+    let batch = log.queue.get(number);
+    let (key, is_closed) = (batch.key, log.is_closed(batch.key, catalog_version));
+    let refused = Some(Fate::Refused(ProduceOutcome::Elsewhere));
+    let (Some(_), Some(leader)) = (batch.pass, &mut log.leaders.transactions.leader) else {
+        return refused.filter(|_| is_closed);
+    };
+    let header = BatchHeader::read(log.queue.bytes_of(batch))?;
+    let is_held = log.leaders.closing == Some(Closing::Draining(key))
+        && !leader.has_written(header.producer_id, key);
+    if (is_closed || is_held) && header.base_sequence == 0 {
+        leader.expect_first_batch(header.producer_id, key);
+    }
+    refused.filter(|_| is_closed || is_held)
+}

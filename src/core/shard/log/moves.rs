@@ -1,0 +1,193 @@
+//! A log's part in moves: which partitions are closed to clients, the image of a sealed partition,
+//! and the adoption of a copy.
+
+use crate::journal::format::RUN_BYTES;
+use crate::metadata::PartitionPlacement;
+use crate::moves::{Arrival, Closing, Epochs, Excerpt, Image, Record, Seal};
+use crate::partition::Partition;
+use crate::partition::producers::Producers;
+use crate::queues;
+use crate::replicated::{Batch, Store};
+use crate::shard::log::Log;
+use crate::shard::log::entry::ControlItem;
+use crate::shard::log::partitions::Partitions;
+use crate::shard::log::states::{Decided, StateKind, Stores};
+use hutong_protocol::model::codec::DecodeError;
+use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::position::{Offset, Term};
+
+impl Log {
+    /// Whether a move may keep clients from any partition here. It costs a few comparisons.
+    #[inline]
+    pub(crate) fn has_closed(&self, catalog_version: u64) -> bool {
+        let moves = &self.stores.moves;
+        self.leaders.closing.is_some()
+            || !moves.seals().is_empty()
+            || moves.is_ahead_of(catalog_version)
+    }
+
+    /// Whether a partition is closed to clients, because its copy may have taken its place.
+    #[inline]
+    pub(crate) fn is_closed(&self, key: PartitionKey, catalog_version: u64) -> bool {
+        self.has_closed(catalog_version)
+            && (self.leaders.closing == Some(Closing::Sealing(key))
+                || self.stores.moves.seals().contains_key(&key)
+                || self.stores.moves.is_ahead_of(catalog_version))
+    }
+
+    /// Whether clients may use a partition here, as far as moves go. A deposed leader or a slow
+    /// follower may hear that a partition has arrived before it has all its records.
+    #[inline]
+    pub(crate) fn is_open(&self, placement: &PartitionPlacement, catalog_version: u64) -> bool {
+        self.applied.index >= placement.arrived && !self.is_closed(placement.key, catalog_version)
+    }
+
+    /// Whether records about moves wait to be appended or applied. A leader makes its next decision
+    /// about a move only after that, so it can go by the store.
+    pub(crate) fn has_unapplied_moves(&self) -> bool {
+        self.unapplied_items().chain(&self.control).any(
+            |item| matches!(item, ControlItem::State(decided) if decided.kind == StateKind::Moves),
+        )
+    }
+
+    /// Queues records about moves for the journal, and an excerpt for the same entry.
+    pub(crate) fn record_moves(
+        &mut self,
+        all: &[Record],
+        excerpt: Option<(PartitionKey, Excerpt)>,
+    ) {
+        let mut records = Vec::new();
+        all.iter().for_each(|record| record.encode(&mut records));
+        let partition_bytes = excerpt.as_ref().map_or(0, |(_, it)| RUN_BYTES + it.batches.len());
+        let batch = Batch { number: 0, records, partition_bytes };
+        let excerpt = excerpt.map(Box::new);
+        self.control
+            .push(ControlItem::State(Decided { excerpt, ..Decided::new(StateKind::Moves, batch) }));
+    }
+
+    /// Whether a partition has an open transaction, or an unapplied entry begins or ends one there.
+    pub(crate) fn has_open_transactions(&self, partition: &Partition) -> bool {
+        let mut edges = self.entries.iter().flat_map(|entry| &entry.edges);
+        partition.open_transactions().next().is_some()
+            || edges.any(|edge| edge.partition == partition.key)
+    }
+
+    /// Closes a partition without open transactions. All that clients were told of its queues, and
+    /// all dead letters for it, go into the journal before the seal.
+    pub(crate) fn seal(&mut self, key: PartitionKey, seal: Seal) {
+        self.take_decisions::<queues::Leader>();
+        self.leaders.closing = Some(Closing::Sealing(key));
+        self.record_moves(&[Record::Sealed(key, seal)], None);
+    }
+
+    /// The image of a partition whose seal is applied, for its copy.
+    pub(crate) fn image(
+        &self,
+        partition: &Partition,
+        placement: PartitionPlacement,
+        copy: PartitionKey,
+    ) -> Image {
+        let (log_start, end) = (partition.log_start(), partition.high_watermark());
+        let mut producers = Vec::new();
+        partition.encode_producers(end, &mut producers);
+        let queues = self.stores.queues.encode_as(partition.key, copy);
+        let starts = self.epochs_of(partition, placement).starts();
+        Image { log_start, epochs: Epochs { starts, end }, producers, queues }
+    }
+
+    /// The leader epochs of a partition's records.
+    pub(crate) fn epochs_of<'a>(
+        &'a self,
+        partition: &'a Partition,
+        placement: PartitionPlacement,
+    ) -> LeaderEpochs<'a> {
+        let inherited = match self.stores.moves.arrivals().get(&partition.key) {
+            Some(Arrival::Adopted { term, epochs, .. }) => Some((*term, epochs)),
+            _ => None,
+        };
+        LeaderEpochs { partition, placement, current: self.replica.term(), inherited }
+    }
+}
+
+/// The leader epochs of a partition, as clients know them. A moved record keeps its epoch, although
+/// the partition lists it under the term in which it was copied.
+pub(crate) struct LeaderEpochs<'a> {
+    partition: &'a Partition,
+    placement: PartitionPlacement,
+    current: Term,
+    /// The term in which the partition has arrived, and the epochs that it has brought.
+    inherited: Option<(Term, &'a Epochs)>,
+}
+
+impl LeaderEpochs<'_> {
+    /// The epoch in which the partition is led.
+    pub fn current(&self) -> i32 {
+        self.placement.epoch(self.current)
+    }
+
+    /// The epoch of the record at an offset. If the partition is empty, it is that of the next one.
+    pub fn at(&self, offset: Offset) -> i32 {
+        let term = self.partition.epoch_at(offset).or_else(|| self.partition.first_epoch());
+        let own = || self.placement.epoch(term.unwrap_or(self.current));
+        self.inherited.and_then(|(_, epochs)| epochs.at(offset)).unwrap_or_else(own)
+    }
+
+    /// The answer to Kafka's OffsetForLeaderEpoch: see [`Partition::end_of_epoch`].
+    pub fn end_of(&self, asked: i32) -> Option<(i32, Offset)> {
+        let term = self.placement.term_of(asked)?;
+        match self.inherited {
+            Some((arrived, epochs)) if term < arrived => Some(epochs.end_of(asked)),
+            _ => {
+                let (term, end) = self.partition.end_of_epoch(term, self.current)?;
+                Some((self.placement.epoch(term).min(asked), end))
+            }
+        }
+    }
+
+    /// Each epoch that has records, with its first offset.
+    fn starts(&self) -> Vec<(i32, Offset)> {
+        let (start, end) = (self.partition.log_start(), self.partition.high_watermark());
+        let inherited = self.inherited.iter().flat_map(|(_, epochs)| {
+            epochs.starts.iter().map(|(_, offset)| *offset).chain([epochs.end])
+        });
+        let own = self.partition.epochs_behind(start).iter().map(|epoch| epoch.offset);
+        let mut offsets = Vec::from_iter(inherited.chain(own).chain([start]));
+        offsets.retain(|offset| (start..end).contains(offset));
+        offsets.sort_unstable();
+        let mut starts = Vec::from_iter(offsets.into_iter().map(|at| (self.at(at), at)));
+        starts.dedup_by_key(|(epoch, _)| *epoch);
+        starts
+    }
+}
+
+/// The producers and the queues of an image.
+///
+/// # Errors
+/// If either can't be decoded.
+pub(crate) fn contents(image: &Image) -> Result<(Producers, queues::Store), DecodeError> {
+    let mut queues = queues::Store::default();
+    queues.load(&image.queues)?;
+    Ok((Producers::decode(&image.producers)?, queues))
+}
+
+impl Stores {
+    /// Applies records about moves. The stores change alike on all replicas, even on one that
+    /// already knows that the partition was deleted.
+    pub(super) fn apply_moves(
+        &mut self,
+        records: &[u8],
+        partitions: &mut Partitions,
+    ) -> Result<(), DecodeError> {
+        for record in Record::decode_all(records) {
+            let Some((key, image)) = self.moves.apply(record?)? else { continue };
+            self.queues.replace_all_of(key, &image.queues)?;
+            let producers = Producers::decode(&image.producers)?;
+            if let Some(partition) = partitions.by_key_mut(key) {
+                partition.trim(image.log_start);
+                partition.forget_open_before(image.log_start);
+                partition.producers.inherit(producers, image.epochs.end);
+            }
+        }
+        Ok(())
+    }
+}

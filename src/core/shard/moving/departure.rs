@@ -1,0 +1,366 @@
+//! The steps of one move at the leader of its source.
+//!
+//! The source makes one offer at a time, and waits for the answer. After an excerpt, it pauses for
+//! as long as the target has taken. So a copy takes at most half of the time of the target's
+//! journal, and slows down when producers make that journal slow.
+
+use std::time::Duration;
+
+use super::Moving;
+use super::excerpts::{self, Reading};
+use crate::journal::format::checksum;
+use crate::metadata::{Handover, Move, MoveChange, PartitionPlacement};
+use crate::moves::{Body, Closing, Envelope, Holding, ImagePart, Offer, Seal};
+use crate::partition::Partition;
+use crate::shard::boundary::output::LogLevel;
+use crate::shard::clients::fetch::Found;
+use crate::shard::log::Log;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::limits::MOVE_PART_BYTES;
+use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::moves::{Cancellation, Obstacle};
+use hutong_protocol::model::position::{Offset, Term};
+use hutong_protocol::model::time::Time;
+
+/// After this long without an answer, the source asks the target or the catalog again.
+const REPEAT_MS: u32 = 250;
+/// The same for an excerpt, which may wait for the target's disks.
+const EXCERPT_REPEAT_MS: u32 = 1000;
+/// A target that is silent for this long counts as an obstacle.
+const SILENCE: Duration = Duration::from_secs(3);
+/// A sealed partition is reopened if its move makes no progress for this long.
+const SEAL_PATIENCE: Duration = Duration::from_secs(2);
+/// For how long new transactions wait, so that the open ones can end.
+const DRAIN_PATIENCE: Duration = Duration::from_secs(1);
+/// The pause after a failed attempt to close the partition, in which its clients catch up.
+const CLOSING_PAUSE_MS: u32 = 5000;
+/// The move is cancelled if the partition's records can't be read for this long.
+const READ_PATIENCE: Duration = Duration::from_secs(60);
+/// How often the source checks that the copy gains on the producers, and logs an obstacle.
+const WATCH_MS: u32 = 30_000;
+
+/// A move at the leader of its source, for one term.
+#[derive(Debug)]
+pub(super) struct Departure {
+    /// The partition in words, for the log.
+    pub name: String,
+    pub placement: PartitionPlacement,
+    pub term: Term,
+    /// Where the copy ended at the target's last answer.
+    pub end: Offset,
+    pub obstacle: Option<Obstacle>,
+    /// The answer to the last offer, until the next offer is made.
+    holding: Option<Holding>,
+    /// The number of the last offer, and when it was made.
+    serial: u64,
+    offered_at: Time,
+    answered_at: Time,
+    /// When the next step is taken.
+    due: Time,
+    reading: Reading,
+    /// Whether the last excerpt had all records that the partition had then.
+    is_near: bool,
+    unreadable_since: Option<Time>,
+    draining_since: Option<Time>,
+    may_close_at: Time,
+    sealed: Option<Sealed>,
+    /// The command that ends the move or its attempt. It is proposed until the catalog shows that.
+    decided: Option<MoveChange>,
+    /// When the progress is next checked, and how many offsets the copy lacked at the last check.
+    next_watch: Time,
+    lacked: i64,
+}
+
+/// The state of a departure while its seal is applied.
+#[derive(Debug)]
+struct Sealed {
+    attempt: u32,
+    /// When the copy or its image has last grown.
+    progress_at: Time,
+    /// The encoded image with its checksum, once it is needed.
+    image: Option<(Vec<u8>, u32)>,
+    /// How many bytes of the image the target has.
+    delivered: usize,
+}
+
+impl Departure {
+    pub fn new(name: String, placement: PartitionPlacement, term: Term, now: Time) -> Departure {
+        Departure {
+            name,
+            placement,
+            term,
+            end: Offset(0),
+            obstacle: None,
+            holding: None,
+            serial: 0,
+            offered_at: now,
+            answered_at: now,
+            due: now,
+            reading: Reading::default(),
+            is_near: false,
+            unreadable_since: None,
+            draining_since: None,
+            may_close_at: now,
+            sealed: None,
+            decided: None,
+            next_watch: now.after_ms(WATCH_MS),
+            lacked: i64::MAX,
+        }
+    }
+
+    /// When the next step is due. The end of a read causes a turn by itself.
+    pub fn deadline(&self) -> Time {
+        if self.reading.is_under_way { Time::NEVER } else { self.due }
+    }
+
+    /// Whether the move uses the disks, and so counts against those that wait for their turn.
+    pub fn is_copying(&self) -> bool {
+        matches!(self.obstacle, None | Some(Obstacle::Outrun | Obstacle::Backup))
+    }
+
+    /// Follows the partition's seal. A seal of an attempt that is over is about to be lifted.
+    fn follow_seal(&mut self, log: &Log, moving: &Move, now: Time) {
+        let seal = log.stores.moves.seals().get(&moving.from);
+        let seal = seal.filter(|seal| seal.copy == moving.copy && seal.attempt >= moving.attempt);
+        let attempt = seal.map(|seal| seal.attempt);
+        if self.sealed.as_ref().map(|sealed| sealed.attempt) == attempt {
+            return;
+        }
+        self.sealed =
+            attempt.map(|attempt| Sealed { attempt, progress_at: now, image: None, delivered: 0 });
+        self.decided.take_if(|decided| !matches!(decided, MoveChange::Cancel { .. }));
+        self.may_close_at = now.after_ms(CLOSING_PAUSE_MS);
+        if self.holding.is_some() {
+            self.due = now;
+        }
+    }
+
+    /// Closes the partition step by step, once the copy has nearly everything.
+    fn close(&mut self, log: &mut Log, moving: &Move, now: Time, held_until: Time) {
+        let draining = Some(Closing::Draining(moving.from));
+        let Some(partition) = log.partitions.by_key(moving.from) else { return };
+        let has_open = log.has_open_transactions(partition);
+        if self.draining_since.is_none() {
+            let is_near = self.is_near || self.end >= partition.high_watermark();
+            let Some(holding) = self.holding.filter(|_| is_near && self.may_close_at <= now) else {
+                return;
+            };
+            self.obstacle = match () {
+                _ if !holding.is_in_sync => Some(Obstacle::Replicas),
+                _ if now < held_until => Some(Obstacle::Backup),
+                _ => None,
+            };
+            if self.obstacle.is_some() || log.has_closed(u64::MAX) {
+                return;
+            }
+            (log.leaders.closing, self.draining_since) = (draining, Some(now));
+        }
+        if !has_open && !log.has_unapplied_moves() && held_until <= now {
+            self.draining_since = None;
+            log.seal(moving.from, Seal { copy: moving.copy, attempt: moving.attempt });
+        } else if self.draining_since.take_if(|it| now.since(*it) >= DRAIN_PATIENCE).is_some() {
+            log.leaders.closing = None;
+            self.may_close_at = now.after_ms(CLOSING_PAUSE_MS);
+            self.obstacle = has_open.then_some(Obstacle::Transactions);
+        }
+    }
+
+    /// Decides how a sealed partition's attempt ends, once that is clear.
+    fn decide(&mut self, partition: &Partition, copy: PartitionKey, now: Time) {
+        let Some(Sealed { attempt, progress_at, .. }) = self.sealed else { return };
+        let whole = self.holding.filter(|holding| holding.end == partition.high_watermark());
+        let adoption = whole.and_then(|it| it.adoption).filter(|it| it.attempt == attempt);
+        self.decided = match adoption {
+            Some(adoption) => {
+                let (target_term, arrived) = (adoption.term, adoption.index);
+                let handover = Handover { source_term: self.term, target_term, arrived };
+                Some(MoveChange::Finish { copy, attempt, handover })
+            }
+            None if now.since(progress_at) >= SEAL_PATIENCE => {
+                Some(MoveChange::Reopen { copy, attempt })
+            }
+            None => return,
+        };
+        self.due = now;
+    }
+
+    /// The next part of a sealed partition's image.
+    fn image_part(&mut self, log: &Log, moving: &Move, holding: &Holding) -> Option<ImagePart> {
+        let (sealed, partition) = (self.sealed.as_mut()?, log.partitions.by_key(moving.from)?);
+        let (image, sum) = sealed.image.get_or_insert_with(|| {
+            let image = log.image(partition, self.placement, moving.copy).encode();
+            let sum = checksum(&image);
+            (image, sum)
+        });
+        let has = holding.draft.filter(|(other, at)| other == sum && *at < image.len() as u64);
+        let at = has.map_or(0, |(_, at)| at as usize);
+        let end = image.len().min(at + MOVE_PART_BYTES);
+        let (bytes, is_last) = (image[at..end].to_vec(), end == image.len());
+        Some(ImagePart { attempt: sealed.attempt, sum: *sum, at: at as u64, bytes, is_last })
+    }
+
+    /// Finds out now and then whether the copy gains. Returns a warning if the move waits.
+    fn watch(&mut self, partition: &Partition, now: Time) -> Option<String> {
+        if now.since(self.answered_at) >= SILENCE && self.holding.is_none() {
+            self.obstacle = Some(Obstacle::NoAnswer);
+        }
+        if now < self.next_watch {
+            return None;
+        }
+        self.next_watch = now.after_ms(WATCH_MS);
+        let lacks = partition.high_watermark().0 - self.end.0;
+        let has_gained = lacks < std::mem::replace(&mut self.lacked, lacks);
+        if matches!(self.obstacle, None | Some(Obstacle::Outrun)) {
+            self.obstacle = (!has_gained && !self.is_near && lacks > 0).then_some(Obstacle::Outrun);
+        }
+        Some(format!("the move of {} waits, because {}", self.name, self.obstacle?))
+    }
+}
+
+impl Moving<'_> {
+    /// Takes the steps of all departures that are due.
+    pub(super) fn drive_departures(&mut self) {
+        let mut found = self.fetches.take_found_for_moves();
+        for (copy, mut departure) in std::mem::take(&mut self.state.departures) {
+            if !self.leads(&departure) {
+                continue;
+            }
+            let read = found.extract_if(.., |(of, _)| *of == copy).last();
+            let moving = self.catalog.move_to(copy).expect("the others were just ended");
+            if let Some((_, read)) = read.filter(|_| departure.reading.is_under_way) {
+                departure.reading.is_under_way = false;
+                self.on_read(&mut departure, moving, read);
+            }
+            self.drive(&mut departure, moving);
+            self.state.departures.insert(copy, departure);
+        }
+    }
+
+    /// Takes the target's answer to an offer.
+    pub(super) fn on_answer(&mut self, Envelope { copy, serial, body, .. }: Envelope) {
+        let (departure, now) = (self.state.departures.get_mut(&copy), self.now.time);
+        let Some(departure) = departure.filter(|it| it.serial == serial && it.holding.is_none())
+        else {
+            return;
+        };
+        departure.due = now;
+        departure.answered_at = now;
+        departure.obstacle.take_if(|obstacle| *obstacle == Obstacle::NoAnswer);
+        match body {
+            Body::Holds(holding) => {
+                let has_grown = std::mem::replace(&mut departure.end, holding.end) < holding.end;
+                let delivered = holding.draft.map_or(0, |(_, bytes)| bytes as usize);
+                departure.holding = Some(holding);
+                match &mut departure.sealed {
+                    Some(sealed) if has_grown || delivered > sealed.delivered => {
+                        (sealed.progress_at, sealed.delivered) = (now, delivered);
+                    }
+                    Some(_) if holding.adoption.is_none() => {}
+                    None if has_grown => departure.due = now + now.since(departure.offered_at),
+                    _ => {}
+                }
+            }
+            Body::Refuses(why) => departure.decided = Some(MoveChange::Cancel { copy, why }),
+            Body::Offers { .. } => {}
+        }
+    }
+
+    fn drive(&mut self, departure: &mut Departure, moving: &Move) {
+        let now = self.now.time;
+        let log = &mut self.groups.get_mut(departure.placement.group).expect("it is led").log;
+        departure.follow_seal(log, moving, now);
+        if departure.sealed.is_none() && departure.decided.is_none() {
+            departure.close(log, moving, now, self.state.held_until);
+        }
+        let Some(partition) = log.partitions.by_key(moving.from) else {
+            departure.due = now.after_ms(REPEAT_MS);
+            return;
+        };
+        if departure.decided.is_none() {
+            departure.decide(partition, moving.copy, now);
+        }
+        let end = partition.high_watermark();
+        if let Some(line) = departure.watch(partition, now) {
+            self.log(LogLevel::Warn, line);
+        }
+        if now < departure.due {
+            return;
+        }
+        if let Some(change) = departure.decided.clone() {
+            departure.due = now.after_ms(REPEAT_MS);
+            return self.propose(change);
+        }
+        match departure.holding {
+            _ if departure.reading.is_under_way => {}
+            None => self.offer(departure, moving, Offer::Nothing),
+            Some(holding) if holding.end < end => {
+                if let Some(read) =
+                    self.read(departure.placement, moving, &mut departure.reading, holding.end)
+                {
+                    self.on_read(departure, moving, read);
+                }
+            }
+            Some(holding) if holding.end == end && departure.sealed.is_some() => {
+                let log = self.led(departure.placement.group).expect("it is led");
+                let part = departure.image_part(log, moving, &holding);
+                self.offer(departure, moving, part.map_or(Offer::Nothing, Offer::Image));
+            }
+            // The copy is as long as the partition, which isn't sealed yet. The target is asked
+            // again after a while, since its replicas may have caught up or fallen behind.
+            Some(_) if now < departure.answered_at.after_ms(REPEAT_MS) => {
+                departure.due = departure.answered_at.after_ms(REPEAT_MS);
+            }
+            Some(_) => self.offer(departure, moving, Offer::Nothing),
+        }
+    }
+
+    /// Offers the batches that were read, or tries again.
+    fn on_read(
+        &mut self,
+        departure: &mut Departure,
+        moving: &Move,
+        read: Result<Found, ErrorCode>,
+    ) {
+        let now = self.now.time;
+        let Ok(found) = read else {
+            departure.due = now.after_ms(REPEAT_MS);
+            // The log start has moved during the read, which is no fault.
+            if read.is_err_and(|code| code == ErrorCode::OFFSET_OUT_OF_RANGE) {
+                return;
+            }
+            departure.obstacle = Some(Obstacle::Unreadable);
+            if now.since(*departure.unreadable_since.get_or_insert(now)) >= READ_PATIENCE {
+                let (copy, why) = (moving.copy, Cancellation::Unreadable);
+                departure.decided.get_or_insert(MoveChange::Cancel { copy, why });
+            }
+            return;
+        };
+        departure.unreadable_since = None;
+        departure.obstacle.take_if(|obstacle| *obstacle == Obstacle::Unreadable);
+        match departure.reading.excerpt(&found, departure.end) {
+            Some((excerpt, is_all)) => {
+                departure.is_near = is_all;
+                self.offer(departure, moving, Offer::Excerpt(excerpt));
+            }
+            None if found.covered.is_empty() => departure.due = now.after_ms(REPEAT_MS),
+            None => departure.due = now.after_ms(1),
+        }
+    }
+
+    fn offer(&mut self, departure: &mut Departure, moving: &Move, offer: Offer) {
+        let (from, now) = (departure.placement.group, self.now.time);
+        let log = self.led(from).expect("it is led");
+        let Some(partition) = log.partitions.by_key(moving.from) else { return };
+        let (_, bytes_left) = excerpts::sizes(log, partition, Some(departure.end));
+        // Until the first answer, the source doesn't know how much the copy lacks.
+        let bytes_left = if matches!(offer, Offer::Excerpt(_)) { bytes_left } else { 0 };
+        let is_large = matches!(offer, Offer::Excerpt(_)) && departure.sealed.is_none();
+        let body = Body::Offers { log_start: partition.log_start(), bytes_left, offer };
+        self.state.last_serial += 1;
+        (departure.serial, departure.offered_at) = (self.state.last_serial, now);
+        departure.holding = None;
+        departure.due = now.after_ms(if is_large { EXCERPT_REPEAT_MS } else { REPEAT_MS });
+        let envelope = Envelope { from, copy: moving.copy, serial: departure.serial, body };
+        self.send(moving.target, &envelope);
+    }
+}

@@ -1,0 +1,128 @@
+//! Chooses the partitions that the sources on this shard send now, and cleans up after moves.
+
+use std::collections::BTreeMap;
+
+use super::departure::Departure;
+use super::{Moves, Moving, is_led};
+use crate::metadata::{Catalog, Move};
+use crate::moves::{Closing, Record, Seal};
+use crate::shard::boundary::output::LogLevel;
+use crate::shard::log::Log;
+use hutong_protocol::kafka::move_fields::Progress;
+use hutong_protocol::limits::STEP_ITEMS;
+use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
+use hutong_protocol::model::moves::Obstacle;
+
+/// How many partitions a group copies at a time. Each has one excerpt under way. A partition takes
+/// room on both disks until its move ends, so few are copied at once.
+const COPIES_MAX: usize = 2;
+/// How many moves a group has begun at most, including those that wait for something.
+const DEPARTURES_MAX: usize = 32;
+
+impl Moves {
+    /// How far a move is. `log` is that of its source, which this shard leads.
+    pub(crate) fn progress(&self, moving: &Move, log: &Log) -> Option<Progress> {
+        let partition = log.partitions.by_key(moving.from)?;
+        let departure = self.departures.get(&moving.copy);
+        let (bytes, bytes_left) =
+            super::excerpts::sizes(log, partition, departure.map(|it| it.end));
+        let obstacle = departure.map_or(Some(Obstacle::Turn), |it| it.obstacle);
+        Some(Progress { bytes, bytes_left, obstacle })
+    }
+}
+
+impl Moving<'_> {
+    /// Lifts the seals that the catalog has made void.
+    pub(super) fn lift_seals(&mut self) {
+        let logs = self.groups.iter_mut().map(|group| &mut group.log);
+        for log in logs.filter(|log| log.has_closed(u64::MAX) && is_led(log)) {
+            if log.has_unapplied_moves() {
+                continue;
+            }
+            log.leaders.closing.take_if(|closing| matches!(closing, Closing::Sealing(_)));
+            let seals = log.stores.moves.seals().iter();
+            let lifted = seals.filter_map(|(key, seal)| lifted(self.catalog, *key, seal));
+            let records = Vec::from_iter(lifted);
+            if !records.is_empty() {
+                log.record_moves(&records, None);
+            }
+        }
+    }
+
+    /// Forgets the arrivals of deleted partitions. Returns whether there were any.
+    pub(super) fn forget_deleted(&mut self) -> bool {
+        let mut forgets = false;
+        for log in self.groups.iter_mut().map(|group| &mut group.log).filter(|log| is_led(log)) {
+            let keys = log.stores.moves.arrivals().keys().copied();
+            let deleted = keys.filter(|key| self.catalog.was_deleted(*key));
+            let records = Vec::from_iter(deleted.take(STEP_ITEMS).map(Record::Forgotten));
+            forgets |= !records.is_empty();
+            if !records.is_empty() && !log.has_unapplied_moves() && !log.refuses_records(0) {
+                log.record_moves(&records, None);
+            }
+        }
+        forgets
+    }
+
+    /// Ends the departures that are over or have lost their leader, and begins the next ones.
+    pub(super) fn choose_departures(&mut self) {
+        let mut counts: BTreeMap<RaftGroupId, (usize, usize)> = BTreeMap::new();
+        for (copy, departure) in std::mem::take(&mut self.state.departures) {
+            let is_leader = self.leads(&departure);
+            if is_leader && self.catalog.move_to(copy).is_some() {
+                let (all, copying) = counts.entry(departure.placement.group).or_default();
+                *all += 1;
+                *copying += usize::from(departure.is_copying());
+                self.state.departures.insert(copy, departure);
+            } else if is_leader {
+                self.end_departure(copy, &departure);
+            }
+        }
+        for moving in self.catalog.moves() {
+            let Some(placement) = self.catalog.placement(moving.from) else { continue };
+            let Some(log) = self.led(placement.group) else { continue };
+            let (all, copying) = counts.entry(placement.group).or_default();
+            let has_turn = *all < DEPARTURES_MAX && *copying < COPIES_MAX
+                || log.stores.moves.seals().contains_key(&moving.from);
+            if !has_turn || self.state.departures.contains_key(&moving.copy) {
+                continue;
+            }
+            (*all, *copying) = (*all + 1, *copying + 1);
+            let (topic, number) = self.catalog.partition(moving.from).expect("it has a placement");
+            let name = format!("partition {number} of topic {}", topic.name);
+            let departure = Departure::new(name, placement, log.replica.term(), self.now.time);
+            let (name, from, to) = (&departure.name, placement.group, moving.target);
+            self.log(LogLevel::Info, format!("{name} is moving from group {from} to group {to}"));
+            self.state.departures.insert(moving.copy, departure);
+        }
+    }
+
+    /// Whether this shard still leads a departure's group in the term in which it began.
+    pub(super) fn leads(&self, departure: &Departure) -> bool {
+        self.led(departure.placement.group).is_some_and(|log| log.replica.term() == departure.term)
+    }
+
+    fn end_departure(&mut self, copy: PartitionKey, departure: &Departure) {
+        let Departure { name, placement, .. } = departure;
+        if let Some(group) = self.groups.get_mut(placement.group) {
+            group.log.leaders.closing.take_if(|it| *it == Closing::Draining(placement.key));
+        }
+        if let Some(arrived) = self.catalog.placement(copy) {
+            let (from, to) = (placement.group, arrived.group);
+            self.log(LogLevel::Info, format!("{name} has moved from group {from} to group {to}"));
+        } else if let Some(why) = self.catalog.cancellation(placement.first_key) {
+            self.log(LogLevel::Warn, format!("the move of {name} was cancelled, because {why}"));
+        }
+    }
+}
+
+/// The record that lifts a seal, if the catalog shows that its attempt is over. A catalog that is
+/// behind shows nothing of the kind, so the seal holds.
+fn lifted(catalog: &Catalog, key: PartitionKey, seal: &Seal) -> Option<Record> {
+    if catalog.was_deleted(key) {
+        return Some(Record::Unsealed { key, left_by: catalog.version });
+    }
+    let is_over = catalog.was_deleted(seal.copy)
+        || catalog.move_to(seal.copy).is_some_and(|moving| moving.attempt > seal.attempt);
+    is_over.then_some(Record::Unsealed { key, left_by: 0 })
+}

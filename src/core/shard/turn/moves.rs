@@ -1,0 +1,40 @@
+//! The parts of moves that need the whole shard.
+
+use kafka_protocol::messages::ListPartitionReassignmentsRequest;
+
+use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::cluster::catalog_control::CommandWaiter;
+use crate::shard::{Shard, State};
+use hutong_protocol::model::time::Now;
+
+impl Shard {
+    /// Lets the moves of partitions go on. Returns whether the next turn has work.
+    #[inline(never)]
+    pub(super) fn tend_moves(&mut self, now: Now) -> bool {
+        if self.state != State::Serving {
+            self.moves.drop_messages();
+            return false;
+        }
+        self.moves.is_used = true;
+        let has_more = self.moving(now).advance();
+        let proposals = std::mem::take(&mut self.moves.proposals);
+        let proposes = !proposals.is_empty();
+        for command in proposals {
+            let (groups, outputs) = (&mut self.groups, &mut self.outputs);
+            self.control.propose(command, CommandWaiter::Nobody, &self.cluster, groups, outputs);
+        }
+        has_more || proposes
+    }
+
+    /// Answers a ListPartitionReassignments request.
+    pub(super) fn list_moves(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        request: &ListPartitionReassignmentsRequest,
+    ) {
+        let moves = std::mem::take(&mut self.moves);
+        self.admin(now).list_reassignments(ticket, request, |it, log| moves.progress(it, log));
+        self.moves = moves;
+    }
+}

@@ -1,0 +1,145 @@
+//! The tagged fields by which `hutong topic move` and `hutong cluster balance` use Kafka's requests
+//! about reassignments. Kafka's clients skip tags that they don't know.
+
+use bytes::Bytes;
+use kafka_protocol::messages::ListPartitionReassignmentsRequest;
+use kafka_protocol::messages::alter_partition_reassignments_request::ReassignablePartition;
+use kafka_protocol::messages::list_partition_reassignments_response::OngoingPartitionReassignment;
+
+use crate::model::codec::{DecodeError, Reader, put_option};
+use crate::model::ids::RaftGroupId;
+use crate::model::moves::{Cancellation, Motive, Obstacle};
+
+/// Kafka numbers its own tags from 0.
+const TAG: i32 = 10_000;
+
+/// Where a partition is to move, in place of a list of brokers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Goal {
+    /// This Raft group.
+    Group(RaftGroupId),
+    /// Any Raft group with this many replicas.
+    Replicas(i16),
+}
+
+/// The partitions that ListPartitionReassignments lists in place of the moving ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Listing {
+    /// The moving partitions, and those whose last move was cancelled.
+    WithCancelled = 1,
+    /// The partitions that should move, so that all topics use all shards.
+    Proposed = 2,
+}
+
+/// The state of a listed partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Listed {
+    /// The partition is moving. Only its leader tells the progress.
+    Moving { from: RaftGroupId, to: RaftGroupId, progress: Option<Progress> },
+    /// The partition's last move was cancelled.
+    Cancelled(Cancellation),
+    /// The partition should move.
+    Proposed { from: RaftGroupId, to: RaftGroupId, motive: Motive },
+}
+
+/// How far a move is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Progress {
+    /// About how many bytes the partition has.
+    pub bytes: u64,
+    /// About how many of them the copy lacks.
+    pub bytes_left: u64,
+    /// Why the move makes no progress, if it doesn't.
+    pub obstacle: Option<Obstacle>,
+}
+
+impl Goal {
+    /// The part of a request that moves a partition there. Its list of brokers is empty, so a
+    /// broker that doesn't know the field refuses it.
+    pub fn for_partition(self, number: i32) -> ReassignablePartition {
+        let field = match self {
+            Goal::Group(group) => [&[1][..], &group.0.to_le_bytes()].concat(),
+            Goal::Replicas(count) => [&[2][..], &count.to_le_bytes()].concat(),
+        };
+        ReassignablePartition::default()
+            .with_partition_index(number)
+            .with_replicas(Some(Vec::new()))
+            .with_unknown_tagged_field(TAG, field.into())
+    }
+
+    /// The goal that a part of a request names.
+    pub fn of(partition: &ReassignablePartition) -> Option<Goal> {
+        let mut reader = Reader::new(partition.unknown_tagged_fields.get(&TAG)?);
+        match reader.u8().ok()? {
+            1 => Some(Goal::Group(RaftGroupId(reader.u32().ok()?))),
+            2 => Some(Goal::Replicas(reader.i16().ok()?)),
+            _ => None,
+        }
+    }
+}
+
+impl Listing {
+    /// The request for this list, about all topics.
+    pub fn request(self) -> ListPartitionReassignmentsRequest {
+        ListPartitionReassignmentsRequest::default()
+            .with_topics(None)
+            .with_unknown_tagged_field(TAG, Bytes::copy_from_slice(&[self as u8]))
+    }
+
+    /// The list that a request asks for.
+    pub fn of(request: &ListPartitionReassignmentsRequest) -> Option<Listing> {
+        let number = *request.unknown_tagged_fields.get(&TAG)?.first()?;
+        [Listing::WithCancelled, Listing::Proposed].into_iter().find(|it| *it as u8 == number)
+    }
+}
+
+impl Listed {
+    /// Adds the state to a listed partition.
+    pub fn tag(self, partition: OngoingPartitionReassignment) -> OngoingPartitionReassignment {
+        let between = |kind: u8, from: RaftGroupId, to: RaftGroupId| {
+            [&[kind][..], &from.0.to_le_bytes(), &to.0.to_le_bytes()].concat()
+        };
+        let field = match self {
+            Listed::Moving { from, to, progress } => {
+                let mut out = between(1, from, to);
+                put_option(&mut out, progress, |out, Progress { bytes, bytes_left, obstacle }| {
+                    out.extend([bytes, bytes_left].map(u64::to_le_bytes).as_flattened());
+                    put_option(out, obstacle, |out, obstacle| out.push(obstacle as u8));
+                });
+                out
+            }
+            Listed::Cancelled(why) => vec![2, why as u8],
+            Listed::Proposed { from, to, motive } => {
+                [between(3, from, to), vec![motive as u8]].concat()
+            }
+        };
+        partition.with_unknown_tagged_field(TAG, field.into())
+    }
+
+    /// The state of a listed partition, if its broker has told it.
+    pub fn of(partition: &OngoingPartitionReassignment) -> Option<Listed> {
+        Listed::decode(&mut Reader::new(partition.unknown_tagged_fields.get(&TAG)?)).ok()
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Listed, DecodeError> {
+        let group = |reader: &mut Reader<'_>| reader.u32().map(RaftGroupId);
+        let progress = |reader: &mut Reader<'_>| {
+            let (bytes, bytes_left) = (reader.u64()?, reader.u64()?);
+            Ok(Progress { bytes, bytes_left, obstacle: reader.option(Obstacle::decode)? })
+        };
+        Ok(match reader.u8()? {
+            1 => Listed::Moving {
+                from: group(reader)?,
+                to: group(reader)?,
+                progress: reader.option(progress)?,
+            },
+            2 => Listed::Cancelled(Cancellation::decode(reader)?),
+            3 => Listed::Proposed {
+                from: group(reader)?,
+                to: group(reader)?,
+                motive: Motive::decode(reader)?,
+            },
+            tag => return Err(DecodeError::UnknownTag { what: "state of a move", tag }),
+        })
+    }
+}
