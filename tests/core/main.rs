@@ -11,6 +11,7 @@ mod bucket;
 mod cluster;
 mod consumer_groups;
 mod consumer_protocol;
+mod moves;
 mod queues;
 mod shard;
 mod transactions;

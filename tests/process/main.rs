@@ -12,6 +12,7 @@ mod cgroup;
 mod disk;
 mod group_members;
 mod mirror;
+mod moves;
 mod network;
 mod nodes;
 mod program;

@@ -111,11 +111,15 @@ $(call seeds,bucket-queues,2,--bucket --queues)
 $(call seeds,bucket-transactions,2,--bucket --transactions)
 $(call seeds,mirror,3,--mirror)
 $(call seeds,mirror-queues,1,--mirror --queues)
+$(call seeds,moves,4,--moves)
+$(call seeds,moves-1-node,2,--moves --nodes 1)
+$(foreach load,transactions queues mirror bucket racks,$(call seeds,moves-$(load),2,--moves --$(load)))
 # Each kind of lasting fault alone, and then all together.
 $(foreach kind,links clocks sectors writes,$(call seeds,lasting-$(kind),2,--lasting $(kind)))
 lasting := --lasting links,clocks,sectors,writes
 $(call seeds,lasting-1-node,2,--nodes 1 $(lasting))
 $(call seeds,lasting-3-nodes,3,$(lasting))
+$(call seeds,lasting-moves,4,--moves $(lasting))
 $(call seeds,lasting-secured,1,$(lasting),1000000)
 $(call seeds,lasting-5-nodes,1,--nodes 5 --lasting links)
 

@@ -1,10 +1,11 @@
 //! Tests dead letters.
 
+use crate::moves::relocate;
 use crate::queues::*;
 use hutong_protocol::kafka::share::Verdict::{Accept, Reject, Release};
 use hutong_protocol::limits::RECORD_BATCH_BYTES_MAX;
 use hutong_testkit::shares::Got;
-use hutong_testkit::transactions::{FAR, LAYOUTS};
+use hutong_testkit::transactions::{FAR, LAYOUTS, NEAR};
 
 #[test]
 fn a_letter_says_where_its_record_came_from_and_gets_a_partition_beside_it() {
@@ -27,6 +28,27 @@ fn a_letter_says_where_its_record_came_from_and_gets_a_partition_beside_it() {
         let groups = std::collections::BTreeSet::from_iter(groups.map(|it| it.group));
         assert_eq!((partitions, partitions == 1), (groups.len(), layout == Layout::OneGroup));
     }
+}
+
+#[test]
+fn letters_still_arrive_after_their_queue_or_their_own_partition_has_moved() {
+    let cluster = &mut with_group(Layout::Shards.start(), &[TO_DEAD]);
+    create_letter_topic(cluster);
+    let reject_next = |cluster: &mut Cluster, offset| {
+        try_put(cluster, FAR, &[(value_at(offset), Vec::new())], 0).unwrap();
+        let mut own = Worker::join(cluster, G, FAR);
+        assert_eq!(own.fetch(cluster, 1, 1000, &[]).offsets(), [offset]);
+        assert_eq!(own.ack(cluster, &[(offset, offset, Reject)]), NO_ERROR);
+        own.leave(cluster);
+        cluster.until(30_000, |cluster| letters(cluster).len() as i64 == offset + 1);
+    };
+    reject_next(cluster, 0);
+    let [first, other] = [FAR, NEAR].map(|partition| cluster.group_of(partition));
+    relocate(cluster, FAR, other);
+    reject_next(cluster, 1);
+    let beside = (0..).find(|number| cluster.group_of((DEAD, *number)) == other).unwrap();
+    relocate(cluster, (DEAD, beside), first);
+    reject_next(cluster, 2);
 }
 
 #[test]

@@ -480,3 +480,24 @@ mod while_faults_last {
         breaks(lasting(1, "sectors"), Lie::StopsAtDamage, 1, "behind damage, the journal keeps");
     }
 }
+
+/// Bugs in what a partition takes along to another Raft group.
+mod moves {
+    use super::*;
+    use crate::with_moves;
+
+    #[test]
+    fn losing_a_batch_of_an_excerpt() {
+        breaks(with_moves(nodes(1)), Lie::MovesTooLittle, 1, "moves: the copy");
+    }
+
+    #[test]
+    fn leaving_the_producers_behind() {
+        breaks(with_moves(nodes(1)), Lie::MovesWithoutProducers, 2, "idempotence:");
+    }
+
+    #[test]
+    fn leaving_the_queues_behind() {
+        breaks(with_moves(queues(1)), Lie::MovesWithoutQueues, 1, "it comes again after");
+    }
+}

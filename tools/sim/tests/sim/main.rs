@@ -25,3 +25,7 @@ fn bucket(count: usize) -> Options {
 fn lasting(count: usize, kinds: &str) -> Options {
     Options { lasting: kinds.parse().expect("kinds of faults"), ..nodes(count) }
 }
+
+fn with_moves(options: Options) -> Options {
+    Options { moves: true, ..options }
+}

@@ -108,6 +108,16 @@ fn leaders_move_by_load_under_faults() {
 }
 
 #[test]
+fn partitions_move_under_faults() {
+    pass_and_count(crate::with_moves(nodes(3)), &[1], 40, |report| report.moves.named());
+    for load in [nodes(1), transactions(3), queues(3), bucket(3)] {
+        pass_and_count(crate::with_moves(load), &[2], 20, |report| {
+            [(report.moves.finished, "moves")].into_iter()
+        });
+    }
+}
+
+#[test]
 fn single_nodes_and_clusters_add_groups_under_faults() {
     for count in [1, 3] {
         pass_and_count(nodes(count), &[3], 40, |report| {

@@ -1,0 +1,117 @@
+//! Tests of partitions that move to another Raft group, through the inputs and outputs of shards.
+//!
+//! - `contents`: what a partition keeps when it moves
+//! - `faults`: what happens at each step of a move
+//! - `requests`: how moves are asked for, refused and listed
+
+mod contents;
+mod faults;
+mod requests;
+
+use kafka_protocol::messages::AlterPartitionReassignmentsRequest;
+use kafka_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
+
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::move_fields::{Goal, Listed, Listing};
+use hutong_protocol::kafka::record_batch::{Producer, build_batch};
+use hutong_protocol::model::ids::RaftGroupId;
+use hutong_testkit::Cluster;
+use hutong_testkit::requests::{produce_batch, text};
+use hutong_testkit::transactions::{FAR, Layout, Partition, produced};
+
+/// The partition that most tests move. It begins in group 2.
+const MOVED: Partition = FAR;
+const SOURCE: RaftGroupId = RaftGroupId(2);
+const TARGET: RaftGroupId = RaftGroupId(1);
+/// Each distance between a source and a target.
+const LAYOUTS: [Layout; 3] = [Layout::OneShard, Layout::Shards, Layout::Nodes];
+const PATIENCE_MS: u64 = 60_000;
+
+fn in_each_layout(test: impl Fn(&mut Cluster)) {
+    for layout in LAYOUTS {
+        eprintln!("{layout:?}");
+        test(&mut layout.start());
+    }
+}
+
+fn request(topic: &str, asked: ReassignablePartition) -> AlterPartitionReassignmentsRequest {
+    let topic = ReassignableTopic::default().with_name(text(topic)).with_partitions(vec![asked]);
+    AlterPartitionReassignmentsRequest::default().with_timeout_ms(5000).with_topics(vec![topic])
+}
+
+/// Asks the controller for a change of one partition. Returns the error and its message.
+fn reassign(
+    cluster: &mut Cluster,
+    topic: &str,
+    asked: ReassignablePartition,
+) -> (ErrorCode, String) {
+    let node = cluster.leader_of_group(RaftGroupId(0));
+    let answer =
+        cluster.call(node, 1, &request(topic, asked)).responses.remove(0).partitions.remove(0);
+    (ErrorCode(answer.error_code), answer.error_message.unwrap_or_default().to_string())
+}
+
+#[track_caller]
+fn begin(cluster: &mut Cluster, (topic, number): Partition, to: RaftGroupId) {
+    let (code, why) = reassign(cluster, topic, Goal::Group(to).for_partition(number));
+    assert_eq!(code, ErrorCode::NONE, "{why}");
+}
+
+fn cancel(cluster: &mut Cluster, (topic, number): Partition) -> ErrorCode {
+    let asked = ReassignablePartition::default().with_partition_index(number);
+    reassign(cluster, topic, asked.with_replicas(None)).0
+}
+
+/// Waits until no running node has a move, a seal, or a partition that was deleted.
+#[track_caller]
+fn wait_for_end(cluster: &mut Cluster) {
+    cluster.until(PATIENCE_MS, |cluster| {
+        let catalog = cluster.catalog();
+        let mut groups = cluster.shards().flat_map(|(_, shard)| shard.groups().iter());
+        catalog.moves().len() == 0
+            && cluster.shards().all(|(_, shard)| shard.catalog().version == catalog.version)
+            && groups.all(|group| {
+                let (moves, partitions) = (&group.log.stores.moves, group.log.partitions.iter());
+                let mut keys = partitions.map(|it| &it.key).chain(moves.arrivals().keys());
+                moves.seals().is_empty() && !keys.any(|key| catalog.was_deleted(*key))
+            })
+    });
+    cluster.run_ms(50);
+}
+
+#[track_caller]
+pub(crate) fn relocate(cluster: &mut Cluster, partition: Partition, to: RaftGroupId) {
+    begin(cluster, partition, to);
+    wait_for_end(cluster);
+    assert_eq!(cluster.group_of(partition), to);
+}
+
+/// The state that a partition's leader lists for the only move.
+fn listed(cluster: &mut Cluster, partition: Partition) -> Option<Listed> {
+    let node = cluster.leader_of(partition);
+    let topics = cluster.call(node, 0, &Listing::WithCancelled.request()).topics;
+    Listed::of(topics.first()?.partitions.first()?)
+}
+
+/// Sends one record to a node.
+fn send(
+    cluster: &mut Cluster,
+    node: usize,
+    (topic, number): Partition,
+    producer: Producer,
+    value: &str,
+) -> Result<i64, ErrorCode> {
+    let batch = build_batch(&[(None, value.as_bytes())], 0, producer);
+    produced(&cluster.call(node, 11, &produce_batch(topic, number, batch)))
+}
+
+/// Appends a record for each value at the partition's leader. Returns the last offset.
+#[track_caller]
+fn append(cluster: &mut Cluster, to: Partition, values: &[&str]) -> i64 {
+    let node = cluster.leader_of(to);
+    let offsets =
+        values.iter().map(|value| send(cluster, node, to, Producer::NONE, value).unwrap());
+    offsets.fold(-1, i64::max)
+}
