@@ -159,15 +159,26 @@ part_mixed_backups() {
     has t 1 60
 }
 
-part_leaders() {
-    three_nodes
+# Follows the advice for a topic that can't use all shards. The arguments are the command that it names last.
+use_all_shards() {
     says 'fewer groups than there are shards' cluster status
     follow said 'cluster add-groups'
-    follow said 'topic alter' t --partitions 9
+    await is_well
+    follow said "$@"
     await is_well
     if says 'fewer groups than there are shards' cluster status; then fail "the advice hasn't helped"; fi
     spread t 31 60
     has t 1 60
+}
+
+part_more_partitions() {
+    three_nodes --cluster-level 4
+    use_all_shards 'topic alter' t --partitions 9
+}
+
+part_leaders() {
+    three_nodes
+    use_all_shards 'cluster balance'
     hutong cluster balance --help >help
     await follow help 'cluster transfer' 1 3
     has t 1 60
