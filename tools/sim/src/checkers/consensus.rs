@@ -407,9 +407,8 @@ impl Consensus {
         self.leaders.range((group, 0)..=(group, u64::MAX)).next_back().map_or(0, |(_, (_, at))| *at)
     }
 
-    /// Whether a node has led a partition's group in any term.
-    pub fn has_ever_led(&self, node: usize, partition: &PartitionId) -> bool {
-        let group = self.group_of(partition);
+    /// Whether a node has led a group in any term.
+    pub fn has_ever_led(&self, node: usize, group: Option<u32>) -> bool {
         self.leaders.iter().any(|((of, _), (leader, _))| Some(*of) == group && *leader == node)
     }
 

@@ -14,7 +14,7 @@ use hutong_protocol::model::ids::{ConnectionId, ListenerId};
 pub(super) const LEAVES_FOLLOWER_FROM: i16 = 14;
 
 /// Sends an older consumer from a follower back to the leader, by naming the leader as its
-/// preferred replica.
+/// preferred replica. After a move, this shard may be that leader, and the consumer stays.
 #[cold]
 pub(super) fn send_to_leader(
     header: &mut FetchPartitionHeader,
@@ -24,6 +24,7 @@ pub(super) fn send_to_leader(
     if header.error == ErrorCode::NOT_LEADER_OR_FOLLOWER
         && !cluster.rack_of(cluster.node()).is_empty()
         && let Some((leader, _)) = header.current_leader
+        && leader != cluster.own_id()
         && cluster.has_listener(leader, listener)
     {
         header.error = ErrorCode::NONE;

@@ -399,8 +399,11 @@ impl World {
             true => place == asked.place,
             false if self.plan.rack_of(to) == rack => false,
             false => {
-                self.has_led_since(from, partition, asked.sent_at)
-                    || !self.checks.consensus.has_ever_led(to, partition)
+                // A shard that hasn't heard of a move yet names the leader of its source.
+                let present = self.checks.consensus.group_of(partition);
+                let known = self.group_known_at(asked.place, partition).or(present);
+                known == present && self.has_led_since(from, partition, asked.sent_at)
+                    || !self.checks.consensus.has_ever_led(to, known)
             }
         };
         if rack.is_empty() || is_astray || has_records || part.error_code != 0 {
