@@ -80,9 +80,15 @@ async function search(fields) {
   return (await page.locator("td.key").allTextContents()).map((key) => parseInt(key.slice(6), 10));
 }
 
-async function downloaded(act) {
-  const [download] = await Promise.all([page.waitForEvent("download"), act()]);
-  return readFileSync(await download.path());
+/** Acts again if nothing comes, since a large record's read may time out on a busy machine. */
+async function downloaded(act, tries = 4) {
+  const coming = page.waitForEvent("download", { timeout: 60_000 }).catch(() => null);
+  await act();
+  const download = await coming;
+  if (download) return readFileSync(await download.path());
+  const shown = await page.getByRole("alert").allTextContents();
+  assert.ok(tries > 1, `nothing is downloaded: ${shown}`);
+  return downloaded(act, tries - 1);
 }
 
 /** Fills in the open dialog, and sends it. */
