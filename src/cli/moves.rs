@@ -1,13 +1,14 @@
 //! Waits for the moves of partitions that a command has begun, and describes their states.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 
 use super::output::{human_bytes, plural, print};
 use hutong_client::cluster::Cluster;
-use hutong_client::topic::moves::{self, Moves, Partition};
+use hutong_client::topic::moves::{self, Moves, Partition, Place};
 use hutong_protocol::kafka::move_fields::{Listed, Listing, Progress};
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::moves::Obstacle;
@@ -18,22 +19,34 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// How often a line says how far the moves are.
 const REPORT_PAUSE: Duration = Duration::from_secs(5);
 
+const DELETED: &str = "its topic was deleted";
+const REPLACED: &str = "another move has taken its place";
+
 /// The moves that a command has begun and that aren't over, each with its target group.
 pub struct Watch(BTreeMap<Partition, RaftGroupId>);
 
 impl Watch {
-    /// Begins to watch partitions whose moves the controller has just confirmed.
-    pub fn begin(cluster: &mut Cluster, partitions: &BTreeSet<Partition>) -> Result<Watch> {
-        let mut targets = BTreeMap::new();
-        for (partition, listed) in moves::list(cluster, Listing::WithCancelled)? {
-            match listed {
-                _ if !partitions.contains(&partition) => {}
-                Listed::Moving { to, .. } => _ = targets.insert(partition, to),
-                Listed::Cancelled(why) => {
-                    bail!("the move of {} was cancelled, because {why}", name(&partition))
-                }
-                Listed::Proposed { .. } => {}
+    /// Begins to watch partitions whose moves the controller has just confirmed. A move may be over
+    /// by now, or another one may have taken its place.
+    pub fn begin(
+        cluster: &mut Cluster,
+        partitions: &BTreeSet<Partition>,
+        is_in_place: impl Fn(&Partition, &Place) -> bool,
+    ) -> Result<Watch> {
+        let listed = moves::list(cluster, Listing::WithCancelled)?;
+        let (mut targets, mut over) = (BTreeMap::new(), Vec::new());
+        for partition in partitions {
+            match listed.get(partition) {
+                Some(Listed::Moving { to, .. }) => _ = targets.insert(partition.clone(), *to),
+                Some(Listed::Cancelled(why)) => bail!(cancelled(partition, why)),
+                _ => over.push(partition),
             }
+        }
+        let places = moves::places(cluster, over.iter().copied())?;
+        for partition in over {
+            let place =
+                places.get(partition).ok_or_else(|| anyhow!(cancelled(partition, DELETED)))?;
+            ensure!(is_in_place(partition, place), cancelled(partition, REPLACED));
         }
         Ok(Watch(targets))
     }
@@ -96,15 +109,16 @@ impl Watch {
             _ => false,
         };
         let over = self.0.iter().filter(|(partition, target)| !is_moving(partition, target));
-        let groups = moves::groups(cluster, over.map(|(partition, _)| partition))?;
-        for (partition, target) in self.0.extract_if(.., |it, target| !is_moving(it, target)) {
-            let why = match (groups.get(&partition), listed.get(&partition)) {
-                (Some(group), _) if *group == target => continue,
-                (None, _) => "its topic was deleted".to_owned(),
-                (_, Some(Listed::Cancelled(why))) => why.to_string(),
-                _ => "another move has taken its place".to_owned(),
-            };
-            failures.push(format!("the move of {} was cancelled, because {why}", name(&partition)));
+        let places = moves::places(cluster, over.map(|(partition, _)| partition))?;
+        for (partition, target) in
+            self.0.extract_if(.., |partition, target| !is_moving(partition, target))
+        {
+            failures.push(match (places.get(&partition), listed.get(&partition)) {
+                (Some(place), _) if place.group == target => continue,
+                (None, _) => cancelled(&partition, DELETED),
+                (_, Some(Listed::Cancelled(why))) => cancelled(&partition, why),
+                _ => cancelled(&partition, REPLACED),
+            });
         }
         listed.retain(|partition, _| self.0.contains_key(partition));
         if with_progress {
@@ -116,7 +130,8 @@ impl Watch {
 
 /// Fails with the first refusal among the outcomes of a request about a topic's partitions.
 pub fn all_accepted(topic: &str, outcomes: Vec<(i32, Result<()>)>) -> Result<()> {
-    let (all, accepted) = (outcomes.len(), outcomes.iter().filter(|(_, it)| it.is_ok()).count());
+    let (all, accepted) =
+        (outcomes.len(), outcomes.iter().filter(|(_, outcome)| outcome.is_ok()).count());
     let outcome = outcomes.into_iter().try_for_each(|(number, outcome)| {
         outcome.with_context(|| name(&(topic.to_owned(), number)))
     });
@@ -124,6 +139,10 @@ pub fn all_accepted(topic: &str, outcomes: Vec<(i32, Result<()>)>) -> Result<()>
         0 => outcome,
         _ => outcome.with_context(|| format!("only {accepted} of {all} partitions were accepted")),
     }
+}
+
+fn cancelled(partition: &Partition, why: impl Display) -> String {
+    format!("the move of {} was cancelled, because {why}", name(partition))
 }
 
 /// A partition as Kafka writes it: `topic-0`.

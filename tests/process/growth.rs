@@ -100,7 +100,8 @@ fn leaders_leave_an_overloaded_node_by_themselves_and_no_record_is_lost() {
     let count = nodes.all.iter().map(counted).sum::<f64>() as usize;
     assert!(count >= 2, "{count} moves");
     // Any node shows the moves, whichever has decided them.
-    let shown = &Browser::at(&nodes.all[2]).get("nodes?disks=true")["leaderMoves"];
+    let shown = &Browser::at(&nodes.all[2]).get("nodes?disks=true")["balancerMoves"];
     let oldest = shown.as_array().unwrap().last().unwrap();
-    assert!(oldest["from"] == 1 && oldest["why"].as_str().unwrap().starts_with(why), "{shown}");
+    let [way, reason] = ["way", "why"].map(|field| oldest[field].as_str().unwrap());
+    assert!(way.starts_with("from node 1 ") && reason.starts_with(why), "{shown}");
 }

@@ -3,18 +3,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kafka_protocol::messages::DescribeTopicPartitionsRequest;
-use kafka_protocol::messages::describe_topic_partitions_request::Cursor;
-
 use super::change::Cluster;
 use super::config;
 use super::found::{Found, Led, list};
 use hutong_client::cluster::Cluster as Client;
 use hutong_client::connection::Connection;
+use hutong_client::topic::moves::places_at;
 use hutong_core::metadata::layout::Layout;
 use hutong_core::metadata::layout::growth::Supply;
 use hutong_core::metadata::placement::JOURNALS_PER_NODE;
-use hutong_protocol::kafka::partition_group::group_of;
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId};
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::text::printable;
@@ -83,19 +80,12 @@ impl Cluster<'_> {
     fn topics(&self) -> anyhow::Result<Topics> {
         let mut seed = Connection::open_first_as(self.bootstrap, self.timeout, self.login)?;
         let mut topics = Topics::new();
-        let mut request = DescribeTopicPartitionsRequest::default();
-        loop {
-            let answer = seed.send(&request)?;
-            for topic in answer.topics {
-                let name = printable(topic.name.as_ref().map_or("", |name| name.as_str()));
-                let spread = topics.entry(name).or_default();
-                spread.partitions += topic.partitions.len();
-                spread.groups.extend(topic.partitions.iter().filter_map(group_of));
-            }
-            let Some(next) = answer.next_cursor else { return Ok(topics) };
-            let cursor = Cursor::default().with_topic_name(next.topic_name);
-            request.cursor = Some(cursor.with_partition_index(next.partition_index));
+        for ((name, _), place) in places_at(&mut seed, &[])? {
+            let spread = topics.entry(printable(&name)).or_default();
+            spread.partitions += 1;
+            spread.groups.insert(place.group);
         }
+        Ok(topics)
     }
 }
 

@@ -64,6 +64,7 @@ impl Cluster<'_> {
                 self.spread_partitions(args)?;
             }
         }
+        spread::tell_of_staying(&mut self.client()?)?;
         match has_moves {
             true => Ok(()),
             false => print("nothing to move: the groups are spread as evenly as they can be\n"),
@@ -72,8 +73,11 @@ impl Cluster<'_> {
 
     /// Returns whether any partitions move.
     fn spread_partitions(&self, args: &BalanceArgs) -> anyhow::Result<bool> {
-        let client = &mut Client::connect_as(self.bootstrap, self.timeout, self.login)?;
-        spread::run(client, args.dry_run, args.wait.wait)
+        spread::run(&mut self.client()?, args.dry_run, args.wait.wait)
+    }
+
+    fn client(&self) -> anyhow::Result<Client> {
+        Client::connect_as(self.bootstrap, self.timeout, self.login)
     }
 
     /// Prints which leaders and replicas will move, and asks a node to move them unless it is a

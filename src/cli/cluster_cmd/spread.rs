@@ -9,7 +9,7 @@ use crate::cli::moves::{Watch, all_accepted};
 use crate::cli::output::{human_bytes, or_dash, plural, print, table};
 use hutong_client::cluster::Cluster;
 use hutong_client::topic::metadata;
-use hutong_client::topic::moves::{self, Moves};
+use hutong_client::topic::moves::{self, Moves, Partition, Place};
 use hutong_client::topic::sizes::Sizes;
 use hutong_protocol::kafka::move_fields::{Goal, Listed, Listing};
 use hutong_protocol::limits::MOVES_MAX;
@@ -18,8 +18,7 @@ use hutong_protocol::model::text::printable;
 /// Shows the partitions that should move. Unless it is a dry run, it moves them, and waits for up
 /// to `wait` seconds. Returns whether there were any.
 pub(super) fn run(cluster: &mut Cluster, dry_run: bool, wait: u64) -> Result<bool> {
-    cluster.turn_to_up_to_date()?;
-    let plan = moves::list(cluster, Listing::Proposed).context("can't plan moves of partitions")?;
+    let plan = proposed(cluster)?;
     if plan.is_empty() {
         return Ok(false);
     }
@@ -30,7 +29,7 @@ pub(super) fn run(cluster: &mut Cluster, dry_run: bool, wait: u64) -> Result<boo
     let mut by_topic = BTreeMap::<_, Vec<_>>::new();
     for ((topic, number), listed) in &plan {
         if let Listed::Proposed { to, .. } = listed {
-            by_topic.entry(topic).or_default().push(Goal::Group(*to).for_partition(*number));
+            by_topic.entry(topic).or_default().push(Goal::Planned(*to).for_partition(*number));
         }
     }
     for (topic, partitions) in by_topic {
@@ -39,12 +38,36 @@ pub(super) fn run(cluster: &mut Cluster, dry_run: bool, wait: u64) -> Result<boo
     if wait == 0 {
         return Ok(true);
     }
-    Watch::begin(cluster, &plan.keys().cloned().collect())?.wait(cluster, wait)?;
-    match moves::list(cluster, Listing::Proposed)?.is_empty() || plan.len() < MOVES_MAX {
+    let is_in_place = |partition: &Partition, place: &Place| matches!(plan[partition], Listed::Proposed { to, .. } if to == place.group);
+    Watch::begin(cluster, &plan.keys().cloned().collect(), is_in_place)?.wait(cluster, wait)?;
+    match proposed(cluster)?.is_empty() || plan.len() < MOVES_MAX {
         true => print("done: the partitions have moved\n")?,
         false => print("the partitions have moved, and more should: run this command again\n")?,
     }
     Ok(true)
+}
+
+/// Names the partitions that no plan moves, with the reason.
+pub(super) fn tell_of_staying(cluster: &mut Cluster) -> Result<()> {
+    let mut counts = BTreeMap::<_, usize>::new();
+    for ((topic, _), listed) in moves::list(cluster, Listing::Proposed)? {
+        if let Listed::Stays(why) = listed {
+            *counts.entry((topic, why.to_string())).or_default() += 1;
+        }
+    }
+    counts.into_iter().try_for_each(|((topic, why), count)| {
+        let (count, topic) = (plural(count, "partition"), printable(&topic));
+        print(&format!("left alone: {count} of topic {topic}, because {why}\n"))
+    })
+}
+
+/// The partitions that the controller proposes to move.
+fn proposed(cluster: &mut Cluster) -> Result<Moves> {
+    cluster.turn_to_up_to_date()?;
+    let mut all =
+        moves::list(cluster, Listing::Proposed).context("can't plan moves of partitions")?;
+    all.retain(|_, listed| matches!(listed, Listed::Proposed { .. }));
+    Ok(all)
 }
 
 /// A table of the moves with their sizes and reasons, and their sum.

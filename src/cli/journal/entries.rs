@@ -119,6 +119,7 @@ fn name(command: &Command) -> String {
         Command::SetLayout { .. } => "set layout",
         Command::RaiseLevel { .. } => "raise level",
         Command::SetTransactionVersion(_) => "set transaction version",
+        Command::Assigned { creation, .. } => return format!("{}, as assigned", name(creation)),
         Command::Move(MoveChange::Begin { .. }) => "begin move",
         Command::Move(MoveChange::Finish { .. }) => "finish move",
         Command::Move(MoveChange::Reopen { .. }) => "reopen sealed partition",

@@ -11,7 +11,7 @@ use crate::cli::moves::{Watch, all_accepted};
 use crate::cli::output::{plural, print};
 use hutong_client::cluster::Cluster;
 use hutong_client::records::leaders::Leaders;
-use hutong_client::topic::moves;
+use hutong_client::topic::moves::{self, Place};
 use hutong_protocol::kafka::move_fields::{Goal, Listed, Listing};
 use hutong_protocol::limits::{MOVES_MAX, NODE_ID_MAX};
 use hutong_protocol::model::ids::{BROKERS_PER_NODE, NodeId, RaftGroupId, ShardId, broker_id};
@@ -27,7 +27,8 @@ const ANY_SHARD: ShardId = ShardId(BROKERS_PER_NODE as u16 - 1);
                   needs a Hutong cluster at level 5.\n\n\
                   Each partition is copied while its clients go on. They then see a change of \
                   leader. Offsets stay the same. 'hutong cluster balance' chooses the moves by \
-                  itself, and 'hutong topic moves' shows them.\n\n\
+                  itself, and 'hutong topic moves' shows them. A partition that is moved to a \
+                  named group or to named nodes is pinned: no balancing moves it again.\n\n\
                   Examples:\n\n  \
                   hutong topic move orders -p 3 --to-group 7\n  \
                   hutong topic move orders -p 0,1 --to-nodes 4,5,6\n  \
@@ -51,31 +52,35 @@ pub struct MoveArgs {
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 struct To {
-    /// Move them to this Raft group, of those that 'hutong cluster status' shows. In a cluster,
+    /// Move the partitions to this Raft group, of those that 'hutong cluster status' shows. In a cluster,
     /// group 0 takes none
     #[arg(long, value_name = "GROUP")]
     to_group: Option<u32>,
-    /// Move them to groups on just these nodes. The first node leads the first partition, the
+    /// Move the partitions to groups on just these nodes. The first node leads the first partition, the
     /// second the next, and so on
     #[arg(long, value_name = "NODE,...", value_delimiter = ',',
           value_parser = clap::value_parser!(u32).range(..=i64::from(NODE_ID_MAX)))]
     to_nodes: Vec<u32>,
-    /// Move them to groups with exactly this many replicas
+    /// Move the partitions to groups with exactly this many replicas
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
-    /// Cancel their moves. They stay where they are, and their copies are deleted
+    /// Cancel the partitions' moves. They stay where they are, and their copies are deleted
     #[arg(long)]
     cancel: bool,
+    /// Leave the partitions where they are, and let balancing move them again
+    #[arg(long)]
+    unpin: bool,
 }
 
 impl To {
-    /// What is asked for the `nth` of the chosen partitions.
+    /// The part of the request for the `nth` of the chosen partitions.
     fn of(&self, nth: usize, number: i32) -> ReassignablePartition {
         let asked = ReassignablePartition::default().with_partition_index(number);
         match (self.to_group, self.replication_factor) {
             (Some(group), _) => Goal::Group(RaftGroupId(group)).for_partition(number),
             (_, Some(count)) => Goal::Replicas(count).for_partition(number),
             _ if self.cancel => asked.with_replicas(None),
+            _ if self.unpin => Goal::Unpinned.for_partition(number),
             _ => {
                 let count = self.to_nodes.len();
                 let nodes = self.to_nodes.iter().cycle().skip(nth % count).take(count);
@@ -84,18 +89,36 @@ impl To {
             }
         }
     }
+
+    /// Whether a partition is where it was asked to be.
+    fn is_reached(&self, Place { group, replicas }: &Place) -> bool {
+        let nodes = replicas.iter().map(|broker| (broker / BROKERS_PER_NODE) as u32);
+        match (self.to_group, self.replication_factor) {
+            (Some(asked), _) => group.0 == asked,
+            (_, Some(count)) => replicas.len() == count as usize,
+            _ => BTreeSet::from_iter(nodes) == BTreeSet::from_iter(self.to_nodes.iter().copied()),
+        }
+    }
 }
 
 /// Begins or cancels the moves, and waits for those that it has begun.
 pub fn run(cluster: &mut Cluster, args: &MoveArgs) -> Result<()> {
-    let (name, verb) = (&args.name, if args.to.cancel { "cancel the moves of" } else { "move" });
+    let name = &args.name;
+    let verb = match args.to {
+        To { cancel: true, .. } => "cancel the moves of",
+        To { unpin: true, .. } => "unpin",
+        _ => "move",
+    };
     let chosen = ask(cluster, args).with_context(|| format!("can't {verb} topic {name}"))?;
     let count = plural(chosen.len(), "partition");
     if args.to.cancel {
         return print(&format!("cancelled {} of topic {name}\n", plural(chosen.len(), "move")));
     }
+    if args.to.unpin {
+        return print(&format!("unpinned {count} of topic {name}\n"));
+    }
     let partitions = chosen.into_iter().map(|number| (name.clone(), number)).collect();
-    let watch = Watch::begin(cluster, &partitions)?;
+    let watch = Watch::begin(cluster, &partitions, |_, place| args.to.is_reached(place))?;
     if args.wait == 0 && watch.count() > 0 {
         let moving = plural(watch.count(), "partition");
         return print(&format!("moving {moving} of topic {name}: see 'hutong topic moves'\n"));

@@ -11,15 +11,24 @@ use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, DescribeTopicPartitionsRequest,
     ListPartitionReassignmentsResponse,
 };
+use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, topic};
-use crate::connection::check;
+use crate::connection::{Connection, check};
 use hutong_protocol::kafka::move_fields::{Listed, Listing};
 use hutong_protocol::kafka::partition_group::group_of;
 use hutong_protocol::model::ids::RaftGroupId;
 
 /// A topic's name and the number of one of its partitions.
 pub type Partition = (String, i32);
+
+/// Where a partition is.
+#[derive(Debug)]
+pub struct Place {
+    pub group: RaftGroupId,
+    /// The ids of the brokers with a replica.
+    pub replicas: Vec<i32>,
+}
 
 /// Listed partitions with their states.
 pub type Moves = BTreeMap<Partition, Listed>;
@@ -36,12 +45,17 @@ pub fn alter(
         .with_timeout_ms(cluster.timeout_ms())
         .with_topics(vec![asked]);
     let answer = cluster.ask_controller(&request, |answer| {
-        answer.responses.iter().flat_map(|it| &it.partitions).map(|it| it.error_code).collect()
+        answer
+            .responses
+            .iter()
+            .flat_map(|topic| &topic.partitions)
+            .map(|told| told.error_code)
+            .collect()
     })?;
     check(answer.error_code, answer.error_message.as_ref())?;
     let told = answer.responses.iter().flat_map(|topic| &topic.partitions);
     Ok(told
-        .map(|it| (it.partition_index, check(it.error_code, it.error_message.as_ref())))
+        .map(|told| (told.partition_index, check(told.error_code, told.error_message.as_ref())))
         .collect())
 }
 
@@ -49,6 +63,28 @@ pub fn alter(
 /// partitions.
 pub fn list(cluster: &mut Cluster, listing: Listing) -> Result<Moves> {
     rows(cluster.ask_controller(&listing.request(), |answer| vec![answer.error_code])?)
+}
+
+/// Like `list`, but asks the broker that the client has connected to. That one answers while there is
+/// no controller, too.
+pub fn list_at_seed(cluster: &mut Cluster, listing: Listing) -> Result<Moves> {
+    rows(cluster.any().send(&listing.request())?)
+}
+
+/// A move's source and target, the size of its partition, and the bytes that are left to copy.
+pub fn numbers(listed: &Listed) -> [Option<u64>; 4] {
+    let Listed::Moving { from, to, progress } = listed else { return [None; 4] };
+    let [from, to] = [from, to].map(|group| Some(u64::from(group.0)));
+    [from, to, progress.map(|told| told.bytes), progress.map(|told| told.bytes_left)]
+}
+
+/// A listed partition as a JSON object.
+pub fn to_json(((topic, partition), listed): (&Partition, &Listed)) -> Value {
+    let ((state, reason), [from, to, bytes, bytes_left]) = (listed.in_words(), numbers(listed));
+    json!({
+        "topic": topic, "partition": partition, "state": state, "reason": reason,
+        "from_group": from, "to_group": to, "bytes": bytes, "bytes_left": bytes_left,
+    })
 }
 
 /// Adds the progress of moves, which only their partitions' leaders know. A leader that doesn't
@@ -78,29 +114,38 @@ pub fn add_progress(cluster: &mut Cluster, moves: &mut Moves) -> Result<()> {
     Ok(())
 }
 
-/// Asks the controller for the Raft groups of all partitions of these partitions' topics. A topic
+/// Asks the controller for the places of all partitions of these partitions' topics. A topic
 /// that doesn't exist is left out.
-pub fn groups<'a>(
+pub fn places<'a>(
     cluster: &mut Cluster,
     partitions: impl Iterator<Item = &'a Partition>,
-) -> Result<BTreeMap<Partition, RaftGroupId>> {
-    let mut groups = BTreeMap::new();
-    let Some(names) = topics_of(partitions) else { return Ok(groups) };
-    let mut cursor: Option<Cursor> = None;
+) -> Result<BTreeMap<Partition, Place>> {
+    match topics_of(partitions) {
+        Some(names) => places_at(cluster.controller()?, &names),
+        None => Ok(BTreeMap::new()),
+    }
+}
+
+/// Asks a broker for the places of all partitions of these topics, which must be sorted. No names
+/// stand for all topics that the login may describe.
+pub fn places_at(broker: &mut Connection, names: &[String]) -> Result<BTreeMap<Partition, Place>> {
+    let (mut places, mut cursor) = (BTreeMap::new(), None::<Cursor>);
     loop {
         let from = cursor.as_ref().map_or("", |cursor| cursor.topic_name.as_str());
         let left = names.iter().filter(|name| name.as_str() >= from);
         let topics = left.map(|name| TopicRequest::default().with_name(topic(name))).collect();
         let request = DescribeTopicPartitionsRequest::default().with_topics(topics);
-        let answer = cluster.controller()?.send(&request.with_cursor(cursor))?;
+        let answer = broker.send(&request.with_cursor(cursor))?;
         for told in &answer.topics {
             let name = told.name.as_ref().context("the answer names no topic")?;
             let known = told.partitions.iter().filter_map(|partition| {
-                Some(((name.to_string(), partition.partition_index), group_of(partition)?))
+                let replicas = partition.replica_nodes.iter().map(|broker| broker.0).collect();
+                let place = Place { group: group_of(partition)?, replicas };
+                Some(((name.to_string(), partition.partition_index), place))
             });
-            groups.extend(known);
+            places.extend(known);
         }
-        let Some(next) = answer.next_cursor else { return Ok(groups) };
+        let Some(next) = answer.next_cursor else { return Ok(places) };
         let next = Cursor::default()
             .with_topic_name(next.topic_name)
             .with_partition_index(next.partition_index);

@@ -61,6 +61,8 @@ pub struct File {
     /// The journal segment that this file was made from, as long as the file has old values to
     /// erase.
     pub unerased: Option<SegmentId>,
+    /// The deleted keys of compacted partitions whose values the file still has.
+    pub deleted: BTreeSet<PartitionKey>,
     /// The blocks that must be replaced by another node's copy, by their [`Block::at`].
     pub flaws: BTreeMap<u64, Flaw>,
     /// For each partition, the offset up to which this file's blocks are compacted.
@@ -138,6 +140,7 @@ impl Manifest {
             small_run_bytes: 0,
             is_frail,
             unerased: remains.map(|remains| remains.segment),
+            deleted: BTreeSet::new(),
             flaws: BTreeMap::new(),
             compacted: BTreeMap::new(),
         };
@@ -258,7 +261,10 @@ impl Manifest {
         log_start: impl Fn(PartitionKey) -> Option<Offset>,
     ) {
         for (key, row) in self.rows.iter_mut().skip(places.start).take(places.len()) {
-            let start = log_start(*key).unwrap_or(Offset(i64::MAX));
+            let start = log_start(*key).unwrap_or_else(|| {
+                row.note_deletion(*key, &mut self.files);
+                Offset(i64::MAX)
+            });
             if row.blocks.first().is_some_and(|block| block.first < start) {
                 row.replace(Offset(i64::MIN)..start, std::iter::empty(), &mut self.files);
             }
@@ -417,6 +423,17 @@ impl Manifest {
 }
 
 impl Row {
+    /// Notes in the files of compacted records that they keep values of this row's deleted key.
+    fn note_deletion(&self, key: PartitionKey, files: &mut BTreeMap<DenseId, File>) {
+        for id in self.blocks.iter().map(|block| &block.file).chain(self.outdated.keys()) {
+            if let Some(file) = files.get_mut(id)
+                && matches!(file.class, Class::Compacted | Class::SegmentWithCompacted)
+            {
+                file.deleted.insert(key);
+            }
+        }
+    }
+
     /// Puts `blocks` in the place of what the row has of these offsets.
     fn replace(
         &mut self,

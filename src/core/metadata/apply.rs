@@ -11,11 +11,12 @@ use super::catalog::{Catalog, Topic};
 use super::command::{Command, Down, OWN_PRODUCER_IDS, PRODUCER_IDS_PER_BLOCK_MAX};
 use super::group_config::GroupConfigs;
 use super::layout::Layout;
+use super::move_target::Target;
 use super::placement::{PartitionPlacement, place};
 use super::setting::ConfigChange;
 use super::topic_config::TopicConfig;
 use super::{Applied, CatalogError, name};
-use hutong_protocol::limits::{PARTITIONS_MAX, TOPIC_PARTITIONS_MAX};
+use hutong_protocol::limits::{MOVES_MAX, PARTITIONS_MAX, TOPIC_PARTITIONS_MAX};
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId, TopicId};
 use hutong_protocol::model::release::FeatureLevel;
 
@@ -28,6 +29,13 @@ struct NewTopic {
     /// The groups that may get the new topic's partitions.
     candidates: Vec<RaftGroupId>,
     config: TopicConfig,
+}
+
+/// The checked part of a command that assigns new partitions to groups.
+enum Creation<'a> {
+    Topic(&'a str, TopicId, Box<NewTopic>),
+    /// More partitions for a topic, from this number on.
+    Partitions(TopicId, i32),
 }
 
 impl Catalog {
@@ -62,6 +70,9 @@ impl Catalog {
             Command::Access(change) => self.access.check(change, self.level),
             Command::SetTransactionVersion(to) => self.checked_transaction_version(*to),
             Command::Move(change) => self.check_move(change),
+            Command::Assigned { creation, targets } => {
+                self.checked_assignment(creation, targets).map(drop)
+            }
         }
     }
 
@@ -141,6 +152,18 @@ impl Catalog {
                 let (added, deleted) = self.change_move(change)?;
                 Ok(Applied::MoveChanged { added, deleted })
             }
+            Command::Assigned { creation, targets } => {
+                let (new, groups, layout) = self.checked_assignment(creation, targets)?;
+                if let Some(layout) = layout {
+                    self.set_layout(layout);
+                }
+                let added = self.give_keys(groups);
+                added.iter().for_each(|partition| self.pin(partition.first_key, true));
+                Ok(match new {
+                    Creation::Topic(name, id, new) => self.add_topic(name, id, *new, added),
+                    Creation::Partitions(id, first) => self.grow(&id, first, added),
+                })
+            }
         }
     }
 
@@ -159,16 +182,25 @@ impl Catalog {
         Ok(Applied::ProducerIds { first, count })
     }
 
-    fn create_topic(&mut self, name: &str, id: TopicId, new: NewTopic) -> Applied {
-        let NewTopic { count, copies, layout, candidates, config } = new;
-        if let Some(layout) = layout {
+    fn create_topic(&mut self, name: &str, id: TopicId, mut new: NewTopic) -> Applied {
+        if let Some(layout) = new.layout.take() {
             self.set_layout(layout);
         }
+        let groups = place(&self.loads, &new.candidates, &[], new.count);
+        let partitions = self.give_keys(groups);
+        self.add_topic(name, id, new, partitions)
+    }
+
+    fn add_topic(
+        &mut self,
+        name: &str,
+        id: TopicId,
+        NewTopic { copies, config, .. }: NewTopic,
+        partitions: Vec<PartitionPlacement>,
+    ) -> Applied {
         if config.is_mirror {
             self.mirrored.forget(name);
         }
-        let groups = place(&self.loads, &candidates, &[], count);
-        let partitions = self.give_keys(groups);
         let keys = partitions.iter().map(|partition| partition.key).collect();
         let (name, replication_factor) = (Rc::from(name), copies as i16);
         let id_bytes = Rc::from(id.0);
@@ -292,6 +324,35 @@ impl Catalog {
         let count = partitions as usize;
         self.checked_room(count)?;
         Ok(NewTopic { count, copies, layout, candidates, config })
+    }
+
+    /// Also returns the group of each new partition, and the layout with the groups that are new.
+    fn checked_assignment<'a>(
+        &self,
+        creation: &'a Command,
+        targets: &[Target],
+    ) -> Result<(Creation<'a>, Vec<RaftGroupId>, Option<Layout>), CatalogError> {
+        self.check_level_of_moves()?;
+        let refusal = |why: String| Err(CatalogError::InvalidMove(why));
+        let (new, count, others) = match creation {
+            Command::CreateTopic { name, id, partitions, replication_factor, config, down } => {
+                let (count, factor) = (*partitions, *replication_factor);
+                let new = self.checked_creation(name, id, count, factor, config, down)?;
+                (Creation::Topic(name, *id, Box::new(new)), count as usize, &[][..])
+            }
+            Command::CreatePartitions { id, total, .. } => {
+                let (first, count) = self.checked_growth(id, *total)?;
+                (Creation::Partitions(*id, first), count, &self.checked_topic(id)?.partitions[..])
+            }
+            _ => return refusal("Only new partitions can be assigned.".to_owned()),
+        };
+        if count != targets.len() || count > MOVES_MAX {
+            return refusal(format!(
+                "Name the brokers of each new partition, for up to {MOVES_MAX}."
+            ));
+        }
+        let (groups, layout) = self.resolve_new(others, targets)?;
+        Ok((new, groups, layout))
     }
 
     fn checked_name(&self, name: &str) -> Result<(), CatalogError> {

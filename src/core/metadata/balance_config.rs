@@ -11,28 +11,39 @@ const DELAY_MS: &str = "hutong.balance.delay.ms";
 
 const OFF: &str = "off";
 const LEADERS: &str = "leaders";
+const ALL: &str = "all";
 
 const BUSY_BYTES_DEFAULT: i64 = 4 << 20;
-const DELAY_MS_DEFAULT: i64 = 60_000;
+const DELAY_MS_DEFAULT: i64 = 30_000;
 
 pub(super) const BALANCE_SETTINGS: &[Setting] = &[
-    text(BALANCE, LEADERS, Rule::OneOf(&[OFF, LEADERS])).about(
-        "Whether the cluster moves leaders off overloaded shards: leaders or off. It is off by \
-         default in a cluster that was formed below level 5.",
+    text(BALANCE, LEADERS, Rule::OneOf(&[OFF, LEADERS, ALL])).about(
+        "What the cluster moves off overloaded shards: off, leaders, or all, which also moves \
+         partitions. It is off by default in a cluster that was formed below level 5.",
     ),
     long(BUSY_BYTES, BUSY_BYTES_DEFAULT, 1)
         .about("A shard that writes fewer bytes a second as a leader is never overloaded."),
     int(DELAY_MS, DELAY_MS_DEFAULT, 1000).about(
-        "How long a shard must be overloaded before leaders move off it. The cluster rests as \
+        "How long a shard must be overloaded before anything moves off it. The cluster rests as \
          long after each move.",
     ),
 ];
 
+/// A value of `hutong.balance`. Each includes the ones before it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum BalanceMode {
+    #[default]
+    Off,
+    Leaders,
+    /// Partitions move, too.
+    All,
+}
+
 /// The values of the settings for balancing by load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BalanceConfig {
-    /// Whether `hutong.balance` moves leaders, if it is set.
-    moves_leaders: Option<bool>,
+    /// `hutong.balance`, if it is set.
+    mode: Option<BalanceMode>,
     /// `hutong.balance.busy.bytes.per.second`
     pub busy_bytes_per_second: u64,
     /// `hutong.balance.delay.ms`
@@ -42,7 +53,7 @@ pub struct BalanceConfig {
 impl Default for BalanceConfig {
     fn default() -> Self {
         BalanceConfig {
-            moves_leaders: None,
+            mode: None,
             busy_bytes_per_second: BUSY_BYTES_DEFAULT as u64,
             delay: Duration::from_millis(DELAY_MS_DEFAULT as u64),
         }
@@ -53,21 +64,30 @@ impl BalanceConfig {
     /// Takes the value of a setting, if it is one of these.
     pub(super) fn set(&mut self, name: &str, value: Value<'_>) {
         match (name, value) {
-            (BALANCE, Value::Text(mode)) => self.moves_leaders = Some(mode == LEADERS),
+            (BALANCE, Value::Text(name)) => {
+                let modes = [BalanceMode::Off, BalanceMode::Leaders, BalanceMode::All];
+                self.mode = modes.into_iter().find(|mode| mode.name() == name);
+            }
             (BUSY_BYTES, Value::Number(bytes)) => self.busy_bytes_per_second = bytes as u64,
             (DELAY_MS, Value::Number(ms)) => self.delay = Duration::from_millis(ms as u64),
             _ => {}
         }
     }
 
-    /// Whether a cluster that was formed at this level moves leaders. An upgrade doesn't turn that
-    /// on, since an operator may have chosen the leaders.
-    pub(crate) fn moves_leaders(&self, formed_level: FeatureLevel) -> bool {
-        self.moves_leaders.unwrap_or(formed_level >= FeatureLevel::BALANCE_BY_LOAD)
+    /// The mode of a cluster that was formed at this level. An upgrade doesn't turn the balancer on,
+    /// since an operator may have chosen the leaders.
+    pub(crate) fn mode(&self, formed_level: FeatureLevel) -> BalanceMode {
+        let is_new = formed_level >= FeatureLevel::BALANCE_BY_LOAD;
+        self.mode.unwrap_or(if is_new { BalanceMode::Leaders } else { BalanceMode::Off })
     }
 }
 
-/// The value of `hutong.balance` that does or doesn't move leaders.
-pub(super) fn mode(moves_leaders: bool) -> &'static str {
-    if moves_leaders { LEADERS } else { OFF }
+impl BalanceMode {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            BalanceMode::Off => OFF,
+            BalanceMode::Leaders => LEADERS,
+            BalanceMode::All => ALL,
+        }
+    }
 }

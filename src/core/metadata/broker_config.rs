@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::balance_config::{self, BALANCE, BALANCE_SETTINGS, BalanceConfig};
+use super::balance_config::{BALANCE, BALANCE_SETTINGS, BalanceConfig};
 use super::broker_facts::BrokerFacts;
 use super::placement::{ADDS_GROUPS, JOURNALS_PER_NODE};
 use super::setting::{
@@ -438,7 +438,7 @@ impl BrokerFacts {
             NUM_PARTITIONS => Some(self.num_partitions.to_string()),
             GROUP_DELAY => Some(self.initial_rebalance_delay_ms.to_string()),
             EXACT_FACTOR => Some(self.has_exact_factors.to_string()),
-            BALANCE => Some(balance_config::mode(self.moves_leaders).to_owned()),
+            BALANCE => Some(self.balance.name().to_owned()),
             AUTO_CREATE => Some(self.auto_create_topics.to_string()),
             _ => None,
         }

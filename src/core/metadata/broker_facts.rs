@@ -22,8 +22,8 @@ pub struct BrokerFacts {
     /// Whether topics get exactly the number of replicas that they ask for, if the cluster's
     /// settings don't say.
     pub has_exact_factors: bool,
-    /// Whether the cluster moves leaders by load, if its settings don't say.
-    pub moves_leaders: bool,
+    /// What the cluster moves by load, if its settings don't say.
+    pub balance: super::BalanceMode,
     /// The rack of the broker's node. It is empty if there is none.
     pub rack: String,
     /// How long an idle connection stays open, unless that is for ever.

@@ -15,11 +15,14 @@ use super::codec::{put_settings, read_settings};
 use super::epochs::{Terms, put_terms, read_terms};
 use super::layout::Layout;
 use super::mirrored::ReceiptChange;
+use super::move_target::Target;
 use super::moves::MoveChange;
 use super::setting::{SETTING_NAME_BYTES_MAX, SETTING_VALUE_BYTES_MAX, SETTINGS_MAX};
 use super::share_groups::ShareChange;
-use hutong_protocol::limits::{CONSUMER_GROUP_NAME_BYTES_MAX, NODES_MAX, TOPIC_NAME_BYTES_MAX};
-use hutong_protocol::model::codec::{DecodeError, Reader, put_list, put_text};
+use hutong_protocol::limits::{
+    CONSUMER_GROUP_NAME_BYTES_MAX, MOVES_MAX, NODES_MAX, TOPIC_NAME_BYTES_MAX,
+};
+use hutong_protocol::model::codec::{DecodeError, Reader, put_list, put_text, read_list};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, TopicId};
 use hutong_protocol::model::release::FeatureLevel;
 
@@ -153,9 +156,21 @@ pub enum Command {
     SetTransactionVersion(i16),
     /// Begins or ends the move of a partition to another group.
     Move(MoveChange),
+    /// Creates partitions where a client wants them, and pins them. It exists from level 5 on.
+    Assigned {
+        /// `CreateTopic` or `CreatePartitions`.
+        creation: Box<Command>,
+        /// The target of each new partition. There are at most `MOVES_MAX`.
+        targets: Vec<Target>,
+    },
 }
 
 impl Command {
+    /// The command without the places that it may assign to new partitions.
+    pub fn unassigned(&self) -> &Command {
+        if let Command::Assigned { creation, .. } = self { creation } else { self }
+    }
+
     /// Appends the command's bytes.
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&[FORMAT_VERSION, self.tag()]);
@@ -207,6 +222,10 @@ impl Command {
             Command::SetLayout { layout } => layout.encode(out),
             Command::Access(change) => change.encode(out),
             Command::Move(change) => change.encode(out),
+            Command::Assigned { creation, targets } => {
+                put_list(out, targets, |out, target| target.encode(out));
+                creation.encode(out);
+            }
             Command::SetTransactionVersion(to) => out.extend_from_slice(&to.to_le_bytes()),
             Command::RaiseLevel { to, epoch } => {
                 out.extend_from_slice(&to.0.to_le_bytes());
@@ -251,6 +270,7 @@ impl Command {
             Command::ChangeReceipts(_) => 17,
             Command::DeleteTopic { .. } => 18,
             Command::Move(_) => 19,
+            Command::Assigned { .. } => 20,
         }
     }
 
@@ -304,6 +324,13 @@ impl Command {
                 _ => return Err(DecodeError::Inconsistent("a deletion names no term".to_owned())),
             },
             19 => Command::Move(MoveChange::decode(reader)?),
+            20 => Command::Assigned {
+                targets: read_list(reader, MOVES_MAX, Target::decode)?,
+                creation: match (reader.u8()?, reader.u8()?) {
+                    (FORMAT_VERSION, tag @ (8 | 9)) => Command::decode_fields(tag, reader)?.into(),
+                    (_, tag) => return Err(DecodeError::UnknownTag { what: "creation", tag }),
+                },
+            },
             tag => return Err(DecodeError::UnknownTag { what: "command", tag }),
         })
     }

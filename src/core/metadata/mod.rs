@@ -20,6 +20,7 @@
 //! - `epochs`: the leader epochs of partitions, which never fall under one topic name
 //! - `moves`, `move_target`: partitions that move to another group, and the choice of that group
 //! - `spreading`: plans the moves that spread existing topics over all shards
+//! - `relief`: plans the moves that take traffic off an overloaded shard
 //! - `layout/`: which nodes the cluster has, and which of them should hold each group. It computes
 //!   the new layout when nodes come and go
 //! - `layout/balance`, `layout/spread`: the planner: its goals, and the search that spreads
@@ -66,6 +67,7 @@ mod moves;
 pub mod name;
 mod other_names;
 pub mod placement;
+pub(crate) mod relief;
 pub mod setting;
 mod share_config;
 mod share_groups;
@@ -81,7 +83,7 @@ mod words;
 mod tests;
 
 pub use asked::Asked;
-pub use balance_config::BalanceConfig;
+pub use balance_config::{BalanceConfig, BalanceMode};
 pub use broker_config::{BrokerConfig, ConsumerGroupConfig};
 pub use broker_facts::BrokerFacts;
 pub use bucket_config::{BucketConfig, Tiering};

@@ -1,7 +1,8 @@
-//! Chooses the Raft group to which a partition moves, and creates one if none fits.
+//! Chooses the Raft group to which a partition moves or is assigned, and creates one if none fits.
 //!
 //! The catalog is replayed from its journal, so the results must never change.
 
+use std::borrow::Cow;
 use std::fmt;
 
 use super::catalog::{Catalog, Topic};
@@ -39,38 +40,65 @@ impl Catalog {
         placement: &PartitionPlacement,
         target: &Target,
     ) -> Result<Resolved, CatalogError> {
-        let choice = Choice::new(self, topic, placement);
-        match target {
-            Target::Group(group) => choice.named(*group).map_err(CatalogError::InvalidMove),
-            Target::Nodes { nodes, shard } => {
-                choice.on_nodes(nodes, *shard).map_err(CatalogError::InvalidMove)
+        let own = vec![placement.group, self.destination(placement)];
+        Choice { own, ..Choice::new(self, &topic.partitions) }.of(target)
+    }
+
+    /// The groups of new partitions with these targets, and the layout that creates those which are
+    /// new. `others` are the topic's present partitions.
+    pub(super) fn resolve_new(
+        &self,
+        others: &[PartitionPlacement],
+        targets: &[Target],
+    ) -> Result<(Vec<RaftGroupId>, Option<Layout>), CatalogError> {
+        let (mut choice, mut groups) = (Choice::new(self, others), Vec::new());
+        for target in targets {
+            let (group, next) = choice.of(target)?;
+            if let Some(next) = next {
+                choice.counts.resize(next.groups.len(), 0);
+                choice.layout = Cow::Owned(next);
             }
-            Target::Copies { copies, down } => choice.with_copies(*copies, down),
+            choice.counts[group.0 as usize] += 1;
+            groups.push(group);
         }
+        let has_grown = choice.layout.epoch != self.layout.epoch;
+        Ok((groups, has_grown.then(|| choice.layout.into_owned())))
     }
 }
 
 /// The choice of a group for one partition.
 struct Choice<'a> {
     catalog: &'a Catalog,
+    /// The catalog's layout, with the groups that earlier choices of the same command have added.
+    layout: Cow<'a, Layout>,
     /// The group that has the partition, and the one to which it is moving. Without a move they are
-    /// the same.
-    own: [RaftGroupId; 2],
+    /// the same. A new partition has none.
+    own: Vec<RaftGroupId>,
     /// How many of the topic's partitions each group has once all moves have finished.
     counts: Vec<u32>,
 }
 
 impl<'a> Choice<'a> {
-    fn new(catalog: &'a Catalog, topic: &Topic, placement: &PartitionPlacement) -> Choice<'a> {
+    fn new(catalog: &'a Catalog, of_topic: &[PartitionPlacement]) -> Choice<'a> {
         let mut counts = vec![0; catalog.groups() as usize];
-        for other in &topic.partitions {
+        for other in of_topic {
             counts[catalog.destination(other).0 as usize] += 1;
         }
-        Choice { catalog, own: [placement.group, catalog.destination(placement)], counts }
+        Choice { catalog, layout: Cow::Borrowed(&catalog.layout), own: Vec::new(), counts }
+    }
+
+    fn of(&self, target: &Target) -> Result<Resolved, CatalogError> {
+        match target {
+            Target::Group(group) => self.named(*group).map_err(CatalogError::InvalidMove),
+            Target::Nodes { nodes, shard } => {
+                self.on_nodes(nodes, *shard).map_err(CatalogError::InvalidMove)
+            }
+            Target::Copies { copies, down } => self.with_copies(*copies, down),
+        }
     }
 
     fn named(&self, group: RaftGroupId) -> Result<Resolved, String> {
-        if self.catalog.layout.holders(group).is_empty() {
+        if self.layout.holders(group).is_empty() {
             return Err(format!("There is no Raft group {group}: see 'hutong cluster status'."));
         }
         if !self.may_take(group) {
@@ -80,7 +108,7 @@ impl<'a> Choice<'a> {
     }
 
     fn on_nodes(&self, nodes: &[NodeId], shard: ShardId) -> Result<Resolved, String> {
-        let layout = &self.catalog.layout;
+        let layout = &*self.layout;
         layout.check_holders(nodes)?;
         let is_on_them = |group: &RaftGroupId| {
             let holders = layout.holders(*group);
@@ -96,7 +124,7 @@ impl<'a> Choice<'a> {
             return Ok((group, None));
         }
         match layout.with_group_on(nodes) {
-            Ok(next) => Ok((RaftGroupId(self.catalog.groups()), Some(next))),
+            Ok(next) => Ok((RaftGroupId(layout.groups.len() as u32), Some(next))),
             Err(why) => best.map(|group| (group, None)).ok_or(why),
         }
     }
@@ -104,13 +132,13 @@ impl<'a> Choice<'a> {
     fn with_copies(&self, factor: i16, down: &[NodeId]) -> Result<Resolved, CatalogError> {
         let (catalog, told) = (self.catalog, Some(down.to_vec()));
         let copies = catalog.checked_replication_factor(factor, &told)?;
-        let has_them = |group: &RaftGroupId| catalog.layout.holders(*group).len() == copies;
-        if let Some(group) = self.own.into_iter().find(has_them) {
+        let has_them = |group: &RaftGroupId| self.layout.holders(*group).len() == copies;
+        if let Some(group) = self.own.iter().copied().find(has_them) {
             return Ok((group, None));
         }
-        let next = catalog.layout.with_groups_of(copies, down, catalog.spares_catalog());
+        let next = self.layout.with_groups_of(copies, down, catalog.spares_catalog());
         let next = next.map_err(CatalogError::InvalidReplicationFactor)?;
-        let groups = catalog.groups_of(next.as_ref().unwrap_or(&catalog.layout), copies, &told);
+        let groups = catalog.groups_of(next.as_ref().unwrap_or(&self.layout), copies, &told);
         let best = groups.into_iter().min_by_key(|group| self.rank(*group));
         let none = || CatalogError::InvalidMove(format!("No Raft group has {copies} replicas."));
         Ok((best.ok_or_else(none)?, next))

@@ -4,7 +4,7 @@
 //! until the move finishes. Then the old key counts as deleted, and after a cancellation the new
 //! one does. So all code that cleans up after deleted topics also cleans up after moves.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::catalog::{Catalog, Topic};
 use super::epochs::Terms;
@@ -14,13 +14,13 @@ use super::placement::PartitionPlacement;
 use hutong_protocol::limits::{MOVES_MAX, PARTITIONS_MAX};
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list, read_list};
 use hutong_protocol::model::ids::{FirstKey, PartitionKey, RaftGroupId, TopicId};
-use hutong_protocol::model::moves::Cancellation;
+use hutong_protocol::model::moves::{Cancellation, Stay};
 use hutong_protocol::model::position::{LogIndex, Term};
 use hutong_protocol::model::release::FeatureLevel;
 
 /// The refusal of a move below level 5.
 const NO_MOVES: &str =
-    "Moving a partition needs cluster level 5: raise it with 'hutong cluster upgrade'.";
+    "Placing or moving a partition needs cluster level 5: raise it with 'hutong cluster upgrade'.";
 
 /// A move that has begun, and is neither finished nor cancelled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,6 +32,8 @@ pub struct Move {
     pub target: RaftGroupId,
     /// Counts the seals from 1. Only the present attempt can finish the move.
     pub attempt: u32,
+    /// Whether the partition is pinned once the move has finished.
+    pub pins: bool,
 }
 
 /// The facts with which a source group's leader asks to finish a move.
@@ -49,8 +51,9 @@ pub struct Handover {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MoveChange {
     /// Begins a move, in place of the partition's unfinished one. If the partition is in the target
-    /// group already, it only ends the unfinished move.
-    Begin { id: TopicId, partition: i32, target: Target },
+    /// group already, it only ends the unfinished move. `pins` says whether the partition is pinned
+    /// once it is in the target group.
+    Begin { id: TopicId, partition: i32, target: Target, pins: bool },
     /// Makes the copy the partition.
     Finish { copy: PartitionKey, attempt: u32, handover: Handover },
     /// Gives an attempt up, so that the source may lift its seal. The copy stays.
@@ -73,6 +76,8 @@ pub(super) struct Moves {
     present_keys: BTreeMap<FirstKey, PartitionKey>,
     /// Why the last move of a partition was cancelled, for up to `MOVES_MAX` partitions.
     cancelled: BTreeMap<FirstKey, Cancellation>,
+    /// The *pinned* partitions. They were placed by hand, so no plan moves them.
+    pinned: BTreeSet<FirstKey>,
 }
 
 impl Catalog {
@@ -101,8 +106,27 @@ impl Catalog {
         self.moves.cancelled.iter().map(|(key, why)| (*key, *why))
     }
 
+    /// Why no plan may move a partition, if there is a reason.
+    pub(crate) fn stay_of(&self, topic: &Topic, placement: &PartitionPlacement) -> Option<Stay> {
+        let is_pinned = match self.move_from(placement.key) {
+            Some(moving) => moving.pins,
+            None => self.moves.pinned.contains(&placement.first_key),
+        };
+        match topic.config.takes_letters {
+            true => Some(Stay::Letters),
+            false => is_pinned.then_some(Stay::Pinned),
+        }
+    }
+
+    pub(super) fn pin(&mut self, key: FirstKey, pins: bool) {
+        match pins {
+            true => self.moves.pinned.insert(key),
+            false => self.moves.pinned.remove(&key),
+        };
+    }
+
     /// The group in which a partition is once its unfinished move has finished.
-    pub(super) fn destination(&self, placement: &PartitionPlacement) -> RaftGroupId {
+    pub(crate) fn destination(&self, placement: &PartitionPlacement) -> RaftGroupId {
         self.move_from(placement.key).map_or(placement.group, |moving| moving.target)
     }
 
@@ -123,12 +147,17 @@ impl Catalog {
         }
     }
 
-    pub(super) fn check_move(&self, change: &MoveChange) -> Result<(), CatalogError> {
-        if self.level < FeatureLevel::PARTITION_MOVES {
-            return Err(CatalogError::InvalidMove(NO_MOVES.to_owned()));
+    pub(super) fn check_level_of_moves(&self) -> Result<(), CatalogError> {
+        match self.level < FeatureLevel::PARTITION_MOVES {
+            true => Err(CatalogError::InvalidMove(NO_MOVES.to_owned())),
+            false => Ok(()),
         }
+    }
+
+    pub(super) fn check_move(&self, change: &MoveChange) -> Result<(), CatalogError> {
+        self.check_level_of_moves()?;
         let is_current = match *change {
-            MoveChange::Begin { ref id, partition, ref target } => {
+            MoveChange::Begin { ref id, partition, ref target, .. } => {
                 let (topic, placement) = self.movable(id, partition)?;
                 return self.resolve(topic, &placement, target).map(drop);
             }
@@ -143,8 +172,8 @@ impl Catalog {
     /// Carries out a command that `check_move` has accepted.
     pub(super) fn change_move(&mut self, change: &MoveChange) -> Result<ChangedKeys, CatalogError> {
         Ok(match *change {
-            MoveChange::Begin { ref id, partition, ref target } => {
-                return self.begin_move(id, partition, target);
+            MoveChange::Begin { ref id, partition, ref target, pins } => {
+                return self.begin_move(id, partition, target, pins);
             }
             MoveChange::Finish { copy, handover, .. } => (None, self.finish(copy, handover)),
             MoveChange::Reopen { copy, .. } => {
@@ -182,6 +211,7 @@ impl Catalog {
         id: &TopicId,
         partition: i32,
         target: &Target,
+        pins: bool,
     ) -> Result<ChangedKeys, CatalogError> {
         let (topic, placement) = self.movable(id, partition)?;
         let (target, layout) = self.resolve(topic, &placement, target)?;
@@ -195,9 +225,18 @@ impl Catalog {
             if placement.group != target {
                 let copy = PartitionKey(self.next_key);
                 self.next_key += 1;
-                self.insert_move(Move { from: placement.key, copy, target, attempt: 1 });
+                self.insert_move(Move { from: placement.key, copy, target, attempt: 1, pins });
                 added = Some(copy);
             }
+        }
+        match self
+            .moves
+            .copies
+            .get(&placement.key)
+            .and_then(|copy| self.moves.unfinished.get_mut(copy))
+        {
+            Some(moving) => moving.pins = pins,
+            None => self.pin(placement.first_key, pins),
         }
         self.moves.cancelled.remove(&placement.first_key);
         Ok((added, deleted))
@@ -205,7 +244,7 @@ impl Catalog {
 
     /// Returns the key that the partition had.
     fn finish(&mut self, copy: PartitionKey, handover: Handover) -> Option<PartitionKey> {
-        let Move { from, target, .. } = self.end_move(copy)?;
+        let Move { from, target, pins, .. } = self.end_move(copy)?;
         let old = self.placement(from)?;
         let mut terms: Terms = vec![0; self.groups() as usize];
         terms[old.group.0 as usize] = handover.source_term.0 as u32;
@@ -215,6 +254,7 @@ impl Catalog {
         let new = PartitionPlacement { key: copy, group: target, epoch_base, arrived, ..old };
         self.replace(from, new);
         self.moves.present_keys.insert(old.first_key, copy);
+        self.pin(old.first_key, pins);
         self.follow_replicas(copy);
         Some(from)
     }
@@ -250,6 +290,7 @@ impl Catalog {
         for placement in deleted {
             self.moves.present_keys.remove(&placement.first_key);
             self.moves.cancelled.remove(&placement.first_key);
+            self.moves.pinned.remove(&placement.first_key);
             let copy = self.moves.copies.get(&placement.key).copied();
             copies.extend(copy.and_then(|copy| self.end_move(copy)).map(|moving| moving.copy));
         }
@@ -270,11 +311,13 @@ impl Catalog {
         put_list(out, self.moves.unfinished.values(), |out, moving| {
             let fields = [moving.from.0, moving.copy.0, moving.target.0, moving.attempt];
             out.extend(fields.map(u32::to_le_bytes).as_flattened());
+            out.push(moving.pins.into());
         });
         put_list(out, &self.moves.cancelled, |out, (first_key, why)| {
             out.extend(first_key.0.to_le_bytes());
             out.push(*why as u8);
         });
+        put_list(out, &self.moves.pinned, |out, first_key| out.extend(first_key.0.to_le_bytes()));
     }
 
     /// Reads the section about moves, and with `rest` the catalog behind it. That catalog has each
@@ -290,16 +333,21 @@ impl Catalog {
         })?;
         let unfinished: Vec<_> = read_list(reader, MOVES_MAX, |reader| {
             let (from, copy) = (key(reader)?, key(reader)?);
-            Ok(Move { from, copy, target: RaftGroupId(reader.u32()?), attempt: reader.u32()? })
+            let (target, attempt) = (RaftGroupId(reader.u32()?), reader.u32()?);
+            Ok(Move { from, copy, target, attempt, pins: reader.boolean()? })
         })?;
         let cancelled: Vec<_> = read_list(reader, MOVES_MAX, |reader| {
             Ok((FirstKey(reader.u32()?), Cancellation::decode(reader)?))
         })?;
-        let is_sorted = moved.is_sorted_by(|one, next| one.0 < next.0)
+        let pinned: Vec<_> =
+            read_list(reader, PARTITIONS_MAX, |reader| reader.u32().map(FirstKey))?;
+        let is_sorted = pinned.is_sorted_by(|one, next| one < next)
+            && moved.is_sorted_by(|one, next| one.0 < next.0)
             && unfinished.is_sorted_by(|one, next| one.copy < next.copy)
             && cancelled.is_sorted_by(|one, next| one.0 < next.0);
         let mut catalog = rest(reader.rest)?;
         catalog.moves.cancelled = cancelled.into_iter().collect();
+        catalog.moves.pinned = pinned.into_iter().collect();
         let fits = is_sorted
             && moved.into_iter().all(|(first, key, at)| catalog.restore_moved(first, key, at))
             && unfinished.into_iter().all(|moving| catalog.restore_move(moving));
@@ -340,11 +388,12 @@ impl MoveChange {
             out.extend(copy.0.to_le_bytes());
         };
         match self {
-            MoveChange::Begin { id, partition, target } => {
+            MoveChange::Begin { id, partition, target, pins } => {
                 out.push(1);
                 out.extend(id.0);
                 out.extend(partition.to_le_bytes());
                 target.encode(out);
+                out.push(u8::from(*pins));
             }
             MoveChange::Finish { copy, attempt, handover } => {
                 begin(2, copy);
@@ -370,6 +419,7 @@ impl MoveChange {
                 id: reader.topic_id()?,
                 partition: reader.i32()?,
                 target: Target::decode(reader)?,
+                pins: reader.boolean()?,
             },
             2 => MoveChange::Finish {
                 copy: PartitionKey(reader.u32()?),

@@ -44,7 +44,9 @@
 //! ```text
 //! 10 u8 | moved partitions u32, ascending, each: first key u32 | key u32 | arrived u64
 //! unfinished moves u32, oldest first, each: key u32 | copy u32 | target group u32 | attempt u32
+//!     | pins u8
 //! cancelled moves u32, ascending, each: first key u32 | reason u8
+//! pinned partitions u32, ascending, each: first key u32
 //! ```
 //!
 //! Numbers are little-endian, and strings and maps have the same form as in `command`. Equal

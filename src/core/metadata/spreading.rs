@@ -9,16 +9,16 @@
 use std::collections::BTreeMap;
 
 use super::catalog::{Catalog, Topic};
-use hutong_protocol::model::ids::{NodeId, RaftGroupId, ShardId, shard_of_group};
+use super::layout::overload::NodeShard;
+use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::moves::Motive;
 
 /// A shard may lead this many times the average number of partitions, and one more, before topics
 /// that are spread well move for its sake.
 const TOLERANCE: f64 = 1.25;
 
-type Shard = (NodeId, ShardId);
 /// The shard that leads each group, from group 0 on.
-type Leaders = [Option<Shard>];
+type Leaders = [Option<NodeShard>];
 
 /// A move that the plan proposes.
 #[derive(Clone, Copy, Debug)]
@@ -33,9 +33,9 @@ pub struct Proposed<'a> {
 struct Share<'a> {
     topic: &'a Topic,
     /// The numbers of the partitions that may still move, by their shard and group.
-    movable: BTreeMap<(Shard, RaftGroupId), Vec<i32>>,
+    movable: BTreeMap<(NodeShard, RaftGroupId), Vec<i32>>,
     /// How many partitions each shard leads, and how many each group has.
-    counts: BTreeMap<Shard, usize>,
+    counts: BTreeMap<NodeShard, usize>,
     in_groups: BTreeMap<RaftGroupId, usize>,
     /// The partitions that must leave group 0.
     in_catalog: Vec<i32>,
@@ -44,11 +44,11 @@ struct Share<'a> {
 /// The plan for the partitions with one number of replicas.
 struct Plan<'a> {
     /// The groups that take partitions, by the shard that leads them.
-    groups: BTreeMap<Shard, Vec<RaftGroupId>>,
+    groups: BTreeMap<NodeShard, Vec<RaftGroupId>>,
     /// How many partitions each group has.
     loads: Vec<usize>,
     /// How many partitions each shard leads.
-    totals: BTreeMap<Shard, usize>,
+    totals: BTreeMap<NodeShard, usize>,
     /// Whether the cluster has one node, so that no leader can move.
     is_alone: bool,
     moves: Vec<Proposed<'a>>,
@@ -56,15 +56,10 @@ struct Plan<'a> {
 
 impl Catalog {
     /// Up to `most` moves after which each topic is led evenly by all shards. Unfinished moves
-    /// count as finished. `own_shards` is the number of this node's shards, which a single node
-    /// doesn't keep in its layout.
+    /// count as finished. `own_shards` is the number of this node's shards.
     pub fn spreading(&self, most: usize, own_shards: u16) -> Vec<Proposed<'_>> {
-        let (layout, mut moves) = (&self.layout, Vec::new());
-        let leaders = Vec::from_iter(layout.group_ids().map(|group| {
-            let (node, shard) = layout.leading_shard(group)?;
-            let is_alone = layout.count_members() == 1;
-            Some((node, if is_alone { shard_of_group(group, own_shards) } else { shard }))
-        }));
+        let (layout, mut moves) = (self.layout.with_own_shards(own_shards), Vec::new());
+        let leaders = Vec::from_iter(layout.group_ids().map(|group| layout.leading_shard(group)));
         for (copies, mut shares) in self.shares(&leaders) {
             let mut plan = Plan::new(self, &leaders, copies, &shares);
             let room = most - moves.len();
@@ -80,15 +75,16 @@ impl Catalog {
         moves
     }
 
-    /// All partitions that a plan may move, by their number of replicas.
+    /// All partitions, by their number of replicas.
     fn shares(&self, leaders: &Leaders) -> BTreeMap<usize, Vec<Share<'_>>> {
         let (layout, mut all) = (&self.layout, BTreeMap::<_, Vec<_>>::new());
         let spares_catalog = self.spares_catalog();
-        for topic in self.topics().filter(|topic| !must_stay(topic)) {
+        for topic in self.topics() {
             let mut of_topic = BTreeMap::new();
             for (number, placement) in (0..).zip(&topic.partitions) {
                 let group = self.destination(placement);
-                let must_leave = group.0 == 0 && spares_catalog;
+                let may_move = self.stay_of(topic, placement).is_none();
+                let must_leave = may_move && group.0 == 0 && spares_catalog;
                 let copies =
                     if must_leave { layout.copies_usual() } else { layout.holders(group).len() };
                 let share = of_topic.entry(copies).or_insert_with(|| Share {
@@ -103,7 +99,7 @@ impl Catalog {
                 } else if let Some(shard) = leaders[group.0 as usize] {
                     *share.counts.entry(shard).or_default() += 1;
                     *share.in_groups.entry(group).or_default() += 1;
-                    if group == placement.group {
+                    if may_move && group == placement.group {
                         share.movable.entry((shard, group)).or_default().push(number);
                     }
                 }
@@ -116,15 +112,8 @@ impl Catalog {
     }
 }
 
-/// Whether only an operator may move a topic. Dead letters need a partition beside each queue. The
-/// journal that a partition leaves doesn't erase its values by a deadline.
-fn must_stay(topic: &Topic) -> bool {
-    let has_deadline = topic.config.compaction.is_some_and(|rules| rules.max_lag_ms < i64::MAX);
-    topic.config.takes_letters || has_deadline
-}
-
 impl Share<'_> {
-    fn count(&self, shard: &Shard) -> usize {
+    fn count(&self, shard: &NodeShard) -> usize {
         self.counts.get(shard).copied().unwrap_or(0)
     }
 
@@ -133,7 +122,7 @@ impl Share<'_> {
     }
 
     /// The shards and groups that have a partition to give.
-    fn givers(&self) -> impl Iterator<Item = (Shard, RaftGroupId)> {
+    fn givers(&self) -> impl Iterator<Item = (NodeShard, RaftGroupId)> {
         self.movable.iter().filter(|(_, numbers)| !numbers.is_empty()).map(|(place, _)| *place)
     }
 }
@@ -162,7 +151,7 @@ impl<'a> Plan<'a> {
             self.add(share, partition, to, Motive::LeavesCatalog);
             return Some(());
         }
-        let helps = |(shard, group): &(Shard, RaftGroupId)| {
+        let helps = |(shard, group): &(NodeShard, RaftGroupId)| {
             share.count(shard) > share.count(&to.0) + 1
                 && (self.is_alone || share.count_in(*group) > share.count_in(to.1) + 1)
         };
@@ -200,12 +189,16 @@ impl<'a> Plan<'a> {
     }
 
     /// The group of a shard that takes a topic's next partition.
-    fn place_on(&self, shard: Shard, share: &Share<'a>) -> Option<(Shard, RaftGroupId)> {
+    fn place_on(&self, shard: NodeShard, share: &Share<'a>) -> Option<(NodeShard, RaftGroupId)> {
         let groups = self.groups[&shard].iter().copied();
         Some((shard, groups.min_by_key(|group| (share.count_in(*group), self.load(*group)))?))
     }
 
-    fn take(&mut self, share: &mut Share<'a>, (shard, group): (Shard, RaftGroupId)) -> Option<i32> {
+    fn take(
+        &mut self,
+        share: &mut Share<'a>,
+        (shard, group): (NodeShard, RaftGroupId),
+    ) -> Option<i32> {
         let partition = share.movable.get_mut(&(shard, group))?.pop()?;
         *share.counts.get_mut(&shard)? -= 1;
         *share.in_groups.get_mut(&group)? -= 1;
@@ -218,7 +211,7 @@ impl<'a> Plan<'a> {
         &mut self,
         share: &mut Share<'a>,
         partition: i32,
-        (shard, target): (Shard, RaftGroupId),
+        (shard, target): (NodeShard, RaftGroupId),
         motive: Motive,
     ) {
         self.loads[target.0 as usize] += 1;

@@ -77,6 +77,11 @@ pub struct Compaction {
 }
 
 impl Compaction {
+    /// Whether these rules have a *deadline*, which is `max.compaction.lag.ms`.
+    pub fn has_deadline(&self) -> bool {
+        self.max_lag_ms < i64::MAX
+    }
+
     /// Kafka's defaults.
     pub const DEFAULT: Compaction = Compaction {
         dirty_ratio_ppm: 500_000,

@@ -47,7 +47,10 @@ impl Catalog {
             Command::RaiseLevel { to, .. } => format!("raise the cluster level to {to}"),
             Command::Access(change) => change.to_string(),
             Command::SetTransactionVersion(to) => format!("set transaction.version to {to}"),
-            Command::Move(MoveChange::Begin { id, partition, target }) => {
+            Command::Assigned { creation, .. } => {
+                format!("{}, with a replica assignment", self.in_words(creation))
+            }
+            Command::Move(MoveChange::Begin { id, partition, target, .. }) => {
                 format!("move partition {partition} of topic {} to {target}", topic(id))
             }
             Command::Move(MoveChange::Finish { copy, .. }) => self.of_move("finish", *copy),

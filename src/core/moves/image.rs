@@ -1,6 +1,7 @@
-//! The state that a moving partition has beside its batches. The target finds open and aborted
-//! transactions in the batches themselves.
+//! The state that a moving partition has beside its batches. The target finds the offsets of open and
+//! aborted transactions in the batches themselves.
 
+use crate::transactions::{Opened, Record};
 use hutong_protocol::model::codec::{DecodeError, Reader, put_bytes, put_list, read_list};
 use hutong_protocol::model::position::Offset;
 
@@ -13,6 +14,9 @@ pub struct Image {
     pub producers: Vec<u8>,
     /// The records that rebuild the partition's queues under the key of the copy.
     pub queues: Vec<u8>,
+    /// The transactions that are open in the partition. The target must take part in them before
+    /// it adopts the copy, and then writes their markers.
+    pub open: Vec<Opened>,
 }
 
 /// The leader epochs of the records that a partition has got in other groups.
@@ -28,8 +32,8 @@ pub struct Epochs {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ImagePart {
     pub attempt: u32,
-    /// The checksum of the whole image. Two leaders of the source may make different images, since
-    /// each member forgets silent producers by itself.
+    /// The checksum of the whole image. One attempt may have several images, since transactions
+    /// end meanwhile, and each member of the source forgets silent producers by itself.
     pub sum: u32,
     /// How many bytes of the image come before these.
     pub at: u64,
@@ -44,6 +48,7 @@ impl Image {
         self.epochs.encode(&mut out);
         put_bytes(&mut out, &self.producers);
         put_bytes(&mut out, &self.queues);
+        self.open.iter().for_each(|opened| Record::Opened(opened.clone()).encode(&mut out));
         out
     }
 
@@ -53,14 +58,17 @@ impl Image {
     /// If the bytes are no image.
     pub fn decode(bytes: &[u8]) -> Result<Image, DecodeError> {
         let reader = &mut Reader::new(bytes);
-        let image = Image {
+        let opened = |record| match record? {
+            Record::Opened(opened) => Ok(opened),
+            _ => Err(DecodeError::Inconsistent("an image has a record that opens nothing".into())),
+        };
+        Ok(Image {
             log_start: Offset(reader.i64()?),
             epochs: Epochs::decode(reader)?,
             producers: reader.bytes(usize::MAX)?.to_vec(),
             queues: reader.bytes(usize::MAX)?.to_vec(),
-        };
-        reader.end()?;
-        Ok(image)
+            open: Record::decode_all(reader.rest).map(opened).collect::<Result<_, _>>()?,
+        })
     }
 }
 
@@ -74,8 +82,10 @@ impl Epochs {
     /// The largest epoch up to `asked` that has records, or `asked` itself if none has. Also
     /// returns the offset at which the next epoch begins.
     pub fn end_of(&self, asked: i32) -> (i32, Offset) {
-        let (before, after) = self.starts.split_at(self.starts.partition_point(|it| it.0 <= asked));
-        (before.last().map_or(asked, |it| it.0), after.first().map_or(self.end, |it| it.1))
+        let (before, after) =
+            self.starts.split_at(self.starts.partition_point(|(epoch, _)| *epoch <= asked));
+        let epoch = before.last().map_or(asked, |(epoch, _)| *epoch);
+        (epoch, after.first().map_or(self.end, |(_, start)| *start))
     }
 
     pub(super) fn encode(&self, out: &mut Vec<u8>) {

@@ -23,15 +23,15 @@ pub struct Envelope {
 /// The contents of a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Body {
-    /// From the source. The copy still lacks about `bytes_left` bytes.
+    /// The source's offer. The copy still lacks about `bytes_left` bytes.
     Offers { log_start: Offset, bytes_left: u64, offer: Offer },
-    /// From the target, once all that it has taken is applied.
+    /// The target's answer, once all that it has taken is applied.
     Holds(Holding),
-    /// From the target: the move must be cancelled.
+    /// The target's answer if the move must be cancelled.
     Refuses(Cancellation),
 }
 
-/// What the source has for the target.
+/// The next piece of a partition that the source sends.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Offer {
     /// The source only asks how far the copy is.
@@ -56,7 +56,7 @@ pub struct Holding {
     pub is_in_sync: bool,
     /// The checksum of the image whose first parts have come, and the size of these parts.
     pub draft: Option<(u32, u64)>,
-    /// Set once the adoption is on the disks of all voters.
+    /// The adoption, once it is on the disks of all voters.
     pub adoption: Option<Adoption>,
 }
 

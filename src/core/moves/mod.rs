@@ -6,12 +6,17 @@
 //!    only fits where the copy ends, so repeats are harmless. No byte of a batch changes.
 //! 3. **Seal.** When the copy has nearly everything, the source closes the partition to clients.
 //! 4. **Adopt.** Once the seal is committed, the source sends the last excerpt and an *image* of
-//!    the partition's other state. The target commits both.
+//!    the partition's other state. The target commits both. Before that, it becomes a participant
+//!    of the partition's open transactions.
 //! 5. **Finish or reopen.** The catalog takes whichever command comes first. After Finish, the copy
 //!    is the partition. After Reopen, the source lifts its seal, and seals again later.
 //!
 //! Each seal belongs to one *attempt*. The catalog only finishes its present attempt, and a source
 //! only lifts a seal whose attempt the catalog has given up. So never do both groups take records.
+//!
+//! A transaction that ends in steps 3 to 5 gets a marker in the sealed partition, where no client
+//! sees it. Before the adoption, that marker is copied. After it, the copy gets a marker of its own.
+//! So a copy with inherited transactions is deleted if the partition is reopened.
 //!
 //! - `record`, `store`: the records in the journals of both groups, and their result
 //! - `image`: the state that a partition has beside its batches
@@ -25,4 +30,4 @@ mod store;
 pub use image::{Epochs, Image, ImagePart};
 pub use message::{Adoption, Body, Envelope, Excerpt, Holding, Offer};
 pub use record::Record;
-pub use store::{Arrival, Closing, Seal, Store};
+pub use store::{Arrival, Seal, Store};

@@ -4,7 +4,7 @@ use super::image::ImagePart;
 use super::store::Seal;
 use hutong_protocol::model::codec::{DecodeError, Reader, read_all};
 use hutong_protocol::model::ids::PartitionKey;
-use hutong_protocol::model::position::Term;
+use hutong_protocol::model::position::{Position, Term};
 
 /// A record about a move. To apply one, no clock, setting or catalog is needed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,6 +21,11 @@ pub enum Record {
     Image(PartitionKey, Term, ImagePart),
     /// In the target: the partition with this key was deleted.
     Forgotten(PartitionKey),
+    /// In either group: the values under this key have a deadline (`max.compaction.lag.ms`).
+    HasDeadline(PartitionKey),
+    /// In either group: that key was deleted, and its values may lie in the journal before this
+    /// position. No compaction will reach them, so each member erases them now.
+    Erase(PartitionKey, Position),
 }
 
 impl Record {
@@ -32,6 +37,8 @@ impl Record {
             Record::Copying(key) => (3, key),
             Record::Image(key, ..) => (4, key),
             Record::Forgotten(key) => (5, key),
+            Record::HasDeadline(key) => (6, key),
+            Record::Erase(key, _) => (7, key),
         };
         out.push(tag);
         out.extend(key.0.to_le_bytes());
@@ -42,7 +49,8 @@ impl Record {
                 out.extend(term.0.to_le_bytes());
                 part.encode(out);
             }
-            Record::Copying(_) | Record::Forgotten(_) => {}
+            Record::Erase(_, until) => out.extend(until.0.to_le_bytes()),
+            Record::Copying(_) | Record::Forgotten(_) | Record::HasDeadline(_) => {}
         }
     }
 
@@ -59,6 +67,8 @@ impl Record {
             3 => Record::Copying(key),
             4 => Record::Image(key, Term(reader.u64()?), ImagePart::decode(reader)?),
             5 => Record::Forgotten(key),
+            6 => Record::HasDeadline(key),
+            7 => Record::Erase(key, Position(reader.u64()?)),
             tag => return Err(DecodeError::UnknownTag { what: "record about a move", tag }),
         })
     }

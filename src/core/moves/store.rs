@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use super::image::{Epochs, Image, ImagePart};
 use super::record::Record;
-use hutong_protocol::model::codec::{DecodeError, Reader, put_list, read_list};
+use hutong_protocol::limits::MOVES_MAX;
+use hutong_protocol::model::codec::{DecodeError, Reader, put_list, put_option, read_list};
 use hutong_protocol::model::ids::PartitionKey;
-use hutong_protocol::model::position::Term;
+use hutong_protocol::model::position::{Position, Term};
 
 /// Closes a partition for one attempt to hand it over to its copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,23 +16,15 @@ pub struct Seal {
     pub attempt: u32,
 }
 
-/// How far a leader has closed a partition whose seal isn't applied yet.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Closing {
-    /// No transaction may begin in the partition, so that the open ones can end.
-    Draining(PartitionKey),
-    /// The seal waits for the journal, or for its commit.
-    Sealing(PartitionKey),
-}
-
 /// A partition that comes from another group, or has come from one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Arrival {
     /// The copy takes excerpts. Its open transactions are the source's business, and get no markers
     /// here. `draft` has the parts of an image that have come so far, as one part.
     Copying { draft: Option<ImagePart> },
-    /// The copy is whole. It is the partition if the catalog finishes this attempt.
-    Adopted { attempt: u32, term: Term, epochs: Epochs },
+    /// The copy is whole. It is the partition if the catalog finishes this attempt. If it
+    /// `has_inherited` open transactions, it gets their markers here, and so fits no later attempt.
+    Adopted { attempt: u32, term: Term, epochs: Epochs, has_inherited: bool },
 }
 
 /// All that a Raft group remembers of moves.
@@ -42,6 +35,9 @@ pub struct Store {
     /// An older catalog would bring them back, so a replica with one serves no partition.
     left_by: u64,
     arrivals: BTreeMap<PartitionKey, Arrival>,
+    /// The sealed partitions and the copies whose values have a deadline. Once such a key is
+    /// deleted, it has the position before which the journal must be erased.
+    deadlines: BTreeMap<PartitionKey, Option<Position>>,
 }
 
 impl Store {
@@ -54,6 +50,12 @@ impl Store {
     /// The partitions that come or have come from other groups.
     pub fn arrivals(&self) -> &BTreeMap<PartitionKey, Arrival> {
         &self.arrivals
+    }
+
+    /// The keys whose values must leave this group's files when the key is deleted. Those that are
+    /// deleted have the position before which the journal may have their values.
+    pub fn deadlines(&self) -> &BTreeMap<PartitionKey, Option<Position>> {
+        &self.deadlines
     }
 
     /// Whether a catalog of this version may still have partitions here that have left.
@@ -88,11 +90,22 @@ impl Store {
             }
             Record::Copying(key) => _ = self.arrivals.insert(key, Arrival::Copying { draft: None }),
             Record::Forgotten(key) => _ = self.arrivals.remove(&key),
+            Record::HasDeadline(key) => _ = self.deadlines.entry(key).or_default(),
+            Record::Erase(key, until) => self.erase(key, until),
             Record::Image(key, term, part) => {
                 return Ok(self.add_part(key, term, part)?.map(|image| (key, image)));
             }
         }
         Ok(None)
+    }
+
+    /// No member knows when all others have erased a key. So the newest `MOVES_MAX` keys stay.
+    fn erase(&mut self, key: PartitionKey, until: Position) {
+        self.deadlines.insert(key, Some(until));
+        let deleted = || self.deadlines.iter().filter_map(|(key, until)| Some(((*until)?, *key)));
+        if let Some((_, oldest)) = deleted().min().filter(|_| deleted().count() > MOVES_MAX) {
+            self.deadlines.remove(&oldest);
+        }
     }
 
     fn add_part(
@@ -115,7 +128,8 @@ impl Store {
         }
         let image = Image::decode(&whole.bytes)?;
         let (attempt, epochs) = (whole.attempt, image.epochs.clone());
-        self.arrivals.insert(key, Arrival::Adopted { attempt, term, epochs });
+        let has_inherited = !image.open.is_empty();
+        self.arrivals.insert(key, Arrival::Adopted { attempt, term, epochs, has_inherited });
         Ok(Some(image))
     }
 
@@ -124,7 +138,8 @@ impl Store {
     pub(crate) fn abandon(&mut self, exists: impl Fn(PartitionKey) -> bool) {
         self.seals.clear();
         self.left_by = 0;
-        self.arrivals.retain(|key, it| exists(*key) && matches!(it, Arrival::Adopted { .. }));
+        self.arrivals
+            .retain(|key, arrival| exists(*key) && matches!(arrival, Arrival::Adopted { .. }));
     }
 }
 
@@ -153,11 +168,12 @@ impl Arrival {
                 out.push(2);
                 draft.encode(out);
             }
-            Arrival::Adopted { attempt, term, epochs } => {
+            Arrival::Adopted { attempt, term, epochs, has_inherited } => {
                 out.push(3);
                 out.extend(attempt.to_le_bytes());
                 out.extend(term.0.to_le_bytes());
                 epochs.encode(out);
+                out.push(u8::from(*has_inherited));
             }
         }
     }
@@ -170,6 +186,7 @@ impl Arrival {
                 attempt: reader.u32()?,
                 term: Term(reader.u64()?),
                 epochs: Epochs::decode(reader)?,
+                has_inherited: reader.boolean()?,
             },
             tag => return Err(DecodeError::UnknownTag { what: "state of a copy", tag }),
         })
@@ -178,7 +195,7 @@ impl Arrival {
 
 impl crate::replicated::Store for Store {
     fn is_empty(&self) -> bool {
-        self.seals.is_empty() && self.left_by == 0 && self.arrivals.is_empty()
+        *self == Store::default()
     }
 
     fn encode(&self, out: &mut Vec<u8>) {
@@ -191,6 +208,10 @@ impl crate::replicated::Store for Store {
             out.extend(key.0.to_le_bytes());
             arrival.encode(out);
         });
+        put_list(out, &self.deadlines, |out, (key, until)| {
+            out.extend(key.0.to_le_bytes());
+            put_option(out, *until, |out, until| out.extend(until.0.to_le_bytes()));
+        });
     }
 
     fn load(&mut self, bytes: &[u8]) -> Result<(), DecodeError> {
@@ -201,6 +222,9 @@ impl crate::replicated::Store for Store {
         })?;
         self.arrivals = read_list(reader, usize::MAX, |reader| {
             Ok((PartitionKey(reader.u32()?), Arrival::decode(reader)?))
+        })?;
+        self.deadlines = read_list(reader, usize::MAX, |reader| {
+            Ok((PartitionKey(reader.u32()?), reader.option(|reader| reader.u64().map(Position))?))
         })?;
         reader.end()
     }

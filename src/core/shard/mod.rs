@@ -28,6 +28,7 @@ use crate::shard::cluster::catalog_control::CatalogControl;
 use crate::shard::cluster::catalog_lag::CatalogLag;
 use crate::shard::cluster::confirmations::Confirmations;
 use crate::shard::cluster::links::Links;
+use crate::shard::cluster::partition_traffic::PartitionTraffic;
 use crate::shard::cluster::reports::Reports;
 use crate::shard::counters::ShardMetrics;
 use crate::shard::log::append::Workspace;
@@ -104,6 +105,7 @@ pub struct Shard {
     balancer: turn::balancer::Balancer,
     /// When this shard next reports the sizes of its groups.
     next_report: Time,
+    traffic: PartitionTraffic,
     /// When other nodes are next told about this one.
     next_news: Time,
     steps: turn::steps::Steps,
@@ -195,6 +197,7 @@ impl Shard {
             growth: Default::default(),
             balancer: Default::default(),
             next_report: now.time,
+            traffic: PartitionTraffic::default(),
             next_news: now.time,
             steps: Default::default(),
             random: Random::new(config.seed),

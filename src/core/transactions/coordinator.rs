@@ -307,15 +307,33 @@ impl Leader {
         }
     }
 
-    pub(super) fn on_enrol(
+    /// Adds a group to an open transaction, because a partition with its records is moving there.
+    pub(super) fn admit_heir(
+        &mut self,
+        group: RaftGroupId,
+        id: &str,
+        producer: Producer,
+        number: u64,
+        now: Now,
+    ) -> Result<(), Fault> {
+        if !self.is_open(id, producer) || self.ids[id].state.number != number {
+            return Err(Fault::WrongState);
+        }
+        let enrolment = Enrolment { id, producer, protocol: Protocol::V2, parts: &[] };
+        self.join(&enrolment, &[group], now).map(drop)
+    }
+
+    /// Tells a group whether it was admitted to an id's open transaction.
+    pub(super) fn tell_admission(
         &mut self,
         from: RaftGroupId,
         asker: Asker,
         proven: Term,
-        enrolment: &Enrolment<'_>,
-        now: Now,
+        id: &Rc<str>,
+        producer: Producer,
+        admitted: Result<(), Fault>,
     ) {
-        let (message, recorded) = match self.admit(from, enrolment, now) {
+        let (message, recorded) = match admitted.map(|()| &self.ids[id]) {
             Ok(LiveId { state, recorded, .. }) => {
                 let (number, timeout_ms) = (state.number, state.timeout_ms);
                 let owed = state.owed_to(from).collect();
@@ -323,10 +341,9 @@ impl Leader {
             }
             Err(fault) => (Message::Refuse { asker, fault }, None),
         };
-        let (id, producer) = (enrolment.id.into(), enrolment.producer);
         match proven == self.term() && recorded.is_some_and(|batch| self.outbox.is_applied(batch)) {
-            true => self.outbox.send(from, &id, producer, message),
-            false => self.outbox.then_send(from, &id, producer, message),
+            true => self.outbox.send(from, id, producer, message),
+            false => self.outbox.then_send(from, id, producer, message),
         }
     }
 

@@ -115,10 +115,15 @@ impl Leader {
             | Message::Refuse { asker, .. }
             | Message::Partitions { asker, .. }
                 if asker.term != self.term() => {}
-            Message::Enrol { .. } if context.is_disk_full => {}
+            Message::Enrol { .. } | Message::Inherit { .. } if context.is_disk_full => {}
             Message::Enrol { caller, proven, protocol, parts } => {
                 let enrolment = Enrolment { id: &id, producer, protocol, parts: &parts };
-                self.on_enrol(from, Asker { term, caller }, proven, &enrolment, context.now);
+                let admitted = self.admit(from, &enrolment, context.now).map(drop);
+                self.tell_admission(from, Asker { term, caller }, proven, &id, producer, admitted);
+            }
+            Message::Inherit { caller, proven, number } => {
+                let admitted = self.admit_heir(from, &id, producer, number, context.now);
+                self.tell_admission(from, Asker { term, caller }, proven, &id, producer, admitted);
             }
             Message::Admit { asker, number, timeout_ms, owed } => {
                 owed.into_iter().for_each(|outcome| self.on_outcome(from, term, &id, outcome));

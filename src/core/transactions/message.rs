@@ -42,6 +42,9 @@ pub enum Message {
     /// To the coordinator: may the producer write here? `proven` is a term in which the coordinator
     /// is known to have led since the sender does, or 0.
     Enrol { caller: Caller, proven: Term, protocol: Protocol, parts: Vec<Part> },
+    /// To the coordinator: a partition with records of this open transaction is moving here, so the
+    /// outcome must come here, too. It is answered like `Enrol`, and begins no transaction.
+    Inherit { caller: Caller, proven: Term, number: u64 },
     /// From the coordinator to a participant: the producer may write to the participant's Raft
     /// group, once the ends of the earlier transactions in `owed` are written there.
     Admit { asker: Asker, number: u64, timeout_ms: u32, owed: Vec<Outcome> },
@@ -119,6 +122,7 @@ impl Message {
                 begin(8, &[asker.term.0, asker.caller.0]);
                 put_list(out, keys, |out, key| out.extend(key.0.to_le_bytes()));
             }
+            Message::Inherit { caller, proven, number } => begin(9, &[caller.0, proven.0, *number]),
         }
     }
 
@@ -144,6 +148,11 @@ impl Message {
             8 => Message::Partitions {
                 asker: read_asker(reader)?,
                 keys: read_list(reader, usize::MAX, |reader| Ok(PartitionKey(reader.u32()?)))?,
+            },
+            9 => Message::Inherit {
+                caller: Caller(reader.u64()?),
+                proven: Term(reader.u64()?),
+                number: reader.u64()?,
             },
             tag => return Err(DecodeError::UnknownTag { what: "message about transactions", tag }),
         })

@@ -27,6 +27,8 @@ use hutong_protocol::model::time::{Now, Time};
 /// How long after its time-out the coordinator is reminded of an open transaction, and then how
 /// often.
 const REMIND_MS: u32 = 5000;
+/// For how long a group repeats its wish to inherit a transaction. A move asks anew after that.
+const INHERIT_WAIT_MS: u32 = 1000;
 
 /// Says for which transaction a queued batch was accepted. That may end while the batch waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -161,6 +163,18 @@ impl Participant {
         known
     }
 
+    /// The term in which a coordinator is known to have led since this leader does, or 0.
+    fn proven_term(&self, coordinator: RaftGroupId) -> Term {
+        let known = self.coordinators.get(&coordinator).filter(|known| known.is_proven);
+        known.map_or(Term(0), |known| known.term)
+    }
+
+    /// Whether this very transaction of another group is open here, too.
+    fn has_open(&self, other: &Opened) -> bool {
+        let own = self.open.get(&other.producer.id).map(|open| &open.opened);
+        own.is_some_and(|own| (own.producer, own.number) == (other.producer, other.number))
+    }
+
     /// Repeats the open questions, and reminds coordinators of overdue transactions.
     pub(super) fn look(&mut self, now: Time, outbox: &mut Outbox) {
         self.questions.retain(|_, question| question.until > now);
@@ -202,9 +216,7 @@ impl Leader {
         let Enrolment { id, producer, protocol, parts } = *enrolment;
         let parts = if protocol == Protocol::V1 { parts } else { &[] };
         if coordinator != self.outbox.own.group {
-            let known =
-                self.participant.coordinators.get(&coordinator).filter(|known| known.is_proven);
-            let proven = known.map_or(Term(0), |known| known.term);
+            let proven = self.participant.proven_term(coordinator);
             let message = Message::Enrol { caller, proven, protocol, parts: parts.to_vec() };
             let question =
                 Question { coordinator, id: id.into(), producer, message, ended: 0, until };
@@ -225,6 +237,34 @@ impl Leader {
                 false
             }
         }
+    }
+
+    /// Asks to take part in a transaction that is open in a partition which is moving here. Once
+    /// that has worked, [`Leader::inherit_all`] can succeed. Nobody waits for an answer to `caller`.
+    pub(crate) fn ask_to_inherit(&mut self, caller: Caller, other: &Opened, now: Now) {
+        let Opened { ref id, coordinator, producer, number, .. } = *other;
+        if self.participant.has_open(other) {
+            return;
+        }
+        if coordinator != self.outbox.own.group {
+            let proven = self.participant.proven_term(coordinator);
+            let message = Message::Inherit { caller, proven, number };
+            let (id, until) = (id.clone(), now.time.after_ms(INHERIT_WAIT_MS));
+            let question = Question { coordinator, id, producer, message, ended: 0, until };
+            self.ask(caller, question, now.time);
+        } else if self.admit_heir(coordinator, id, producer, number, now).is_ok() {
+            self.open(Opened { since: now.wallclock, ..other.clone() }, &[], now);
+        }
+    }
+
+    /// Takes on the markers of these transactions in an arriving partition. Does nothing and
+    /// returns false unless they are all open in this group.
+    pub(crate) fn inherit_all(&mut self, all: &[Opened], key: PartitionKey) -> bool {
+        let has_all = all.iter().all(|other| self.participant.has_open(other));
+        for other in all.iter().filter(|_| has_all) {
+            self.wrote(other.producer.id, key);
+        }
+        has_all
     }
 
     fn ask(&mut self, caller: Caller, question: Question, now: Time) {
@@ -274,13 +314,18 @@ impl Leader {
         if coordinator_term < known.term || number <= ended {
             return;
         }
-        let question = self.participant.questions.remove(&key);
-        if let Some(Question { id, producer, message: Message::Enrol { parts, .. }, .. }) = question
-        {
-            let since = now.wallclock;
-            self.open(Opened { id, coordinator, producer, number, since, timeout_ms }, &parts, now);
-            self.outbox.answer(caller, Answer::Done(producer));
-        }
+        let Some(Question { id, producer, message, .. }) = self.participant.questions.remove(&key)
+        else {
+            return;
+        };
+        let parts = match message {
+            Message::Enrol { parts, .. } => parts,
+            Message::Inherit { .. } => Vec::new(),
+            _ => return,
+        };
+        let since = now.wallclock;
+        self.open(Opened { id, coordinator, producer, number, since, timeout_ms }, &parts, now);
+        self.outbox.answer(caller, Answer::Done(producer));
     }
 
     pub(super) fn on_refuse(&mut self, producer_id: i64, caller: Caller, fault: Fault) {
@@ -344,11 +389,6 @@ impl Leader {
         }
         Ok(is_first
             && (open.has_own_epoch || self.participant.expected.contains(&(producer_id, key))))
-    }
-
-    /// Whether a producer's open transaction has records in a partition.
-    pub(crate) fn has_written(&self, producer_id: i64, key: PartitionKey) -> bool {
-        self.participant.open.get(&producer_id).is_some_and(|open| open.written.contains(&key))
     }
 
     /// Notes that a batch with sequence 0 must be sent again. The partition doesn't know its

@@ -77,6 +77,7 @@ fn messages_are_read_as_they_were_written() {
         Message::Confirm { number: 4 },
         Message::Remind { number: 4, abort: true },
         Message::Describe { caller },
+        Message::Inherit { caller, proven: Term(2), number: 4 },
         Message::Partitions { asker: ASKER, keys: vec![PartitionKey(KEY.0)] },
     ] {
         let (envelope, mut bytes) = (envelope(2, message), Vec::new());

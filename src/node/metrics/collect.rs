@@ -146,6 +146,7 @@ pub fn page(
         }
         if number == 0 {
             page.number(families::LEADER_MOVES, [], report.core.leader_moves);
+            page.number(families::PARTITION_MOVES, [], report.core.partition_moves);
         }
         page.number(families::OUT_OF_DATE, [&shard], report.core.is_out_of_date);
         page.number(families::EVIDENCE_WAIT, [&shard], report.core.evidence_wait.as_secs());

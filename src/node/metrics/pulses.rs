@@ -13,7 +13,7 @@ use crate::net::node_connection::NodeConnection;
 use crate::os::program;
 use hutong_core::shard::NodeAddress;
 use hutong_core::shard::peers::hello::RANGES_FROM;
-pub use hutong_core::shard::peers::pulse::{LeaderMove, Pulse, STAGES};
+pub use hutong_core::shard::peers::pulse::{BalancerMove, Pulse, STAGES};
 use hutong_core::shard::peers::visit::Visit;
 use hutong_core::shard::report::numbers::CacheNumbers;
 use hutong_core::shard::report::pulse::Surroundings;

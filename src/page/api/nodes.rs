@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::DescribeLogDirsRequest;
 use serde_json::{Map, Value, json};
@@ -10,13 +10,18 @@ use serde_json::{Map, Value, json};
 use super::{Form, Result, Visitor};
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::Endpoint;
+use hutong_client::topic::moves;
 use hutong_node::disk::budget::DiskUser;
-use hutong_node::metrics::pulses::{ByNode, LeaderMove, NodePulse, STAGES};
+use hutong_node::metrics::pulses::{BalancerMove, ByNode, NodePulse, STAGES};
+use hutong_protocol::kafka::move_fields::Listing;
 use hutong_protocol::model::ids::BROKERS_PER_NODE;
 use hutong_protocol::security::acl::Operation;
 
-/// Lists all nodes of the cluster. Their disks and the moves of leaders are included if the query
-/// has `disks`.
+/// How long the page waits for a leader to tell how far its moves are.
+const PROGRESS_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Lists all nodes of the cluster. Their disks and the moves are included if the query has
+/// `disks`.
 pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let pulses = visitor.pulses()?;
     let wants_disks = !form.text("disks").is_empty();
@@ -55,6 +60,8 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
             rows.push(json!({ "node": node.0, "address": "", "up": false }));
         }
     }
+    let moves =
+        (wants_disks && visitor.may_describe_cluster()).then(|| moves(&mut visitor.cluster));
     let own = pulses.get(&visitor.facts.node).and_then(|own| own.as_ref().ok());
     Ok(json!({
         "cluster": visitor.described.cluster_id.as_str(),
@@ -62,18 +69,27 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         "rows": rows,
         "ownDisk": (wants_disks && visitor.may_describe_cluster()).then(|| own_disk(visitor)),
         "ownCache": own.filter(|_| wants_disks).map(|own| own_cache(visitor, own)),
-        "leaderMoves": wants_disks.then(|| leader_moves(&pulses)),
+        "balancerMoves": wants_disks.then(|| balancer_moves(&pulses)),
+        "moves": moves.flatten(),
     }))
 }
 
+/// Lists the partitions that are moving, or whose move was cancelled. `None` if they can't be told,
+/// since the page must show the nodes just then.
+fn moves(cluster: &mut Cluster) -> Option<Value> {
+    let mut all = moves::list_at_seed(cluster, Listing::WithCancelled).ok()?;
+    cluster.hurried(PROGRESS_TIMEOUT, |cluster| moves::add_progress(cluster, &mut all)).ok()?;
+    Some(all.iter().map(moves::to_json).collect())
+}
+
 /// Lists the balancer's moves, the newest first. Each node remembers those that it has decided.
-fn leader_moves(pulses: &ByNode) -> Value {
-    let told = pulses.values().flatten().flat_map(|told| &told.pulse.leader_moves);
+fn balancer_moves(pulses: &ByNode) -> Value {
+    let told = pulses.values().flatten().flat_map(|told| &told.pulse.balancer_moves);
     let mut moves = Vec::from_iter(told);
     moves.sort_by_key(|moved| Reverse(moved.at));
-    let row = |moved: &LeaderMove| {
-        let LeaderMove { at, group, from, to, why } = moved;
-        json!({ "at": at.0, "group": group.0, "from": from.0, "to": to.0, "why": why })
+    let row = |moved: &BalancerMove| {
+        let BalancerMove { at, what, way, why } = moved;
+        json!({ "at": at.0, "what": what, "way": way, "why": why })
     };
     moves.into_iter().map(row).collect()
 }

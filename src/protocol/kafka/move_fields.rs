@@ -8,7 +8,7 @@ use kafka_protocol::messages::list_partition_reassignments_response::OngoingPart
 
 use crate::model::codec::{DecodeError, Reader, put_option};
 use crate::model::ids::RaftGroupId;
-use crate::model::moves::{Cancellation, Motive, Obstacle};
+use crate::model::moves::{Cancellation, Motive, Obstacle, Stay};
 
 /// Kafka numbers its own tags from 0.
 const TAG: i32 = 10_000;
@@ -16,8 +16,12 @@ const TAG: i32 = 10_000;
 /// Where a partition is to move, in place of a list of brokers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Goal {
-    /// This Raft group.
+    /// This Raft group. The partition is pinned there, as it is by a list of brokers.
     Group(RaftGroupId),
+    /// This Raft group, which a plan has chosen. The partition isn't pinned.
+    Planned(RaftGroupId),
+    /// The Raft group in which the partition is, or to which it is moving. It is no longer pinned.
+    Unpinned,
     /// Any Raft group with this many replicas.
     Replicas(i16),
 }
@@ -27,7 +31,7 @@ pub enum Goal {
 pub enum Listing {
     /// The moving partitions, and those whose last move was cancelled.
     WithCancelled = 1,
-    /// The partitions that should move, so that all topics use all shards.
+    /// The partitions that should move, so that all topics use all shards, and those that must stay.
     Proposed = 2,
 }
 
@@ -40,6 +44,8 @@ pub enum Listed {
     Cancelled(Cancellation),
     /// The partition should move.
     Proposed { from: RaftGroupId, to: RaftGroupId, motive: Motive },
+    /// No plan moves the partition.
+    Stays(Stay),
 }
 
 /// How far a move is.
@@ -60,6 +66,8 @@ impl Goal {
         let field = match self {
             Goal::Group(group) => [&[1][..], &group.0.to_le_bytes()].concat(),
             Goal::Replicas(count) => [&[2][..], &count.to_le_bytes()].concat(),
+            Goal::Planned(group) => [&[3][..], &group.0.to_le_bytes()].concat(),
+            Goal::Unpinned => vec![4],
         };
         ReassignablePartition::default()
             .with_partition_index(number)
@@ -73,6 +81,8 @@ impl Goal {
         match reader.u8().ok()? {
             1 => Some(Goal::Group(RaftGroupId(reader.u32().ok()?))),
             2 => Some(Goal::Replicas(reader.i16().ok()?)),
+            3 => Some(Goal::Planned(RaftGroupId(reader.u32().ok()?))),
+            4 => Some(Goal::Unpinned),
             _ => None,
         }
     }
@@ -89,11 +99,26 @@ impl Listing {
     /// The list that a request asks for.
     pub fn of(request: &ListPartitionReassignmentsRequest) -> Option<Listing> {
         let number = *request.unknown_tagged_fields.get(&TAG)?.first()?;
-        [Listing::WithCancelled, Listing::Proposed].into_iter().find(|it| *it as u8 == number)
+        [Listing::WithCancelled, Listing::Proposed]
+            .into_iter()
+            .find(|listing| *listing as u8 == number)
     }
 }
 
 impl Listed {
+    /// The state in one word, and the reason for it.
+    pub fn in_words(&self) -> (&'static str, Option<String>) {
+        match self {
+            Listed::Moving { progress, .. } => match progress.and_then(|told| told.obstacle) {
+                Some(obstacle) => ("waits", Some(obstacle.to_string())),
+                None => ("moving", None),
+            },
+            Listed::Cancelled(why) => ("cancelled", Some(why.to_string())),
+            Listed::Proposed { motive, .. } => ("proposed", Some(motive.to_string())),
+            Listed::Stays(why) => ("stays", Some(why.to_string())),
+        }
+    }
+
     /// Adds the state to a listed partition.
     pub fn tag(self, partition: OngoingPartitionReassignment) -> OngoingPartitionReassignment {
         let between = |kind: u8, from: RaftGroupId, to: RaftGroupId| {
@@ -109,6 +134,7 @@ impl Listed {
                 out
             }
             Listed::Cancelled(why) => vec![2, why as u8],
+            Listed::Stays(why) => vec![4, why as u8],
             Listed::Proposed { from, to, motive } => {
                 [between(3, from, to), vec![motive as u8]].concat()
             }
@@ -139,6 +165,7 @@ impl Listed {
                 to: group(reader)?,
                 motive: Motive::decode(reader)?,
             },
+            4 => Listed::Stays(Stay::decode(reader)?),
             tag => return Err(DecodeError::UnknownTag { what: "state of a move", tag }),
         })
     }

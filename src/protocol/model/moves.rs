@@ -47,12 +47,20 @@ reasons! {
 }
 
 reasons! {
+    /// Why `hutong cluster balance` and the balancer leave a partition where it is.
+    Stay {
+        Pinned = 1: "an operator has chosen the place: 'hutong topic move --unpin' ends that",
+        Letters = 2: "dead letters must lie beside their queues",
+    }
+}
+
+reasons! {
     /// Why a move makes no progress.
     Obstacle {
         Turn = 1: "other moves come first",
         NoAnswer = 2: "the target group doesn't answer: see 'hutong cluster status'",
         Replicas = 3: "a replica of the target is down or behind: see 'hutong cluster status'",
-        Transactions = 4: "the partition has open transactions: let them end, and begin no others",
+        Transactions = 4: "an open transaction can't move along: end it, or see 'hutong cluster status'",
         Outrun = 5: "producers write faster than the partition is copied: slow them down",
         Unreadable = 6: "records can't be read: see the log of the partition's leader",
         Backup = 7: "a backup is choosing where its journals end",
@@ -68,5 +76,7 @@ reasons! {
         TooManyQueues = 4: "the target group has no room for more queues: choose another target",
         Misfit = 5: "the copy didn't match the partition: begin the move again",
         Restored = 6: "the cluster was restored or recovered: begin the move again",
+        Interrupted = 7: "it was interrupted while transactions moved along: begin the move again",
+        Deadline = 8: "it has waited past max.compaction.lag.ms: see the leader's log for the cause",
     }
 }

@@ -5,6 +5,7 @@
 mod freeing;
 mod losses;
 mod memory;
+mod moving;
 mod packing;
 mod reading;
 

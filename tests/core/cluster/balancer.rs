@@ -21,6 +21,7 @@ fn formed(level: u16) -> Cluster {
 /// Creates three topics in different groups, which node 0 leads.
 fn crowd(mut cluster: Cluster) -> Cluster {
     cluster.set(None, BUSY, "100000").expect("it is set");
+    cluster.set(None, "hutong.balance.delay.ms", "60000").expect("it is set");
     cluster.run_ms(3000);
     for topic in TOPICS {
         cluster.create_topic_at(0, topic, 1);
@@ -79,9 +80,9 @@ fn leaders_leave_an_overloaded_shard_after_a_minute_and_stay_for_ten_more() {
     load(cluster, 30, |_| [MUCH; 3]);
     assert_eq!((led_partitions(cluster), moves(cluster)), ([1, 1, 1], 2));
     let decider = cluster.shard(controller(cluster)).unwrap();
-    assert_eq!((decider.numbers().leader_moves, decider.pulse().leader_moves.len()), (2, 2));
+    assert_eq!((decider.numbers().leader_moves, decider.pulse().balancer_moves.len()), (2, 2));
     let why = "shard 0 of node 0 wrote 0.2 MB/s as a leader, and the average shard 0.1 MB/s";
-    assert_eq!(decider.pulse().leader_moves[0].why, why);
+    assert_eq!(decider.pulse().balancer_moves[0].why, why);
     // Now each topic is busy enough by itself, and one has twice the traffic of the others.
     cluster.set(None, BUSY, "1").expect("it is set");
     load(cluster, 600, |second| [4, 2, 2].map(|share| share * (5000 + second as usize % 7 * 500)));
@@ -103,7 +104,7 @@ fn nothing_moves_while_a_node_or_a_link_is_down_and_the_log_says_so_once() {
     cluster.set(None, "hutong.balance.delay.ms", "12000").expect("it is set");
     cluster.kill(2);
     load(cluster, 40, |_| [MUCH; 3]);
-    assert_eq!(said(cluster, "no leaders are moved by load while node 2 can't be reached"), 1);
+    assert_eq!(said(cluster, "nothing is moved by load while node 2 can't be reached"), 1);
     cluster.cut_link(1, 2, true);
     cluster.restart(2);
     load(cluster, 40, |_| [MUCH; 3]);
@@ -148,7 +149,6 @@ fn an_upgraded_cluster_is_balanced_only_while_its_operator_wants_that() {
     let raise = Visit::Raise { to: FeatureLevel(5) };
     cluster.visit(controller(&cluster), &raise).expect("it rises");
     let cluster = &mut crowd(cluster);
-    assert!(cluster.set(None, BALANCE, "all").is_err(), "partitions don't move");
     load(cluster, 90, |_| [MUCH; 3]);
     cluster.set(None, BALANCE, "leaders").expect("it is set");
     load(cluster, 40, |_| [MUCH; 3]);

@@ -162,3 +162,26 @@ fn a_mirror_that_renews_an_offset_undoes_no_commit_that_was_quicker() {
         assert_eq!(told.groups[0].topics[0].partitions[0].committed_offset, kept);
     }
 }
+
+#[test]
+fn a_mirror_goes_on_without_a_gap_when_its_target_moves() {
+    let cluster = &mut Cluster::with_topic_and(1, |_, config| config.groups = 2);
+    cluster.configure(Some("t"), MIRROR_SOURCE, "elsewhere");
+    cluster.configure(Some("t"), "retention.ms", "-1");
+    let offsets = [FIRST, FIRST + 8, FIRST + 20];
+    assert_eq!(send(cluster, excerpt(0, &offsets[..2], 10)), ErrorCode::NONE);
+    let target = hutong_protocol::model::ids::RaftGroupId(1 - cluster.group_of(("t", 0)).0);
+    crate::moves::relocate(cluster, ("t", 0), target);
+    assert_ne!(send(cluster, excerpt(0, &offsets[..2], 10)), ErrorCode::NONE, "it is a repeat");
+    assert_eq!(send(cluster, excerpt(FIRST + 9, &offsets[2..], 10)), ErrorCode::NONE);
+    let all = cluster
+        .call(0, 12, &fetch_from("t", &[(0, FIRST)]))
+        .responses
+        .remove(0)
+        .partitions
+        .remove(0);
+    let batches = Vec::from_iter(
+        record_batch::batches(&all.records.unwrap()).map(|(_, batch)| batch.base_offset),
+    );
+    assert_eq!(batches, offsets);
+}

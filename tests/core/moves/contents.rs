@@ -1,4 +1,4 @@
-//! What a partition keeps when it moves.
+//! Tests that a partition keeps its records and its state when it moves.
 
 use kafka_protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
@@ -7,14 +7,14 @@ use kafka_protocol::messages::{BrokerId, OffsetForLeaderEpochRequest};
 
 use super::*;
 use hutong_core::metadata::Catalog;
+use hutong_core::replicated::Store;
 use hutong_protocol::kafka::share::Verdict;
-use hutong_protocol::model::moves::Obstacle;
 use hutong_testkit::admin::{On, set};
 use hutong_testkit::requests::{delete_before, metadata};
 use hutong_testkit::shares::Worker;
-use hutong_testkit::transactions::{Isolation, THIRD, in_each};
+use hutong_testkit::transactions::{Isolation, THIRD};
 
-fn leader_epoch(cluster: &mut Cluster) -> i32 {
+pub(super) fn leader_epoch(cluster: &mut Cluster) -> i32 {
     let node = cluster.leader_of(MOVED);
     cluster.call(node, 9, &metadata(&["t"])).topics[0].partitions[MOVED.1 as usize].leader_epoch
 }
@@ -88,7 +88,8 @@ fn the_leader_epoch_rises_in_a_group_with_a_lower_term_and_old_epochs_end_where_
         append(cluster, MOVED, &["a", "b"]);
         epochs.push(leader_epoch(cluster));
     }
-    let ends = |cluster: &mut Cluster| Vec::from_iter(epochs.iter().map(|it| end_of(cluster, *it)));
+    let ends =
+        |cluster: &mut Cluster| Vec::from_iter(epochs.iter().map(|epoch| end_of(cluster, *epoch)));
     let before = ends(cluster);
     assert_eq!(before[0], (epochs[0], 2));
     relocate(cluster, MOVED, TARGET);
@@ -133,55 +134,6 @@ fn a_partition_whose_records_were_deleted_keeps_its_offsets() {
 }
 
 #[test]
-fn an_aborted_transaction_that_spans_excerpts_stays_hidden() {
-    let large = "x".repeat(200_000);
-    for layout in LAYOUTS {
-        let cluster = &mut layout.start_with(|config| config.segment_bytes = 8 << 20);
-        let protocol = hutong_testkit::transactions::Protocol::V2;
-        let mut producer = hutong_testkit::transactions::Producer::start(cluster, protocol);
-        (0..6).for_each(|_| _ = producer.send(cluster, MOVED, &large));
-        producer.abort(cluster);
-        producer.send(cluster, MOVED, "kept");
-        producer.commit(cluster);
-        relocate(cluster, MOVED, TARGET);
-        assert_eq!(cluster.committed(MOVED), ["kept"]);
-        cluster.restart_all();
-        assert_eq!(cluster.committed(MOVED), ["kept"]);
-    }
-}
-
-#[test]
-fn a_transaction_that_has_added_the_partition_before_the_move_commits_after_it() {
-    in_each(&LAYOUTS, |cluster, mut producer| {
-        producer.try_add(cluster, &[MOVED]).unwrap();
-        producer.send(cluster, THIRD, "before");
-        relocate(cluster, MOVED, TARGET);
-        producer.send(cluster, MOVED, "after");
-        assert_eq!(cluster.committed(MOVED), [""; 0]);
-        producer.commit(cluster);
-        assert_eq!([cluster.committed(THIRD), cluster.committed(MOVED)], [["before"], ["after"]]);
-    });
-}
-
-#[test]
-fn a_move_says_that_it_waits_for_an_open_transaction_and_does_not_abort_it() {
-    in_each(&LAYOUTS, |cluster, mut producer| {
-        producer.send(cluster, MOVED, "a");
-        begin(cluster, MOVED, TARGET);
-        cluster.run_ms(3000);
-        let Some(Listed::Moving { progress: Some(progress), .. }) = listed(cluster, MOVED) else {
-            panic!("the move isn't listed");
-        };
-        assert_eq!(progress.obstacle, Some(Obstacle::Transactions));
-        producer.send(cluster, MOVED, "b");
-        producer.commit(cluster);
-        wait_for_end(cluster);
-        assert_eq!(cluster.group_of(MOVED), TARGET);
-        assert_eq!(cluster.committed(MOVED), ["a", "b"]);
-    });
-}
-
-#[test]
 fn a_queue_keeps_its_acknowledgements_and_its_delivery_counts() {
     in_each_layout(|cluster| {
         let node = cluster.leader_of(THIRD);
@@ -199,9 +151,54 @@ fn a_queue_keeps_its_acknowledgements_and_its_delivery_counts() {
 }
 
 #[test]
+fn queues_with_more_state_than_one_entry_holds_move_whole() {
+    const RECORDS: i64 = 20_000;
+    let cluster = &mut Layout::Shards.start_with(|config| config.segment_bytes = 32 << 20);
+    let (node, records) = (cluster.leader_of(MOVED), vec![(None, &b"job"[..]); RECORDS as usize]);
+    cluster.call(
+        node,
+        11,
+        &produce_batch(MOVED.0, MOVED.1, build_batch(&records, 0, Producer::NONE)),
+    );
+    let state_bytes = |cluster: &Cluster, group: RaftGroupId| {
+        let (mut bytes, shard) = (Vec::new(), cluster.shard(group.0 as usize).unwrap());
+        shard.groups().get(group).unwrap().log.stores.queues.encode(&mut bytes);
+        bytes.len()
+    };
+    // Each group accepts every second record, which leaves a span for each of the others.
+    let mut groups = Vec::new();
+    while state_bytes(cluster, SOURCE) <= 3 << 20 {
+        let name = format!("workers-{}", groups.len());
+        for (setting, value) in
+            [("share.auto.offset.reset", "earliest"), ("share.partition.max.record.locks", "20000")]
+        {
+            cluster.call(0, 1, &set(On::Group(&name), setting, value));
+        }
+        let mut worker = Worker::join(cluster, &name, MOVED);
+        let even = Vec::from_iter(
+            worker.fetch(cluster, RECORDS as i32, 1000, &[]).offsets().into_iter().step_by(2),
+        );
+        let acks = Vec::from_iter(even.iter().map(|offset| (*offset, *offset, Verdict::Accept)));
+        assert_eq!(worker.ack(cluster, &acks), ErrorCode::NONE);
+        worker.leave(cluster);
+        groups.push((name, even));
+        assert!(groups.len() < 1000, "the state has only {} bytes", state_bytes(cluster, SOURCE));
+    }
+    relocate(cluster, MOVED, TARGET);
+    for (name, accepted) in [&groups[0], &groups[groups.len() - 1]] {
+        let left =
+            Worker::join(cluster, name, MOVED).drain(cluster).into_iter().map(|(offset, _)| offset);
+        let mut all = Vec::from_iter(left.chain(accepted.iter().copied()));
+        all.sort_unstable();
+        assert!(all.into_iter().eq(0..RECORDS));
+    }
+}
+
+#[test]
 fn a_checkpoint_of_the_catalog_has_finished_cancelled_and_unfinished_moves() {
     let cluster = &mut Layout::OneShard.start();
-    relocate(cluster, MOVED, TARGET);
+    reassign(cluster, "t", Goal::Group(TARGET).for_partition(MOVED.1));
+    wait_for_end(cluster);
     for partition in [THIRD, MOVED] {
         cluster.stall_group(0, Some(SOURCE));
         append(cluster, partition, &["a"]);

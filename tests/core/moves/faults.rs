@@ -2,35 +2,17 @@
 
 use super::*;
 use hutong_core::shard::input::DiskSpace;
-use hutong_protocol::model::moves::{Cancellation, Obstacle};
-use hutong_testkit::transactions::Isolation;
+use hutong_core::shard::log::marker::marker;
+use hutong_testkit::transactions::{Isolation, fetch_request, values_in};
 
 const VALUES: [&str; 3] = ["a", "b", "c"];
 
-/// Runs `fault` on a new cluster for each turn of a move, up to the first turn after its end.
 fn at_each_step(layout: Layout, fault: impl Fn(&mut Cluster)) {
-    let mut was_sealed = false;
-    for turns in 0.. {
-        let cluster = &mut layout.start();
-        append(cluster, MOVED, &VALUES);
-        let node = cluster.leader_of_group(RaftGroupId(0));
-        cluster.send(node, 1, &request("t", Goal::Group(TARGET).for_partition(MOVED.1)));
-        cluster.run_ms(turns);
-        let is_sealed = is_sealed(cluster);
-        was_sealed |= is_sealed;
-        let is_over = cluster.group_of(MOVED) == TARGET && !is_sealed;
-        eprintln!("{layout:?} after {turns} turns");
-        fault(cluster);
-        if is_over {
-            return assert!(was_sealed, "no fault has met a sealed partition");
-        }
-        assert!(turns < 200, "the move doesn't end");
-    }
-}
-
-fn is_sealed(cluster: &Cluster) -> bool {
-    let mut sources = cluster.shards().filter_map(|(_, shard)| shard.groups().get(SOURCE));
-    sources.any(|source| !source.log.stores.moves.seals().is_empty())
+    at_each_step_after(
+        layout,
+        |cluster| append(cluster, MOVED, &VALUES),
+        |cluster, _| fault(cluster),
+    );
 }
 
 /// Checks that the partition has its records once, and takes the next one.
@@ -108,10 +90,7 @@ fn a_move_waits_for_a_replica_of_its_target_and_says_so() {
     append(cluster, MOVED, &VALUES);
     begin(cluster, MOVED, TARGET);
     cluster.run_ms(3000);
-    let Some(Listed::Moving { progress: Some(progress), .. }) = listed(cluster, MOVED) else {
-        panic!("the move isn't listed");
-    };
-    assert_eq!((progress.obstacle, is_sealed(cluster)), (Some(Obstacle::Replicas), false));
+    assert_eq!((obstacle(cluster), is_sealed(cluster)), (Some(Obstacle::Replicas), false));
     cluster.restart(0);
     assert_whole(cluster);
     assert_eq!(cluster.group_of(MOVED), TARGET);
@@ -141,4 +120,125 @@ fn a_move_that_would_fill_the_target_s_disk_is_cancelled_with_the_reason() {
     wait_for_end(cluster);
     assert_eq!(listed(cluster, MOVED), Some(Listed::Cancelled(Cancellation::NoSpace)));
     assert_eq!((cluster.group_of(MOVED), cluster.written(MOVED).len()), (SOURCE, 6));
+}
+
+#[test]
+fn a_full_disk_of_one_of_the_target_s_followers_cancels_the_move_too() {
+    let cluster = &mut Layout::Nodes.start_with(|config| config.segment_bytes = 4 << 20);
+    append(cluster, MOVED, &["x".repeat(400_000).as_str(); 12]);
+    let target = cluster.leader_of_group(TARGET);
+    cluster.disk((target + 1) % 3).space = Some(DiskSpace { total: 100 << 20, free: 21 << 20 });
+    (0..3).for_each(|node| cluster.throttle_disk(node, Some(1000)));
+    begin(cluster, MOVED, TARGET);
+    wait_for_end(cluster);
+    assert_eq!(listed(cluster, MOVED), Some(Listed::Cancelled(Cancellation::NoSpace)));
+}
+
+#[test]
+fn a_target_whose_disk_fills_at_any_step_loses_nothing() {
+    at_each_step(Layout::Nodes, |cluster| {
+        let target = cluster.leader_of_group(TARGET);
+        cluster.fill_disk(target, true);
+        cluster.run_ms(3000);
+        cluster.fill_disk(target, false);
+        assert_whole(cluster);
+    });
+}
+
+#[test]
+fn a_batch_that_is_queued_in_the_turn_of_the_seal_is_refused() {
+    let cluster = &mut Layout::Shards.start();
+    let source = SOURCE.0 as usize;
+    cluster.stall_group(source, Some(SOURCE));
+    begin(cluster, MOVED, TARGET);
+    cluster.run_ms(100);
+    assert!(!is_sealed(cluster), "the seal waits for the disk");
+    let batch = build_batch(&[(None, b"behind")], 0, Producer::NONE);
+    let call = cluster.send(source, 11, &produce_batch(MOVED.0, MOVED.1, batch));
+    cluster.run_ms(10);
+    cluster.stall_group(source, None);
+    assert_eq!(produced(&call.answer(cluster)), Err(ErrorCode::NOT_LEADER_OR_FOLLOWER));
+    wait_for_end(cluster);
+    assert_eq!(append(cluster, MOVED, &["first"]), 0);
+}
+
+#[test]
+fn elections_in_the_source_at_any_step_leave_the_leader_epoch_rising() {
+    at_each_step(Layout::Nodes, |cluster| {
+        // Node 1 leads the target, so the source's other two members take turns.
+        let mut told = Vec::new();
+        for node in [2, 0, 2, 0] {
+            cluster.kill(node);
+            cluster.run_ms(1500);
+            cluster.restart(node);
+            cluster.run_ms(300);
+            told.push(super::contents::leader_epoch(cluster));
+        }
+        assert_whole(cluster);
+        told.push(super::contents::leader_epoch(cluster));
+        assert!(told.is_sorted(), "{told:?}");
+    });
+}
+
+#[test]
+fn a_fetch_at_any_node_and_step_gets_records_or_is_sent_to_the_leader() {
+    at_each_step(Layout::Nodes, |cluster| {
+        let fetch = |from| {
+            fetch_request(MOVED, from, Isolation::Committed).with_max_wait_ms(500).with_min_bytes(1)
+        };
+        let places = [0, 1, 2].into_iter().flat_map(|node| [(node, 1), (node, 3)]);
+        let calls =
+            Vec::from_iter(places.map(|(node, from)| (cluster.send(node, 12, &fetch(from)), from)));
+        wait_for_end(cluster);
+        for (call, from) in calls {
+            let answer = call.answer(cluster).responses.remove(0).partitions.remove(0);
+            match ErrorCode(answer.error_code) {
+                ErrorCode::NONE => {
+                    assert_eq!(answer.high_watermark, 3);
+                    assert_eq!(
+                        values_in(&answer, from, Isolation::Committed).0,
+                        VALUES[from as usize..]
+                    );
+                }
+                code => assert_eq!(code, ErrorCode::NOT_LEADER_OR_FOLLOWER),
+            }
+        }
+    });
+}
+
+#[test]
+fn a_replica_that_gets_a_snapshot_at_any_step_has_the_seal_or_the_image() {
+    for group in [SOURCE, TARGET] {
+        let nth = |base_sequence| Producer { id: 7, epoch: 0, base_sequence };
+        let prepare = |cluster: &mut Cluster| send(cluster, 2, MOVED, nth(0), "a").unwrap();
+        at_each_step_after(Layout::Nodes, prepare, |cluster, _| {
+            cluster.kill(0);
+            cluster.disk_of(0, group).checkpoint = Some(marker(group, None));
+            cluster.restart(0);
+            wait_for_end(cluster);
+            cluster.run_ms(3000);
+            cluster.hand_over(MOVED, 0);
+            assert_eq!(send(cluster, 0, MOVED, nth(0), "a"), Ok(0));
+            assert_eq!(cluster.written(MOVED), ["a"]);
+        });
+    }
+}
+
+#[test]
+fn a_move_that_a_producer_outruns_says_so_and_never_seals() {
+    let cluster = &mut Layout::Shards.start_with(|config| config.segment_bytes = 8 << 20);
+    cluster.set(Some("t"), "retention.ms", "-1").unwrap();
+    let value = "x".repeat(100_000);
+    append(cluster, MOVED, &[value.as_str(); 40]);
+    cluster.throttle_disk(TARGET.0 as usize, Some(400));
+    begin(cluster, MOVED, TARGET);
+    for _second in 0..65 {
+        append(cluster, MOVED, &[value.as_str(); 5]);
+        cluster.run_ms(1000);
+        assert!(!is_sealed(cluster));
+    }
+    assert_eq!(obstacle(cluster), Some(Obstacle::Outrun));
+    cluster.throttle_disk(TARGET.0 as usize, None);
+    wait_for_end(cluster);
+    assert_eq!((cluster.group_of(MOVED), cluster.ends(MOVED).1), (TARGET, 365));
 }

@@ -1,12 +1,18 @@
 //! Tests of partitions that move to another Raft group, through the inputs and outputs of shards.
 //!
 //! - `contents`: what a partition keeps when it moves
+//! - `deletions`: what is deleted while a partition moves
+//! - `by_load`: when the balancer moves partitions
+//! - `transactions`: transactions that are open while their partition moves
 //! - `faults`: what happens at each step of a move
 //! - `requests`: how moves are asked for, refused and listed
 
+mod by_load;
 mod contents;
+mod deletions;
 mod faults;
 mod requests;
+mod transactions;
 
 use kafka_protocol::messages::AlterPartitionReassignmentsRequest;
 use kafka_protocol::messages::alter_partition_reassignments_request::{
@@ -17,6 +23,7 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::move_fields::{Goal, Listed, Listing};
 use hutong_protocol::kafka::record_batch::{Producer, build_batch};
 use hutong_protocol::model::ids::RaftGroupId;
+use hutong_protocol::model::moves::{Cancellation, Obstacle};
 use hutong_testkit::Cluster;
 use hutong_testkit::requests::{produce_batch, text};
 use hutong_testkit::transactions::{FAR, Layout, Partition, produced};
@@ -54,8 +61,8 @@ fn reassign(
 }
 
 #[track_caller]
-fn begin(cluster: &mut Cluster, (topic, number): Partition, to: RaftGroupId) {
-    let (code, why) = reassign(cluster, topic, Goal::Group(to).for_partition(number));
+pub(crate) fn begin(cluster: &mut Cluster, (topic, number): Partition, to: RaftGroupId) {
+    let (code, why) = reassign(cluster, topic, Goal::Planned(to).for_partition(number));
     assert_eq!(code, ErrorCode::NONE, "{why}");
 }
 
@@ -66,7 +73,7 @@ fn cancel(cluster: &mut Cluster, (topic, number): Partition) -> ErrorCode {
 
 /// Waits until no running node has a move, a seal, or a partition that was deleted.
 #[track_caller]
-fn wait_for_end(cluster: &mut Cluster) {
+pub(crate) fn wait_for_end(cluster: &mut Cluster) {
     cluster.until(PATIENCE_MS, |cluster| {
         let catalog = cluster.catalog();
         let mut groups = cluster.shards().flat_map(|(_, shard)| shard.groups().iter());
@@ -74,7 +81,8 @@ fn wait_for_end(cluster: &mut Cluster) {
             && cluster.shards().all(|(_, shard)| shard.catalog().version == catalog.version)
             && groups.all(|group| {
                 let (moves, partitions) = (&group.log.stores.moves, group.log.partitions.iter());
-                let mut keys = partitions.map(|it| &it.key).chain(moves.arrivals().keys());
+                let mut keys =
+                    partitions.map(|partition| &partition.key).chain(moves.arrivals().keys());
                 moves.seals().is_empty() && !keys.any(|key| catalog.was_deleted(*key))
             })
     });
@@ -93,6 +101,46 @@ fn listed(cluster: &mut Cluster, partition: Partition) -> Option<Listed> {
     let node = cluster.leader_of(partition);
     let topics = cluster.call(node, 0, &Listing::WithCancelled.request()).topics;
     Listed::of(topics.first()?.partitions.first()?)
+}
+
+/// What keeps the only move waiting.
+#[track_caller]
+fn obstacle(cluster: &mut Cluster) -> Option<Obstacle> {
+    match listed(cluster, MOVED) {
+        Some(Listed::Moving { progress: Some(progress), .. }) => progress.obstacle,
+        other => panic!("the move is listed as {other:?}"),
+    }
+}
+
+fn is_sealed(cluster: &Cluster) -> bool {
+    let mut sources = cluster.shards().filter_map(|(_, shard)| shard.groups().get(SOURCE));
+    sources.any(|source| !source.log.stores.moves.seals().is_empty())
+}
+
+/// Runs `fault` on a new cluster for each turn of a move, up to the first turn after its end. `prepare`
+/// fills the cluster first.
+fn at_each_step_after<T>(
+    layout: Layout,
+    prepare: impl Fn(&mut Cluster) -> T,
+    fault: impl Fn(&mut Cluster, T),
+) {
+    let mut was_sealed = false;
+    for turns in 0.. {
+        let cluster = &mut layout.start();
+        let prepared = prepare(cluster);
+        let node = cluster.leader_of_group(RaftGroupId(0));
+        cluster.send(node, 1, &request("t", Goal::Group(TARGET).for_partition(MOVED.1)));
+        cluster.run_ms(turns);
+        let is_sealed = is_sealed(cluster);
+        was_sealed |= is_sealed;
+        let is_over = cluster.group_of(MOVED) == TARGET && !is_sealed;
+        eprintln!("{layout:?} after {turns} turns");
+        fault(cluster, prepared);
+        if is_over {
+            return assert!(was_sealed, "no fault has met a sealed partition");
+        }
+        assert!(turns < 200, "the move doesn't end");
+    }
 }
 
 /// Sends one record to a node.

@@ -3,6 +3,7 @@
 use kafka_protocol::messages::{BrokerId, ListPartitionReassignmentsRequest};
 
 use super::*;
+use hutong_protocol::model::moves::Stay;
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::requests::metadata;
 use hutong_testkit::transactions::THIRD;
@@ -85,13 +86,14 @@ fn below_level_5_a_move_is_refused_with_the_cure() {
 fn the_plan_empties_group_0_and_is_empty_once_it_is_followed() {
     let cluster = &mut Layout::Nodes.start();
     let plan = Vec::from_iter(
-        cluster.catalog().spreading(9, 1).iter().map(|it| (it.partition, it.target)),
+        cluster.catalog().spreading(9, 1).iter().map(|planned| (planned.partition, planned.target)),
     );
     let [(0, target)] = plan[..] else { panic!("{plan:?}") };
-    cluster.set(Some("t"), "cleanup.policy", "compact").unwrap();
-    cluster.set(Some("t"), "max.compaction.lag.ms", "60000").unwrap();
-    assert!(cluster.catalog().spreading(9, 1).is_empty(), "a topic with a deadline stays");
-    cluster.set(Some("t"), "cleanup.policy", "delete").unwrap();
+    reassign(cluster, "t", Goal::Group(RaftGroupId(0)).for_partition(0));
+    let listed = cluster.call(0, 0, &Listing::Proposed.request()).topics.remove(0).partitions;
+    assert_eq!(Vec::from_iter(listed.iter().map(Listed::of)), [Some(Listed::Stays(Stay::Pinned))]);
+    reassign(cluster, "t", Goal::Unpinned.for_partition(0));
+    assert_eq!(cluster.catalog().spreading(9, 1).len(), 1);
     relocate(cluster, THIRD, target);
     assert!(cluster.catalog().spreading(9, 1).is_empty());
 }
@@ -113,6 +115,10 @@ fn a_single_node_moves_partitions_to_the_named_shard_and_plans_for_all_of_its_sh
     assert_eq!(reassign(cluster, "t", to_brokers(&[1])).0, ErrorCode::NONE);
     wait_for_end(cluster);
     assert_eq!(replicas(cluster), [1]);
+    reassign(cluster, "t", Goal::Unpinned.for_partition(MOVED.1));
     let plan = cluster.call(0, 0, &Listing::Proposed.request()).topics.remove(0).partitions;
-    assert_eq!(Vec::from_iter(plan.into_iter().flat_map(|it| it.adding_replicas)), [BrokerId(2)]);
+    assert_eq!(
+        Vec::from_iter(plan.into_iter().flat_map(|planned| planned.adding_replicas)),
+        [BrokerId(2)]
+    );
 }

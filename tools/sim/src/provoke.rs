@@ -75,6 +75,13 @@ impl Plan {
             Lie::ConfirmsUnwritten
             | Lie::MovesTooLittle
             | Lie::MovesWithoutProducers
+            | Lie::MovesWithoutAborts
+            | Lie::MovesWithoutTombstones
+            | Lie::AdoptsEarly
+            | Lie::LosesSeal
+            | Lie::CancelsAtSourceAlone
+            | Lie::MovesWithoutEpochBase
+            | Lie::CutsThroughMoves
             | Lie::MovesWithoutQueues => (self.groups, self.shards) = (3, 3),
             Lie::DecidesEarly => {
                 self.crash_every = SECOND / 2;

@@ -5,7 +5,7 @@
 use std::fmt;
 
 use super::spread::Duty;
-use hutong_protocol::model::ids::RaftGroupId;
+use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 
 /// A group with the average number of partitions counts as this much larger and busier than it is.
 /// So the partitions decide in a quiet cluster, whose few bytes say nothing of the load to come.
@@ -20,6 +20,16 @@ pub struct GroupLoad {
     pub bytes: u64,
     /// How fast the group's journal grows, on average over the last minutes.
     pub bytes_per_second: u64,
+}
+
+/// The load of one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PartitionLoad {
+    pub key: PartitionKey,
+    /// The partition's share of its group's traffic, in parts per million.
+    pub share_ppm: u32,
+    /// About how many bytes a move would copy.
+    pub bytes: u64,
 }
 
 /// The loads of the groups, in the order of their numbers. A missing group has no load.

@@ -3,6 +3,7 @@
 //! A shard is *overloaded* if it is busy, and leads much more traffic than the average shard. Only
 //! measured traffic counts here, since each move costs the group's clients a retry.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -89,6 +90,22 @@ impl Layout {
         let mut causes = next.relieve(overloads, loads, &may_move);
         causes.retain(|group, _| self.first(*group) != next.first(*group));
         (!causes.is_empty()).then_some(LeaderPlan { next, causes })
+    }
+
+    /// The layout as a node with this many shards sees it. A single node doesn't keep their number in
+    /// the layout, since the first record of shards has the groups of a cluster placed anew.
+    pub(crate) fn with_own_shards(&self, shards: u16) -> Cow<'_, Layout> {
+        let mut layout = Cow::Borrowed(self);
+        if self.count_members() == 1 {
+            layout.to_mut().nodes.values_mut().for_each(|node| node.shards = shards);
+        }
+        layout
+    }
+
+    /// The traffic that each shard leads, unless it leads no partition.
+    pub(in crate::metadata) fn traffic_by_shard(&self, loads: &Loads) -> BTreeMap<NodeShard, u64> {
+        let led = self.led_by_shard(loads).into_iter();
+        led.map(|(shard, led)| (shard, led.bytes_per_second)).collect()
     }
 
     /// The shard that should lead a group, unless its node is drained.

@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use crate::metadata::layout::loads::PartitionLoad;
+use crate::shard::boundary::input::DiskSpace;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::position::{Position, Term};
 
@@ -50,6 +52,8 @@ pub struct ShardReport {
     pub lacks_space: bool,
     /// The groups that the shard leads.
     pub groups: Vec<GroupReport>,
+    /// The busiest partitions of these groups, if the balancer may move partitions.
+    pub partitions: Vec<PartitionLoad>,
 }
 
 /// The state of the nodes and of the links between them.
@@ -63,6 +67,8 @@ pub struct Overview {
     /// of them.
     pub out_of_date: BTreeSet<NodeId>,
     pub own: Staleness,
+    /// The disks of the other nodes, while partitions are moving.
+    pub spaces: BTreeMap<NodeId, DiskSpace>,
 }
 
 impl Overview {

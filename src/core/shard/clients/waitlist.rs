@@ -39,7 +39,7 @@ impl<Reply> Default for Waitlist<Reply> {
 
 impl<Reply> Waitlist<Reply> {
     /// The caller that the next call of `add` is for.
-    pub(super) fn next_caller(&self) -> Caller {
+    pub(crate) fn next_caller(&self) -> Caller {
         Caller(self.next_caller)
     }
 

@@ -65,8 +65,8 @@ pub enum CommandWaiter {
     FirstSettings { at: Time },
     /// The groups that the cluster adds by itself, for so many shards.
     Growth { added: u32, shards: u32 },
-    /// The leaders that the balancer moves.
-    Balancer,
+    /// The command with this number in the balancer's plan.
+    Balancer { command: usize },
     /// Nobody waits, as for a topic that is created automatically.
     Nobody,
 }

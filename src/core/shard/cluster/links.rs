@@ -87,6 +87,7 @@ impl Links {
         for (&node, held) in &self.news {
             if node != own {
                 overview.running.insert(node);
+                overview.spaces.extend(held.news.space.map(|space| (node, space)));
             }
             if held.news.is_out_of_date {
                 overview.out_of_date.insert(node);

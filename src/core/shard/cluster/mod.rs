@@ -9,6 +9,7 @@
 //! - `catalog_lag`: notices that the catalog stays behind that of another node
 //! - `links`: which nodes run, and which of them don't reach each other
 //! - `reports`: the sizes and the traffic of all groups
+//! - `partition_traffic`: finds the busiest partitions of this shard
 //! - `traffic_window`: finds the shards that stay overloaded
 //! - `replicas`: the replicas of a group as clients are told them, and which are in sync
 
@@ -33,6 +34,7 @@ mod catalog_partitions;
 pub mod changes;
 pub(crate) mod confirmations;
 pub(crate) mod links;
+pub(crate) mod partition_traffic;
 mod repeats;
 mod replicas;
 pub(crate) mod reports;

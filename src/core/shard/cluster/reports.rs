@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::metadata::Catalog;
-use crate::metadata::layout::loads::{GroupLoad, Loads};
+use crate::metadata::layout::loads::{GroupLoad, Loads, PartitionLoad};
 use crate::shard::boundary::news::{GroupReport, ShardReport};
 use hutong_protocol::model::ids::{RaftGroupId, ShardId};
 use hutong_protocol::model::position::Position;
@@ -50,6 +50,11 @@ impl Reports {
     /// The reports of the groups that this node leads. Each group is in one of them at most.
     pub fn own_groups(&self) -> Vec<GroupReport> {
         self.own.values().flat_map(|report| &report.groups).copied().collect()
+    }
+
+    /// The busiest partitions that this node leads.
+    pub fn own_partitions(&self) -> impl Iterator<Item = PartitionLoad> {
+        self.own.values().flat_map(|report| &report.partitions).copied()
     }
 
     /// Takes in the reports of a node.

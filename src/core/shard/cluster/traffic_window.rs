@@ -7,9 +7,9 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::metadata::Catalog;
 use crate::metadata::layout::loads::{GroupLoad, Loads};
 use crate::metadata::layout::overload::Overload;
+use crate::metadata::{Catalog, Layout};
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::Time;
 
@@ -41,13 +41,15 @@ impl TrafficWindow {
 
     /// Notes where the journals end, if a period is over. If the window is full then, returns the
     /// shards that were overloaded in each of its periods, and the loads of the whole window.
+    /// `layout` is the catalog's, with the shards of all nodes.
     pub fn sample(
         &mut self,
         ends: Vec<Position>,
         catalog: &Catalog,
+        layout: &Layout,
         now: Time,
     ) -> Option<(Vec<Overload>, Loads)> {
-        let (layout, config) = (catalog.layout(), catalog.broker_config().balance);
+        let config = catalog.broker_config().balance;
         let taken_with = (layout.epoch, config.delay);
         if std::mem::replace(&mut self.taken_with, taken_with) != taken_with {
             self.clear();

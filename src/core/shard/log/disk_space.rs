@@ -244,7 +244,10 @@ impl Log {
             let ControlItem::Command { command, .. } = item else {
                 return frees || !matches!(item, ControlItem::LogStart { request: None, .. });
             };
-            !matches!(command, Command::CreateTopic { .. } | Command::CreatePartitions { .. })
+            !matches!(
+                command.unassigned(),
+                Command::CreateTopic { .. } | Command::CreatePartitions { .. }
+            )
         });
         self.control = kept;
         let away: Vec<ControlItem> = away;

@@ -8,8 +8,11 @@
 use std::collections::BTreeMap;
 
 use crate::dense::remains::Erasure;
+use crate::journal::Journal;
 use crate::metadata::Catalog;
+use crate::moves;
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
+use hutong_protocol::model::position::Position;
 use hutong_protocol::model::release::FeatureLevel;
 
 /// Whether this shard's catalog is known to have the `max.compaction.lag.ms` of all topics.
@@ -38,6 +41,8 @@ pub(crate) struct Erasures {
     /// old values.
     pub forbids_spares: bool,
     pub trust: Trust,
+    /// The keys whose values a move has left in this node's journal.
+    left: Vec<PartitionKey>,
     /// The catalog's version when it was last read.
     seen_version: u64,
     /// The value of `trust` when the catalog was last read: whether the catalog was then known to
@@ -49,27 +54,47 @@ impl Erasures {
     /// Reads the catalog if it has changed. Returns `Some` if the rule for reusing segment files
     /// changes, with true if reuse is now forbidden.
     #[inline(always)]
-    pub fn follow(&mut self, catalog: &Catalog, group: RaftGroupId) -> Option<bool> {
+    pub fn follow(
+        &mut self,
+        catalog: &Catalog,
+        group: RaftGroupId,
+        (moves, journal): (&moves::Store, &Journal),
+    ) -> Option<bool> {
         let is_unchanged = self.seen_version == catalog.version && self.seen_trust == self.trust;
-        if is_unchanged { None } else { self.read(catalog, group) }
+        if is_unchanged { None } else { self.read(catalog, group, moves, journal) }
+    }
+
+    /// Has the catalog read again if moves have left other keys in the journal than it was read with.
+    pub fn follow_moves(&mut self, catalog: &Catalog, moves: &moves::Store, journal: &Journal) {
+        if !left_in(catalog, moves, journal).eq(self.left.iter().copied()) {
+            self.seen_version = u64::MAX;
+        }
     }
 
     #[cold]
-    fn read(&mut self, catalog: &Catalog, group: RaftGroupId) -> Option<bool> {
+    fn read(
+        &mut self,
+        catalog: &Catalog,
+        group: RaftGroupId,
+        moves: &moves::Store,
+        journal: &Journal,
+    ) -> Option<bool> {
+        self.left = left_in(catalog, moves, journal).collect();
         self.seen_version = catalog.version;
         self.seen_trust = self.trust;
         let mut partitions = Vec::new();
         for topic in catalog.topics() {
             let erasure = match topic.config.compaction {
-                Some(rules) if rules.max_lag_ms < i64::MAX => Erasure::ByDeadline,
+                Some(rules) if rules.has_deadline() => Erasure::ByDeadline,
                 Some(_) => Erasure::InSpareTime,
                 None => continue,
             };
             let here = topic.partitions.iter().filter(|placement| placement.group == group);
-            let moving = topic.partitions.iter().filter_map(|it| catalog.move_from(it.key));
+            let moving = topic.partitions.iter().filter_map(|own| catalog.move_from(own.key));
             let copies = moving.filter(|moving| moving.target == group).map(|moving| moving.copy);
-            partitions.extend(here.map(|it| it.key).chain(copies).map(|key| (key, erasure)));
+            partitions.extend(here.map(|own| own.key).chain(copies).map(|key| (key, erasure)));
         }
+        partitions.extend(self.left.iter().map(|key| (*key, Erasure::ByDeadline)));
         self.partitions = partitions.into_iter().collect();
         let largest = self.partitions.values().copied().max();
         let may_pad = catalog.level() >= FeatureLevel::ERASING_IN_PLACE;
@@ -100,4 +125,17 @@ impl Erasures {
             .filter(|erasure| self.is_busy || *erasure == Erasure::ByDeadline)
             .unwrap_or_default()
     }
+}
+
+/// The deleted keys with a deadline whose values a move has left in the journal.
+fn left_in(
+    catalog: &Catalog,
+    moves: &moves::Store,
+    journal: &Journal,
+) -> impl Iterator<Item = PartitionKey> {
+    let is_left = |(key, until): &(&PartitionKey, &Option<Position>)| match until {
+        Some(until) => journal.start() < *until,
+        None => catalog.was_deleted(**key),
+    };
+    moves.deadlines().iter().filter(is_left).map(|(key, _)| *key)
 }

@@ -3,7 +3,7 @@
 
 use crate::journal::format::RUN_BYTES;
 use crate::metadata::PartitionPlacement;
-use crate::moves::{Arrival, Closing, Epochs, Excerpt, Image, Record, Seal};
+use crate::moves::{Arrival, Epochs, Excerpt, Image, Record, Seal};
 use crate::partition::Partition;
 use crate::partition::producers::Producers;
 use crate::queues;
@@ -16,12 +16,25 @@ use hutong_protocol::model::codec::DecodeError;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::{Offset, Term};
 
+impl ControlItem {
+    /// Records about moves, and an excerpt for the same entry.
+    pub(crate) fn about_moves(all: &[Record], excerpt: Option<(PartitionKey, Excerpt)>) -> Self {
+        let mut records = Vec::new();
+        all.iter().for_each(|record| record.encode(&mut records));
+        let partition_bytes =
+            excerpt.as_ref().map_or(0, |(_, excerpt)| RUN_BYTES + excerpt.batches.len());
+        let batch = Batch { number: 0, records, partition_bytes };
+        let excerpt = excerpt.map(Box::new);
+        ControlItem::State(Decided { excerpt, ..Decided::new(StateKind::Moves, batch) })
+    }
+}
+
 impl Log {
     /// Whether a move may keep clients from any partition here. It costs a few comparisons.
     #[inline]
     pub(crate) fn has_closed(&self, catalog_version: u64) -> bool {
         let moves = &self.stores.moves;
-        self.leaders.closing.is_some()
+        self.leaders.sealing.is_some()
             || !moves.seals().is_empty()
             || moves.is_ahead_of(catalog_version)
     }
@@ -30,7 +43,7 @@ impl Log {
     #[inline]
     pub(crate) fn is_closed(&self, key: PartitionKey, catalog_version: u64) -> bool {
         self.has_closed(catalog_version)
-            && (self.leaders.closing == Some(Closing::Sealing(key))
+            && (self.leaders.sealing == Some(key)
                 || self.stores.moves.seals().contains_key(&key)
                 || self.stores.moves.is_ahead_of(catalog_version))
     }
@@ -56,28 +69,19 @@ impl Log {
         all: &[Record],
         excerpt: Option<(PartitionKey, Excerpt)>,
     ) {
-        let mut records = Vec::new();
-        all.iter().for_each(|record| record.encode(&mut records));
-        let partition_bytes = excerpt.as_ref().map_or(0, |(_, it)| RUN_BYTES + it.batches.len());
-        let batch = Batch { number: 0, records, partition_bytes };
-        let excerpt = excerpt.map(Box::new);
-        self.control
-            .push(ControlItem::State(Decided { excerpt, ..Decided::new(StateKind::Moves, batch) }));
+        self.control.push(ControlItem::about_moves(all, excerpt));
     }
 
-    /// Whether a partition has an open transaction, or an unapplied entry begins or ends one there.
-    pub(crate) fn has_open_transactions(&self, partition: &Partition) -> bool {
-        let mut edges = self.entries.iter().flat_map(|entry| &entry.edges);
-        partition.open_transactions().next().is_some()
-            || edges.any(|edge| edge.partition == partition.key)
-    }
-
-    /// Closes a partition without open transactions. All that clients were told of its queues, and
-    /// all dead letters for it, go into the journal before the seal.
-    pub(crate) fn seal(&mut self, key: PartitionKey, seal: Seal) {
+    /// Closes a partition. All that clients were told of its queues, and all dead letters for it, go
+    /// into the journal before the seal.
+    pub(crate) fn seal(&mut self, key: PartitionKey, seal: Seal, has_deadline: bool) {
         self.take_decisions::<queues::Leader>();
-        self.leaders.closing = Some(Closing::Sealing(key));
-        self.record_moves(&[Record::Sealed(key, seal)], None);
+        self.leaders.sealing = Some(key);
+        let deadline = has_deadline.then_some(Record::HasDeadline(key));
+        self.record_moves(
+            &Vec::from_iter(deadline.into_iter().chain([Record::Sealed(key, seal)])),
+            None,
+        );
     }
 
     /// The image of a partition whose seal is applied, for its copy.
@@ -92,7 +96,9 @@ impl Log {
         partition.encode_producers(end, &mut producers);
         let queues = self.stores.queues.encode_as(partition.key, copy);
         let starts = self.epochs_of(partition, placement).starts();
-        Image { log_start, epochs: Epochs { starts, end }, producers, queues }
+        let opened = |(producer_id, _)| self.stores.transactions.opened(producer_id).cloned();
+        let open = partition.open_transactions().filter_map(opened).collect();
+        Image { log_start, epochs: Epochs { starts, end }, producers, queues, open }
     }
 
     /// The leader epochs of a partition's records.

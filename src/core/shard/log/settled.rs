@@ -407,7 +407,9 @@ impl Log {
     /// reuse the files of removed segments.
     #[inline(always)]
     pub(crate) fn follow_erasures(&mut self, catalog: &Catalog, outputs: &mut VecDeque<Output>) {
-        if let Some(is_on) = self.settled.erasures.follow(catalog, self.id) {
+        if let Some(is_on) =
+            self.settled.erasures.follow(catalog, self.id, (&self.stores.moves, &self.journal))
+        {
             outputs.push_back(Output::SetErasing { group: self.id, is_on });
         }
     }

@@ -6,7 +6,7 @@
 
 use crate::coordinator::{self, Coordinator};
 use crate::journal::format::RunKind;
-use crate::moves::{self, Closing, Excerpt};
+use crate::moves::{self, Excerpt};
 use crate::packs;
 use crate::queues::{self, Letters};
 use crate::replicated::{Batch, Store};
@@ -50,8 +50,8 @@ pub struct Leaders {
     /// The state that the group's leader keeps about queues. It is only created once the shard has
     /// dealt with a share group.
     pub queues: Seat<queues::Leader>,
-    /// The partition that the leader is closing for its move. It closes one at a time.
-    pub closing: Option<Closing>,
+    /// The partition whose seal isn't applied yet. The leader seals one at a time.
+    pub sealing: Option<PartitionKey>,
 }
 
 /// A batch of one kind of state in an entry.
@@ -237,7 +237,7 @@ impl Leaders {
         self.consumer_groups.leader = None;
         self.transactions.leader = None;
         self.queues.leader = None;
-        self.closing = None;
+        self.sealing = None;
     }
 
     /// Whether the leader that has put a batch into an entry of this term is still here.

@@ -10,7 +10,7 @@ use super::Moving;
 use super::excerpts::{self, Reading};
 use crate::journal::format::checksum;
 use crate::metadata::{Handover, Move, MoveChange, PartitionPlacement};
-use crate::moves::{Body, Closing, Envelope, Holding, ImagePart, Offer, Seal};
+use crate::moves::{Body, Envelope, Holding, ImagePart, Offer, Seal};
 use crate::partition::Partition;
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::clients::fetch::Found;
@@ -30,8 +30,13 @@ const EXCERPT_REPEAT_MS: u32 = 1000;
 const SILENCE: Duration = Duration::from_secs(3);
 /// A sealed partition is reopened if its move makes no progress for this long.
 const SEAL_PATIENCE: Duration = Duration::from_secs(2);
-/// For how long new transactions wait, so that the open ones can end.
-const DRAIN_PATIENCE: Duration = Duration::from_secs(1);
+/// The longest pause after an excerpt. A target that has taken longer was probably down.
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// The pause after an offer of which the target has taken nothing.
+const IDLE_MS: u32 = 5;
+/// A copy isn't compacted. So a move that waits for longer than its topic's deadline is cancelled,
+/// but not before this time.
+const DEADLINE_PATIENCE: Duration = Duration::from_secs(60);
 /// The pause after a failed attempt to close the partition, in which its clients catch up.
 const CLOSING_PAUSE_MS: u32 = 5000;
 /// The move is cancelled if the partition's records can't be read for this long.
@@ -51,9 +56,11 @@ pub(super) struct Departure {
     pub obstacle: Option<Obstacle>,
     /// The answer to the last offer, until the next offer is made.
     holding: Option<Holding>,
-    /// The number of the last offer, and when it was made.
+    /// The number of the last offer.
     serial: u64,
-    offered_at: Time,
+    /// When an excerpt or a part of an image was offered, until the target answers. The questions
+    /// that are repeated meanwhile don't count.
+    offered_at: Option<Time>,
     answered_at: Time,
     /// When the next step is taken.
     due: Time,
@@ -61,7 +68,8 @@ pub(super) struct Departure {
     /// Whether the last excerpt had all records that the partition had then.
     is_near: bool,
     unreadable_since: Option<Time>,
-    draining_since: Option<Time>,
+    /// Since when the move has had an obstacle.
+    waiting_since: Option<Time>,
     may_close_at: Time,
     sealed: Option<Sealed>,
     /// The command that ends the move or its attempt. It is proposed until the catalog shows that.
@@ -77,6 +85,8 @@ struct Sealed {
     attempt: u32,
     /// When the copy or its image has last grown.
     progress_at: Time,
+    /// The end of the sealed partition. Only markers move it.
+    end: Offset,
     /// The encoded image with its checksum, once it is needed.
     image: Option<(Vec<u8>, u32)>,
     /// How many bytes of the image the target has.
@@ -93,13 +103,13 @@ impl Departure {
             obstacle: None,
             holding: None,
             serial: 0,
-            offered_at: now,
+            offered_at: None,
             answered_at: now,
             due: now,
             reading: Reading::default(),
             is_near: false,
             unreadable_since: None,
-            draining_since: None,
+            waiting_since: None,
             may_close_at: now,
             sealed: None,
             decided: None,
@@ -123,11 +133,22 @@ impl Departure {
         let seal = log.stores.moves.seals().get(&moving.from);
         let seal = seal.filter(|seal| seal.copy == moving.copy && seal.attempt >= moving.attempt);
         let attempt = seal.map(|seal| seal.attempt);
+        let end = log.partitions.by_key(moving.from).map_or(Offset(0), Partition::high_watermark);
+        let sealed = attempt.map(|attempt| Sealed {
+            attempt,
+            progress_at: now,
+            end,
+            image: None,
+            delivered: 0,
+        });
         if self.sealed.as_ref().map(|sealed| sealed.attempt) == attempt {
+            // The target may be waiting to inherit the transaction that has just ended.
+            if self.sealed.as_ref().is_some_and(|sealed| sealed.end != end) {
+                (self.sealed, self.due) = (sealed, now);
+            }
             return;
         }
-        self.sealed =
-            attempt.map(|attempt| Sealed { attempt, progress_at: now, image: None, delivered: 0 });
+        self.sealed = sealed;
         self.decided.take_if(|decided| !matches!(decided, MoveChange::Cancel { .. }));
         self.may_close_at = now.after_ms(CLOSING_PAUSE_MS);
         if self.holding.is_some() {
@@ -135,53 +156,57 @@ impl Departure {
         }
     }
 
-    /// Closes the partition step by step, once the copy has nearly everything.
-    fn close(&mut self, log: &mut Log, moving: &Move, now: Time, held_until: Time) {
-        let draining = Some(Closing::Draining(moving.from));
-        let Some(partition) = log.partitions.by_key(moving.from) else { return };
-        let has_open = log.has_open_transactions(partition);
-        if self.draining_since.is_none() {
-            let is_near = self.is_near || self.end >= partition.high_watermark();
-            let Some(holding) = self.holding.filter(|_| is_near && self.may_close_at <= now) else {
-                return;
-            };
-            self.obstacle = match () {
-                _ if !holding.is_in_sync => Some(Obstacle::Replicas),
-                _ if now < held_until => Some(Obstacle::Backup),
-                _ => None,
-            };
-            if self.obstacle.is_some() || log.has_closed(u64::MAX) {
-                return;
-            }
-            (log.leaders.closing, self.draining_since) = (draining, Some(now));
-        }
-        if !has_open && !log.has_unapplied_moves() && held_until <= now {
-            self.draining_since = None;
-            log.seal(moving.from, Seal { copy: moving.copy, attempt: moving.attempt });
-        } else if self.draining_since.take_if(|it| now.since(*it) >= DRAIN_PATIENCE).is_some() {
-            log.leaders.closing = None;
-            self.may_close_at = now.after_ms(CLOSING_PAUSE_MS);
-            self.obstacle = has_open.then_some(Obstacle::Transactions);
-        }
+    /// Whether the partition can be sealed now, since the copy has nearly everything. Otherwise it
+    /// notes the obstacle, if there is one.
+    fn may_seal(&mut self, log: &Log, moving: &Move, now: Time, held_until: Time) -> bool {
+        let Some(partition) = log.partitions.by_key(moving.from) else { return false };
+        let is_near = self.is_near || self.end >= partition.high_watermark();
+        let Some(holding) = self.holding.filter(|_| is_near && self.may_close_at <= now) else {
+            return false;
+        };
+        // The copy can't show a transaction whose first records were deleted. And the target can
+        // only join one of which this group knows the coordinator.
+        let must_end = |(producer_id, first)| {
+            first < partition.log_start() || log.stores.transactions.opened(producer_id).is_none()
+        };
+        self.obstacle = match () {
+            _ if !holding.is_in_sync => Some(Obstacle::Replicas),
+            _ if now < held_until => Some(Obstacle::Backup),
+            _ if partition.open_transactions().any(must_end) => Some(Obstacle::Transactions),
+            _ => None,
+        };
+        self.obstacle.is_none() && !log.has_closed(u64::MAX) && !log.has_unapplied_moves()
     }
 
     /// Decides how a sealed partition's attempt ends, once that is clear.
     fn decide(&mut self, partition: &Partition, copy: PartitionKey, now: Time) {
         let Some(Sealed { attempt, progress_at, .. }) = self.sealed else { return };
-        let whole = self.holding.filter(|holding| holding.end == partition.high_watermark());
-        let adoption = whole.and_then(|it| it.adoption).filter(|it| it.attempt == attempt);
-        self.decided = match adoption {
+        let adoption = self.holding.and_then(|holding| holding.adoption);
+        self.decided = match adoption.filter(|adoption| adoption.attempt == attempt) {
             Some(adoption) => {
                 let (target_term, arrived) = (adoption.term, adoption.index);
                 let handover = Handover { source_term: self.term, target_term, arrived };
                 Some(MoveChange::Finish { copy, attempt, handover })
             }
             None if now.since(progress_at) >= SEAL_PATIENCE => {
+                if partition.open_transactions().next().is_some() {
+                    self.obstacle.get_or_insert(Obstacle::Transactions);
+                }
                 Some(MoveChange::Reopen { copy, attempt })
             }
             None => return,
         };
         self.due = now;
+    }
+
+    /// Cancels the move if its copy has kept old values past the `deadline` while it waited.
+    fn keep_deadline(&mut self, copy: PartitionKey, deadline: Option<Duration>, now: Time) {
+        self.waiting_since = self.obstacle.map(|_| self.waiting_since.unwrap_or(now));
+        let waited = self.waiting_since.map(|since| now.since(since));
+        let is_late = deadline.is_some_and(|lag| waited >= Some(lag.max(DEADLINE_PATIENCE)));
+        if is_late && self.sealed.is_none() {
+            self.decided.get_or_insert(MoveChange::Cancel { copy, why: Cancellation::Deadline });
+        }
     }
 
     /// The next part of a sealed partition's image.
@@ -239,7 +264,7 @@ impl Moving<'_> {
     /// Takes the target's answer to an offer.
     pub(super) fn on_answer(&mut self, Envelope { copy, serial, body, .. }: Envelope) {
         let (departure, now) = (self.state.departures.get_mut(&copy), self.now.time);
-        let Some(departure) = departure.filter(|it| it.serial == serial && it.holding.is_none())
+        let Some(departure) = departure.filter(|own| own.serial == serial && own.holding.is_none())
         else {
             return;
         };
@@ -250,13 +275,16 @@ impl Moving<'_> {
             Body::Holds(holding) => {
                 let has_grown = std::mem::replace(&mut departure.end, holding.end) < holding.end;
                 let delivered = holding.draft.map_or(0, |(_, bytes)| bytes as usize);
+                let took = departure.offered_at.take().map(|at| now.since(at));
                 departure.holding = Some(holding);
                 match &mut departure.sealed {
                     Some(sealed) if has_grown || delivered > sealed.delivered => {
                         (sealed.progress_at, sealed.delivered) = (now, delivered);
                     }
-                    Some(_) if holding.adoption.is_none() => {}
-                    None if has_grown => departure.due = now + now.since(departure.offered_at),
+                    None if has_grown => {
+                        departure.due = now + took.unwrap_or_default().min(PAUSE_MAX)
+                    }
+                    _ if took.is_some() => departure.due = now.after_ms(IDLE_MS),
                     _ => {}
                 }
             }
@@ -266,11 +294,14 @@ impl Moving<'_> {
     }
 
     fn drive(&mut self, departure: &mut Departure, moving: &Move) {
-        let now = self.now.time;
+        let (now, deadline) = (self.now.time, self.deadline_of(moving));
         let log = &mut self.groups.get_mut(departure.placement.group).expect("it is led").log;
         departure.follow_seal(log, moving, now);
-        if departure.sealed.is_none() && departure.decided.is_none() {
-            departure.close(log, moving, now, self.state.held_until);
+        departure.keep_deadline(moving.copy, deadline, now);
+        let is_open = departure.sealed.is_none() && departure.decided.is_none();
+        if is_open && departure.may_seal(log, moving, now, self.state.held_until) {
+            let seal = Seal { copy: moving.copy, attempt: moving.attempt };
+            log.seal(moving.from, seal, deadline.is_some());
         }
         let Some(partition) = log.partitions.by_key(moving.from) else {
             departure.due = now.after_ms(REPEAT_MS);
@@ -355,9 +386,10 @@ impl Moving<'_> {
         // Until the first answer, the source doesn't know how much the copy lacks.
         let bytes_left = if matches!(offer, Offer::Excerpt(_)) { bytes_left } else { 0 };
         let is_large = matches!(offer, Offer::Excerpt(_)) && departure.sealed.is_none();
+        departure.offered_at = (offer != Offer::Nothing).then_some(now).or(departure.offered_at);
         let body = Body::Offers { log_start: partition.log_start(), bytes_left, offer };
         self.state.last_serial += 1;
-        (departure.serial, departure.offered_at) = (self.state.last_serial, now);
+        departure.serial = self.state.last_serial;
         departure.holding = None;
         departure.due = now.after_ms(if is_large { EXCERPT_REPEAT_MS } else { REPEAT_MS });
         let envelope = Envelope { from, copy: moving.copy, serial: departure.serial, body };

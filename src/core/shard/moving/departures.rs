@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::departure::Departure;
 use super::{Moves, Moving, is_led};
 use crate::metadata::{Catalog, Move};
-use crate::moves::{Closing, Record, Seal};
+use crate::moves::{Record, Seal};
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::log::Log;
 use hutong_protocol::kafka::move_fields::Progress;
@@ -25,8 +25,8 @@ impl Moves {
         let partition = log.partitions.by_key(moving.from)?;
         let departure = self.departures.get(&moving.copy);
         let (bytes, bytes_left) =
-            super::excerpts::sizes(log, partition, departure.map(|it| it.end));
-        let obstacle = departure.map_or(Some(Obstacle::Turn), |it| it.obstacle);
+            super::excerpts::sizes(log, partition, departure.map(|departure| departure.end));
+        let obstacle = departure.map_or(Some(Obstacle::Turn), |departure| departure.obstacle);
         Some(Progress { bytes, bytes_left, obstacle })
     }
 }
@@ -39,7 +39,7 @@ impl Moving<'_> {
             if log.has_unapplied_moves() {
                 continue;
             }
-            log.leaders.closing.take_if(|closing| matches!(closing, Closing::Sealing(_)));
+            log.leaders.sealing = None;
             let seals = log.stores.moves.seals().iter();
             let lifted = seals.filter_map(|(key, seal)| lifted(self.catalog, *key, seal));
             let records = Vec::from_iter(lifted);
@@ -49,13 +49,20 @@ impl Moving<'_> {
         }
     }
 
-    /// Forgets the arrivals of deleted partitions. Returns whether there were any.
+    /// Forgets the arrivals of deleted keys, and has their values erased if these have a deadline.
+    /// Returns whether there were any such keys.
     pub(super) fn forget_deleted(&mut self) -> bool {
         let mut forgets = false;
         for log in self.groups.iter_mut().map(|group| &mut group.log).filter(|log| is_led(log)) {
             let keys = log.stores.moves.arrivals().keys().copied();
             let deleted = keys.filter(|key| self.catalog.was_deleted(*key));
-            let records = Vec::from_iter(deleted.take(STEP_ITEMS).map(Record::Forgotten));
+            let (deadlines, end) = (log.stores.moves.deadlines(), log.journal.append_position());
+            let unerased = deadlines
+                .iter()
+                .filter(|(key, until)| until.is_none() && self.catalog.was_deleted(**key));
+            let erased = unerased.map(|(key, _)| Record::Erase(*key, end));
+            let records =
+                Vec::from_iter(erased.chain(deleted.map(Record::Forgotten)).take(STEP_ITEMS));
             forgets |= !records.is_empty();
             if !records.is_empty() && !log.has_unapplied_moves() && !log.refuses_records(0) {
                 log.record_moves(&records, None);
@@ -104,9 +111,6 @@ impl Moving<'_> {
 
     fn end_departure(&mut self, copy: PartitionKey, departure: &Departure) {
         let Departure { name, placement, .. } = departure;
-        if let Some(group) = self.groups.get_mut(placement.group) {
-            group.log.leaders.closing.take_if(|it| *it == Closing::Draining(placement.key));
-        }
         if let Some(arrived) = self.catalog.placement(copy) {
             let (from, to) = (placement.group, arrived.group);
             self.log(LogLevel::Info, format!("{name} has moved from group {from} to group {to}"));

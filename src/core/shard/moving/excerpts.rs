@@ -88,7 +88,7 @@ impl Moving<'_> {
 }
 
 /// About how many bytes a partition has, and how many of them a copy lacks that ends at an offset.
-pub(super) fn sizes(log: &Log, partition: &Partition, copied: Option<Offset>) -> (u64, u64) {
+pub(crate) fn sizes(log: &Log, partition: &Partition, copied: Option<Offset>) -> (u64, u64) {
     let kept = log.kept(partition);
     let (start, end) = (partition.log_start(), partition.high_watermark());
     let local_start = log.settled.local_start(partition).min(end);

@@ -4,15 +4,17 @@
 //! - `departure`: the steps of one move at its source
 //! - `excerpts`: reads and checks the batches of excerpts
 //! - `arrivals`: the steps at the target
+//! - `intake`: whether an offer fits the copy and the target's disks
 //!
 //! Nothing here is stored. A new leader goes on from the catalog, the seals and the copies.
 //! Messages take the same way as those of transactions (`clients/transactions/post`).
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::metadata::{Catalog, Command, MoveChange};
+use crate::metadata::{Catalog, Command, Move, MoveChange};
 use crate::moves::{Body, Envelope};
 use crate::shard::boundary::config::ShardConfig;
 use crate::shard::boundary::input::DiskSpace;
@@ -22,6 +24,7 @@ use crate::shard::clients::access::Sessions;
 use crate::shard::clients::access::quotas::Quotas;
 use crate::shard::clients::connections::Connections;
 use crate::shard::clients::fetch::Fetches;
+use crate::shard::clients::transactions::Transactions;
 use crate::shard::cluster::Cluster;
 use crate::shard::log::Log;
 use crate::shard::peers::Peers;
@@ -36,6 +39,9 @@ mod arrivals;
 mod departure;
 mod departures;
 mod excerpts;
+mod intake;
+
+pub(crate) use excerpts::sizes;
 
 /// How often the moves of this shard are compared with the catalog, while there are any.
 const REVIEW_MS: u32 = 100;
@@ -75,6 +81,7 @@ pub(crate) struct Moving<'a> {
     pub sessions: &'a Sessions,
     pub quotas: &'a mut Quotas,
     pub fetches: &'a mut Fetches,
+    pub transactions: &'a mut Transactions,
     pub repairs: &'a mut Repairs,
     pub peers: &'a mut Peers,
     pub outputs: &'a mut VecDeque<Output>,
@@ -163,6 +170,12 @@ impl Moving<'_> {
     /// The log of a group that this shard leads, and whose earlier entries it has all applied.
     fn led(&self, group: RaftGroupId) -> Option<&Log> {
         self.groups.get(group).map(|group| &group.log).filter(|log| is_led(log))
+    }
+
+    /// The `max.compaction.lag.ms` of a moving partition's topic, if it has one.
+    fn deadline_of(&self, moving: &Move) -> Option<Duration> {
+        let rules = self.catalog.partition(moving.from)?.0.config.compaction?;
+        rules.has_deadline().then(|| Duration::from_millis(rules.max_lag_ms as u64))
     }
 
     fn log(&mut self, level: LogLevel, line: String) {

@@ -1,13 +1,15 @@
 //! The news that each node sends about itself twice a second, and its bytes.
 
 use crate::metadata::layout::growth::Room;
+use crate::metadata::layout::loads::PartitionLoad;
 use crate::shard::boundary::endpoints::Endpoints;
+use crate::shard::boundary::input::DiskSpace;
 use crate::shard::boundary::news::{CatalogMark, GroupReport, InSync};
 use crate::shard::peers::fields::{
     NotUnderstood, PeerFields, PeerReads, endpoints, nodes, put_endpoints, put_nodes, put_text,
 };
 use hutong_protocol::limits::{GROUPS_MAX, RACK_BYTES_MAX, SHARDS_MAX};
-use hutong_protocol::model::ids::NodeId;
+use hutong_protocol::model::ids::{NodeId, PartitionKey};
 use hutong_protocol::model::position::Position;
 
 /// Stands for a number of journals that isn't limited.
@@ -34,6 +36,10 @@ pub struct News {
     pub room: Room,
     /// The sizes of the groups that this node leads.
     pub reports: Vec<GroupReport>,
+    /// The busiest partitions of these groups, if the balancer may move partitions.
+    pub partitions: Vec<PartitionLoad>,
+    /// The size of the node's disk, while partitions are moving.
+    pub space: Option<DiskSpace>,
 }
 
 impl News {
@@ -64,6 +70,13 @@ impl News {
             out.extend(report.end.0.to_le_bytes());
             out.extend(report.bytes.to_le_bytes());
         }
+        out.extend((self.partitions.len() as u16).to_le_bytes());
+        for load in &self.partitions {
+            out.extend([load.key.0, load.share_ppm].map(u32::to_le_bytes).as_flattened());
+            out.extend(load.bytes.to_le_bytes());
+        }
+        let DiskSpace { total, free } = self.space.unwrap_or(DiskSpace { total: 0, free: 0 });
+        out.extend([total, free].map(u64::to_le_bytes).as_flattened());
     }
 
     pub(super) fn decode(reader: &mut PeerFields<'_>) -> Result<News, NotUnderstood> {
@@ -79,6 +92,9 @@ impl News {
             endpoints: endpoints(reader)?,
             room: room(reader)?,
             reports: (0..reader.u16()?).map(|_| report(reader)).collect::<Result<_, _>>()?,
+            partitions: (0..reader.u16()?).map(|_| load(reader)).collect::<Result<_, _>>()?,
+            space: Some(DiskSpace { total: reader.u64()?, free: reader.u64()? })
+                .filter(|space| space.total > 0),
         };
         let is_valid = (1..=SHARDS_MAX).contains(&news.shards)
             && news.rack.len() <= RACK_BYTES_MAX
@@ -103,6 +119,11 @@ fn room(reader: &mut PeerFields<'_>) -> Result<Room, NotUnderstood> {
 
 fn report(reader: &mut PeerFields<'_>) -> Result<GroupReport, NotUnderstood> {
     Ok(GroupReport { group: reader.group()?, end: Position(reader.u64()?), bytes: reader.u64()? })
+}
+
+fn load(reader: &mut PeerFields<'_>) -> Result<PartitionLoad, NotUnderstood> {
+    let key = PartitionKey(reader.u32()?);
+    Ok(PartitionLoad { key, share_ppm: reader.u32()?, bytes: reader.u64()? })
 }
 
 pub(super) fn put_mark(mark: CatalogMark, out: &mut Vec<u8>) {

@@ -1,7 +1,6 @@
 //! A shard's *pulse*: the few numbers of it that the web UI of any node shows, and their bytes.
 
 use crate::shard::peers::fields::{NotUnderstood, PeerFields, PeerReads, put_text};
-use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::time::Wallclock;
 
 /// The stages of a produce request whose durations the web UI shows. The first three add up to the
@@ -11,16 +10,15 @@ pub const STAGES: [&str; 4] = ["queue", "flush", "commit", "total"];
 /// over a minute.
 pub(crate) const BUCKETS: usize = 105;
 /// How many moves of the balancer a shard remembers.
-pub(crate) const LEADER_MOVES_MAX: usize = 32;
+pub(crate) const BALANCER_MOVES_MAX: usize = 64;
 
-/// A leader that the balancer has moved.
+/// A leader or a partition that the balancer has moved, in words for operators.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LeaderMove {
+pub struct BalancerMove {
     pub at: Wallclock,
-    pub group: RaftGroupId,
-    pub from: NodeId,
-    pub to: NodeId,
-    /// The reason, as a sentence for operators.
+    pub what: String,
+    /// From where to where.
+    pub way: String,
     pub why: String,
 }
 
@@ -40,7 +38,7 @@ pub struct Pulse {
     pub stages: [[u64; BUCKETS]; STAGES.len()],
     pub bucket_problems: u64,
     /// The last moves that this node has decided, the oldest first.
-    pub leader_moves: Vec<LeaderMove>,
+    pub balancer_moves: Vec<BalancerMove>,
 }
 
 impl Pulse {
@@ -54,7 +52,7 @@ impl Pulse {
         groups_full: 0,
         stages: [[0; BUCKETS]; STAGES.len()],
         bucket_problems: 0,
-        leader_moves: Vec::new(),
+        balancer_moves: Vec::new(),
     };
 
     /// The index of the histogram bucket for a duration.
@@ -76,18 +74,17 @@ impl Pulse {
             *sum = sum.saturating_add(*more);
         }
         self.bucket_problems = self.bucket_problems.saturating_add(other.bucket_problems);
-        self.leader_moves.append(&mut other.leader_moves);
+        self.balancer_moves.append(&mut other.balancer_moves);
     }
 
     /// Encodes the numbers for another node.
     pub fn encode(mut self) -> Vec<u8> {
         let mut out = Vec::from_iter(self.numbers().flat_map(|number| number.to_le_bytes()));
         out.extend(self.bucket_problems.to_le_bytes());
-        out.push(self.leader_moves.len() as u8);
-        for LeaderMove { at, group, from, to, why } in &self.leader_moves {
+        out.push(self.balancer_moves.len() as u8);
+        for BalancerMove { at, what, way, why } in &self.balancer_moves {
             out.extend(at.0.to_le_bytes());
-            out.extend([group.0, from.0, to.0].into_iter().flat_map(u32::to_le_bytes));
-            put_text(why, &mut out);
+            [what, way, why].into_iter().for_each(|text| put_text(text, &mut out));
         }
         out
     }
@@ -103,9 +100,13 @@ impl Pulse {
         }
         pulse.bucket_problems = if reader.rest.is_empty() { 0 } else { reader.u64()? };
         for _ in 0..if reader.rest.is_empty() { 0 } else { reader.u8()? } {
-            let (at, group) = (Wallclock(reader.u64()? as i64), reader.group()?);
-            let (from, to) = (NodeId(reader.u32()?), NodeId(reader.u32()?));
-            pulse.leader_moves.push(LeaderMove { at, group, from, to, why: reader.text()? });
+            let (at, what) = (Wallclock(reader.u64()? as i64), reader.text()?);
+            pulse.balancer_moves.push(BalancerMove {
+                at,
+                what,
+                way: reader.text()?,
+                why: reader.text()?,
+            });
         }
         Ok(pulse)
     }
@@ -125,9 +126,9 @@ mod tests {
     fn a_pulse_comes_back_as_it_was_and_a_cut_is_an_error() {
         let mut pulse = Pulse::ZERO;
         pulse.numbers().zip(1..).for_each(|(number, value)| *number = value);
-        let (group, from, to) = (RaftGroupId(3), NodeId(1), NodeId(2));
-        let moved = LeaderMove { at: Wallclock(7), group, from, to, why: "load".into() };
-        let newest = Pulse { bucket_problems: 2, leader_moves: vec![moved], ..pulse.clone() };
+        let [what, way, why] = ["leader", "away", "load"].map(String::from);
+        let moved = BalancerMove { at: Wallclock(7), what, way, why };
+        let newest = Pulse { bucket_problems: 2, balancer_moves: vec![moved], ..pulse.clone() };
         let bytes = newest.clone().encode();
         assert_eq!(Pulse::decode(&bytes), Ok(newest));
         assert_eq!(Pulse::decode(&bytes[..bytes.len() - 1]), Err(NotUnderstood));

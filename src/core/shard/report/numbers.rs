@@ -68,6 +68,8 @@ pub struct ShardNumbers {
     pub bucket_problems: usize,
     /// How many leaders the balancer has moved on this shard's decision.
     pub leader_moves: u64,
+    /// The same for partitions.
+    pub partition_moves: u64,
 }
 
 /// The journal cache of a shard, and the clients that it hasn't served.
@@ -181,7 +183,8 @@ impl Shard {
         let bucket = self.admin_requests.bucket_health(state, catalog, &self.groups);
         ShardNumbers {
             bucket_problems: bucket.problems.len(),
-            leader_moves: self.balancer.move_count,
+            leader_moves: self.balancer.leader_count,
+            partition_moves: self.balancer.partition_count,
             others: others.map(|node| (node, self.peers.is_up(node))).collect(),
             racks: racks.map(|(rack, groups)| (rack.to_owned(), groups.len())).collect(),
             serving: self.state == State::Serving,

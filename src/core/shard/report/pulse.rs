@@ -31,7 +31,7 @@ impl Shard {
             groups_led: numbers.groups.iter().filter(|group| group.leads).count() as u64,
             groups_full: numbers.groups.iter().filter(|group| group.disk_full).count() as u64,
             bucket_problems: numbers.bucket_problems as u64,
-            leader_moves: self.balancer.moves.iter().cloned().collect(),
+            balancer_moves: self.balancer.moves.iter().cloned().collect(),
             ..Pulse::ZERO
         };
         for (name, durations) in &numbers.stages {

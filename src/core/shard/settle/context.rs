@@ -166,8 +166,3 @@ impl<'a> Context<'a> {
         self.outputs.push_back(Output::Log { level, line });
     }
 }
-
-/// Whether compaction with these rules has a *deadline*, which is `max.compaction.lag.ms`.
-pub(super) fn has_deadline(rules: &Compaction) -> bool {
-    rules.max_lag_ms < i64::MAX
-}

@@ -6,6 +6,9 @@
 //! closes its segment, each member settles and removes all segments up to that one, and no file is
 //! used again.
 //!
+//! No compaction reaches the values that a move leaves behind: in its source, or in a cancelled copy.
+//! If they have a deadline, they are erased in the same way, and at once (`moves::Record::Erase`).
+//!
 //! A kept segment isn't rewritten if it only has such values among its remains. Those are erased in
 //! spare time once the journal has let go of the segment, and at once after a round.
 
@@ -16,17 +19,19 @@ use std::time::Duration;
 use crate::dense::jobs::Task;
 use crate::dense::jobs::erase::{Erase, Erased};
 use crate::dense::{Class, Cleaned};
+use crate::metadata::Compaction;
+use crate::moves;
 use crate::partition::Partition;
 use crate::shard::boundary::log_limiter::LogLimiter;
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::log::entry::ControlItem;
 use crate::shard::settle::compaction::tombstones::cleaned_ago;
-use crate::shard::settle::context::{Allowed, Context, has_deadline};
+use crate::shard::settle::context::{Allowed, Context};
 use crate::shard::settle::lanes::Proposal;
 use crate::shard::settle::pauses::{PAUSE, WARNING_PAUSE};
 use hutong_protocol::limits::SEGMENTS_AHEAD;
 use hutong_protocol::model::failure::IoFailure;
-use hutong_protocol::model::ids::DenseId;
+use hutong_protocol::model::ids::{DenseId, PartitionKey};
 use hutong_protocol::model::position::{Offset, Position};
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Time;
@@ -45,6 +50,7 @@ const GRACE: Duration = Duration::from_secs(2);
 pub(super) struct Eraser {
     /// `None` unless a partition with a deadline has records.
     journal: Option<JournalErasure>,
+    closed: ClosedSegments,
     /// The segments before this position are to be settled and removed now.
     pub erased_until: Position,
     /// The earliest time for the next job that erases the remains of kept segments.
@@ -72,9 +78,13 @@ struct JournalErasure {
     /// Before this position, the journal may have records that blocks have as well. `None` stands
     /// for the journal's end.
     early_until: Option<Position>,
-    /// The segments before this journal position are closed. They may be removed from `grace_ends`
-    /// on, which gives lagging followers time to copy them.
-    closed_until: Position,
+}
+
+/// The segments before the journal position `until` are closed. They may be removed from
+/// `grace_ends` on, which gives lagging followers time to copy them.
+#[derive(Debug, Default)]
+struct ClosedSegments {
+    until: Position,
     grace_ends: Time,
 }
 
@@ -91,8 +101,6 @@ impl JournalErasure {
             decided_at: None,
             compacted_sum: 0,
             early_until: None,
-            closed_until: Position(0),
-            grace_ends: Time::default(),
         }
     }
 
@@ -132,6 +140,33 @@ impl Eraser {
         {
             return;
         }
+        let compacted = self.compacted_until(context, last_pass_until);
+        let left =
+            left_by_moves(context).filter(|(until, _)| context.group.log.journal.start() < *until);
+        let Some((until, filler)) =
+            compacted.into_iter().chain(left).max_by_key(|(until, _)| *until)
+        else {
+            return;
+        };
+        self.let_closed_segments_go(context, until);
+        let log = &mut context.group.log;
+        // No follower should have to make its next segment while the leader waits.
+        log.journal.grow_for(context.config.segment_bytes);
+        if log.applied().end <= until && log.is_serving() {
+            log.settled.plan_by(context.now.time + RECHECK_PAUSE);
+            if log.journal.append_position() <= until {
+                close_segment(context, filler);
+            }
+        }
+    }
+
+    /// The end of the segments that may have values which compaction has dropped, and an item that
+    /// changes nothing. `None` unless a partition with a deadline has records.
+    fn compacted_until(
+        &mut self,
+        context: &Context<'_>,
+        last_pass_until: Position,
+    ) -> Option<(Position, ControlItem)> {
         let mut shortest: Option<(i64, &Partition)> = None;
         let mut compacted_sum = 0;
         for (partition, lag_ms) in partitions_with_deadline(context) {
@@ -143,7 +178,7 @@ impl Eraser {
         }
         let Some((lag_ms, partition)) = shortest else {
             self.journal = None;
-            return;
+            return None;
         };
         let filler = ControlItem::filler(partition);
         let (journal, segment_bytes) = (&context.group.log.journal, context.config.segment_bytes);
@@ -158,36 +193,25 @@ impl Eraser {
         {
             erasure.compacted_sum = compacted_sum;
         }
-        let until = erasure.until;
-        self.let_closed_segments_go(context);
-        let log = &mut context.group.log;
-        // No follower should have to make its next segment while the leader waits.
-        log.journal.grow_for(segment_bytes);
-        if log.applied().end <= until && log.is_serving() {
-            log.settled.plan_by(context.now.time + RECHECK_PAUSE);
-            if append <= until {
-                close_segment(context, filler);
-            }
-        }
+        Some((erasure.until, filler))
     }
 
-    /// Moves `erased_until` over the segments that must go, as far as an entry on this disk follows
+    /// Moves `erased_until` over the segments before `until`, as far as an entry on this disk follows
     /// them and their grace time is over.
-    fn let_closed_segments_go(&mut self, context: &mut Context<'_>) {
-        let Some(erasure) = &mut self.journal else { return };
+    fn let_closed_segments_go(&mut self, context: &mut Context<'_>, until: Position) {
         let (now, segment_bytes) = (context.now.time, context.config.segment_bytes);
         let last_byte = context.applied_on_disk().0.saturating_sub(1);
-        let closed = erasure.until.min(Position(last_byte / segment_bytes * segment_bytes));
-        if now >= erasure.grace_ends {
+        let until = until.min(Position(last_byte / segment_bytes * segment_bytes));
+        if now >= self.closed.grace_ends {
             self.erased_until = match context.is_only_member() {
-                true => closed,
-                false => closed.min(erasure.closed_until),
+                true => until,
+                false => until.min(self.closed.until),
             };
-            erasure.closed_until = closed;
-            erasure.grace_ends = if self.erased_until < closed { now + GRACE } else { now };
+            let grace_ends = if self.erased_until < until { now + GRACE } else { now };
+            self.closed = ClosedSegments { until, grace_ends };
         }
-        if now < erasure.grace_ends {
-            context.group.log.settled.plan_by(erasure.grace_ends);
+        if now < self.closed.grace_ends {
+            context.group.log.settled.plan_by(self.closed.grace_ends);
         }
     }
 
@@ -237,10 +261,12 @@ impl Eraser {
     /// has a deadline, and otherwise before the tombstones of those values go.
     pub fn files_to_rewrite(&self, context: &Context<'_>) -> BTreeSet<DenseId> {
         let manifest = &context.group.log.settled.manifest;
-        let mut files = BTreeSet::from_iter(self.kept_before_deadline(context));
+        let mut files = BTreeSet::from_iter(
+            self.kept_before_deadline(context).chain(with_left_values(context)),
+        );
         for key in manifest.with_outdated() {
             let until = match context.compaction(key) {
-                Some(rules) if has_deadline(&rules) => Offset(i64::MAX),
+                Some(rules) if rules.has_deadline() => Offset(i64::MAX),
                 Some(rules) => cleaned_ago(context, key, rules.delete_retention_ms),
                 None => continue,
             };
@@ -262,12 +288,14 @@ impl Eraser {
     /// Whether a dense file must be rewritten, or its remains erased, to meet a topic's
     /// `max.compaction.lag.ms`.
     pub fn is_late(&self, context: &Context<'_>) -> bool {
-        let has_remains = |erasure: &JournalErasure| unerased(context, erasure.until).count() > 0;
+        let compacted = self.journal.as_ref().map(|erasure| erasure.until);
+        let until = compacted.max(left_by_moves(context).map(|(until, _)| until));
         let with_old_values = context.group.log.settled.manifest.with_outdated();
         let mut rules = with_old_values.filter_map(|key| context.compaction(key));
         self.kept_before_deadline(context).next().is_some()
-            || self.journal.as_ref().is_some_and(has_remains)
-            || rules.any(|rules| has_deadline(&rules))
+            || until.is_some_and(|until| unerased(context, until).count() > 0)
+            || with_left_values(context).next().is_some()
+            || rules.any(|rules| rules.has_deadline())
     }
 }
 
@@ -280,9 +308,25 @@ fn partitions_with_deadline<'a>(
     // the partitions needn't be searched.
     let slots = if log.settled.erasures.forbids_spares { context.slots() } else { 0..0 };
     log.partitions.within(slots).filter_map(|partition| {
-        let lag_ms = context.compaction(partition.key).filter(has_deadline)?.max_lag_ms;
+        let lag_ms = context.compaction(partition.key).filter(Compaction::has_deadline)?.max_lag_ms;
         (partition.high_watermark().0 > 0).then_some((partition, lag_ms))
     })
+}
+
+/// The end of the segments in which moves have left values with a deadline, and an item that changes
+/// nothing.
+fn left_by_moves(context: &Context<'_>) -> Option<(Position, ControlItem)> {
+    let deadlines = context.group.log.stores.moves.deadlines().iter();
+    let (until, key) = deadlines.filter_map(|(key, until)| Some(((*until)?, *key))).max()?;
+    let filler = ControlItem::about_moves(&[moves::Record::Erase(key, until)], None);
+    Some((Position(until.0.next_multiple_of(context.config.segment_bytes)), filler))
+}
+
+/// The dense files in which moves have left values with a deadline.
+fn with_left_values(context: &Context<'_>) -> impl Iterator<Item = DenseId> {
+    let (log, files) = (&context.group.log, context.group.log.settled.manifest.files().iter());
+    let has_deadline = |key: &PartitionKey| log.stores.moves.deadlines().contains_key(key);
+    files.filter(move |(_, file)| file.deleted.iter().any(has_deadline)).map(|(id, _)| *id)
 }
 
 /// The kept segments with remains that end by `until` and have left the journal, each with its

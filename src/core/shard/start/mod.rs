@@ -13,7 +13,7 @@ pub mod expiry;
 mod fence;
 pub mod last_node;
 pub mod loss;
-mod moves;
+pub mod moves;
 pub mod open;
 pub mod progress;
 mod unmarked;

@@ -4,10 +4,14 @@
 use std::collections::BTreeMap;
 
 use crate::metadata::{Catalog, Command, Handover, Move, MoveChange};
-use crate::moves::Arrival;
+use crate::moves::{Arrival, Seal};
+use crate::partition::Partition;
 use crate::shard::log::checkpoint::Checkpoint;
 use crate::shard::peers::cut::Indexes;
 use hutong_protocol::model::ids::RaftGroupId;
+
+/// The end of the refusal of a backup that another cut may avoid.
+pub const MOVED_AT_CUT: &str = "moved just as the journals were cut: try again";
 
 type Groups = BTreeMap<RaftGroupId, Checkpoint>;
 
@@ -25,12 +29,9 @@ pub(super) fn end_moves(
     for topic in catalog.topics() {
         let mut late = topic.partitions.iter();
         if let Some(number) =
-            late.position(|it| until.get(&it.group).is_some_and(|end| *end < it.arrived))
+            late.position(|place| until.get(&place.group).is_some_and(|end| *end < place.arrived))
         {
-            return Err(format!(
-                "partition {number} of topic {} moved just as the journals were cut: try again",
-                topic.name
-            ));
+            return Err(format!("partition {number} of topic {} {MOVED_AT_CUT}", topic.name));
         }
     }
     if until.is_empty() {
@@ -49,18 +50,21 @@ pub(super) fn end_moves(
 /// The command that finishes a move whose adopted copy has more than its source has here. Then this
 /// node has missed the end of the move, or holds no replica of the source.
 fn finish(moving: &Move, groups: &Groups, catalog: &Catalog) -> Option<Command> {
-    let Move { from, copy, target, attempt } = *moving;
+    let Move { from, copy, target, attempt, .. } = *moving;
     let (source, target) = (groups.get(&catalog.placement(from)?.group)?, groups.get(&target)?);
-    let &Arrival::Adopted { term: target_term, .. } = target.stores.moves.arrivals().get(&copy)?
+    let &Arrival::Adopted { attempt: adopted, term: target_term, ref epochs, .. } =
+        target.stores.moves.arrivals().get(&copy)?
     else {
         return None;
     };
-    let end_in = |group: &Checkpoint, key| group.partitions.by_key(key).map(|it| it.log_end());
+    let end_in = |group: &Checkpoint, key| group.partitions.by_key(key).map(Partition::log_end);
+    // Behind the end of the image, a partition that is still sealed only has markers.
+    let is_sealed =
+        source.stores.moves.seals().get(&from) == Some(&Seal { copy, attempt: adopted });
+    let source_end =
+        end_in(source, from).map(|end| if is_sealed { end.min(epochs.end) } else { end });
+    let has_more = source_end <= Some(epochs.end) && source_end < end_in(target, copy);
     let handover =
         Handover { source_term: source.applied.term, target_term, arrived: target.applied.index };
-    (end_in(target, copy) > end_in(source, from)).then_some(Command::Move(MoveChange::Finish {
-        copy,
-        attempt,
-        handover,
-    }))
+    has_more.then_some(Command::Move(MoveChange::Finish { copy, attempt, handover }))
 }

@@ -18,6 +18,7 @@ impl Shard {
             match event {
                 LogEvent::Committed { partition, bytes } => {
                     self.fetches.on_committed(partition, bytes);
+                    self.traffic.add(partition, bytes);
                     self.shares.on_committed(partition);
                 }
                 LogEvent::Command { command, request_id } => {
@@ -103,7 +104,9 @@ impl Shard {
                 CommandWaiter::Growth { added, shards } => {
                     self.on_growth(added, shards, &done.result)
                 }
-                CommandWaiter::Balancer => self.on_leader_plan(&done.result),
+                CommandWaiter::Balancer { command } => {
+                    self.on_balancer_result(command, &done.result)
+                }
                 CommandWaiter::Nobody => {}
             }
         }

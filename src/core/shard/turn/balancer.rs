@@ -1,19 +1,22 @@
-//! The *balancer*: the leader of group 0 moves leaders off shards that stay overloaded.
+//! The *balancer*: the leader of group 0 takes traffic off shards that stay overloaded.
 //!
-//! `cluster/traffic_window` finds these shards, and `metadata/layout/overload` plans the moves. The
-//! result is an ordinary layout, like that of a transfer by command, and `leaders` carries it out.
+//! `cluster/traffic_window` finds these shards. Another leader is the cheapest remedy, and
+//! `metadata/layout/overload` plans those. If no leader helps, `metadata/relief` plans moves of
+//! partitions. The results are ordinary commands, like those of an operator.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
-use crate::metadata::layout::loads::Loads;
+use crate::metadata::layout::loads::{Loads, PartitionLoad};
 use crate::metadata::layout::overload::{LeaderPlan, Overload};
-use crate::metadata::{Applied, CatalogError};
+use crate::metadata::relief::{Measured, Relief};
+use crate::metadata::{Applied, BalanceMode, CatalogError, Command, MoveChange, Target};
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use crate::shard::cluster::traffic_window::TrafficWindow;
-use crate::shard::peers::pulse::{LEADER_MOVES_MAX, LeaderMove};
+use crate::shard::moving::sizes;
+use crate::shard::peers::pulse::{BALANCER_MOVES_MAX, BalancerMove};
 use crate::shard::{Shard, State};
-use hutong_protocol::model::ids::NodeId;
+use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::{Now, Time};
 
@@ -23,59 +26,105 @@ pub(crate) struct Balancer {
     window: TrafficWindow,
     /// Since when the balancer can't work. It is `Time::NEVER` once the reason is logged.
     paused_at: Option<Time>,
-    /// The moves of a proposed layout that waits for its result.
-    proposed: Vec<LeaderMove>,
+    /// The moves of each proposed command that waits for its result, by the command's number.
+    proposed: BTreeMap<usize, Vec<BalancerMove>>,
     /// The last moves that this node has decided, the oldest first.
-    pub moves: VecDeque<LeaderMove>,
-    /// How many moves this node has decided since the process began.
-    pub move_count: u64,
+    pub moves: VecDeque<BalancerMove>,
+    /// How many leaders and partitions this node has had moved since the process began.
+    pub leader_count: u64,
+    pub partition_count: u64,
 }
 
+/// The commands of one decision, each with the moves that it makes.
+type Plan = Vec<(Command, Vec<BalancerMove>)>;
+
 impl Shard {
-    /// Measures the traffic, and moves leaders if a shard has been overloaded for long enough.
+    /// Measures the traffic, and acts if a shard has been overloaded for long enough.
     pub(super) fn tend_balancer(&mut self, now: Now) {
-        let config = self.control.catalog.broker_config().balance;
         let decides = self.groups.leads_catalog()
             && self.state == State::Serving
-            && config.moves_leaders(self.config.formed_level)
+            && self.balance_mode() > BalanceMode::Off
             && self.balancer.proposed.is_empty();
         if !decides {
             self.balancer.paused_at = None;
             return self.balancer.window.clear();
         }
+        let catalog = &self.control.catalog;
         match self.journal_ends(now.time) {
             Ok(ends) => {
                 self.balancer.paused_at = None;
-                let judged = self.balancer.window.sample(ends, &self.control.catalog, now.time);
+                let layout = catalog.layout().with_own_shards(self.config.shards);
+                let judged = self.balancer.window.sample(ends, catalog, &layout, now.time);
                 if let Some((overloads, loads)) = judged.filter(|(all, _)| !all.is_empty()) {
-                    self.propose_leaders(&overloads, &loads, now);
+                    let plan = self.plan_leaders(&overloads, &loads, now);
+                    let plan =
+                        plan.unwrap_or_else(|| self.plan_partitions(&overloads, &loads, now));
+                    self.propose_plan(plan);
                 }
             }
             Err(why) => {
                 self.balancer.window.clear();
-                if now.time.since(*self.balancer.paused_at.get_or_insert(now.time)) > config.delay {
+                let paused_at = *self.balancer.paused_at.get_or_insert(now.time);
+                if now.time.since(paused_at) > catalog.broker_config().balance.delay {
                     self.balancer.paused_at = Some(Time::NEVER);
-                    let line = format!("no leaders are moved by load while {why}");
+                    let line = format!("nothing is moved by load while {why}");
                     self.outputs.push_back(Output::Log { level: LogLevel::Info, line });
                 }
             }
         }
     }
 
-    /// The layout with other leaders was committed or refused.
-    pub(super) fn on_leader_plan(&mut self, result: &Result<Applied, CatalogError>) {
+    /// A command of the balancer was committed or refused.
+    pub(super) fn on_balancer_result(
+        &mut self,
+        command: usize,
+        result: &Result<Applied, CatalogError>,
+    ) {
         let balancer = &mut self.balancer;
-        for made in std::mem::take(&mut balancer.proposed).into_iter().filter(|_| result.is_ok()) {
-            let LeaderMove { group, from, to, why, .. } = &made;
-            let line =
-                format!("the leader of group {group} moves from node {from} to node {to}: {why}");
+        let (Some(moves), Ok(applied)) = (balancer.proposed.remove(&command), result) else {
+            return;
+        };
+        match applied {
+            Applied::LayoutChanged => balancer.leader_count += moves.len() as u64,
+            _ => balancer.partition_count += moves.len() as u64,
+        }
+        for made in moves {
+            let BalancerMove { what, way, why, .. } = &made;
+            let line = format!("{what} moves {way}: {why}");
             self.outputs.push_back(Output::Log { level: LogLevel::Info, line });
-            if balancer.moves.len() == LEADER_MOVES_MAX {
+            if balancer.moves.len() == BALANCER_MOVES_MAX {
                 balancer.moves.pop_front();
             }
             balancer.moves.push_back(made);
-            balancer.move_count += 1;
         }
+    }
+
+    /// Counts the traffic of partitions just while the balancer may move them.
+    pub(super) fn follow_balance_mode(&mut self) {
+        let has_other_shards = self.config.shards > 1 || self.cluster.has_others();
+        self.traffic.switch(has_other_shards && self.balance_mode() == BalanceMode::All);
+    }
+
+    /// The busiest partitions that this shard leads. There are none unless the balancer may move them.
+    pub(super) fn busiest_partitions(&mut self) -> Vec<PartitionLoad> {
+        self.follow_balance_mode();
+        let catalog = &self.control.catalog;
+        let led = |key| {
+            let group = self.groups.get(catalog.placement(key)?.group)?;
+            group.log.is_serving().then_some(&group.log)
+        };
+        let window = catalog.broker_config().balance.delay;
+        let busiest = self.traffic.busiest(window, |key| Some(led(key)?.id));
+        let load = |(key, share_ppm)| {
+            let log = led(key)?;
+            let (bytes, _) = sizes(log, log.partitions.by_key(key)?, None);
+            Some(PartitionLoad { key, share_ppm, bytes })
+        };
+        busiest.into_iter().filter_map(load).collect()
+    }
+
+    fn balance_mode(&self) -> BalanceMode {
+        self.control.catalog.broker_config().balance.mode(self.config.formed_level)
     }
 
     /// Where the journal of each group ends.
@@ -84,6 +133,9 @@ impl Shard {
     /// Why the present traffic says nothing about the layout, as the end of a sentence.
     fn journal_ends(&self, now: Time) -> Result<Vec<Position>, String> {
         let (layout, overview) = (self.control.catalog.layout(), &self.cluster.overview);
+        if self.control.catalog.moves().len() > 0 {
+            return Err("partitions are moving: see 'hutong topic moves'".to_owned());
+        }
         for id in layout.staying() {
             if !self.cluster.is_up(id) {
                 return Err(format!("node {id} can't be reached"));
@@ -103,19 +155,70 @@ impl Shard {
         layout.group_ids().map(end_of).collect()
     }
 
-    fn propose_leaders(&mut self, overloads: &[Overload], loads: &Loads, now: Now) {
-        let layout = self.control.catalog.layout();
-        let may_move = |group, _, to| self.cluster.is_in_sync(group, to) && self.has_space(to);
-        let Some(LeaderPlan { next, causes }) = layout.plan_for(overloads, loads, &may_move) else {
-            return;
-        };
+    /// `None` if no other leader helps.
+    fn plan_leaders(&self, overloads: &[Overload], loads: &Loads, now: Now) -> Option<Plan> {
+        let layout = Some(self.control.catalog.layout()).filter(|_| self.cluster.has_others())?;
+        let may_move = |group, _, to| self.is_fit(group, to);
+        let LeaderPlan { next, causes } = layout.plan_for(overloads, loads, &may_move)?;
         let moves = causes.into_iter().filter_map(|(group, overload)| {
             let (from, to) = (layout.first(group)?, next.first(group)?);
-            Some(LeaderMove { at: now.wallclock, group, from, to, why: overload.to_string() })
+            Some(BalancerMove {
+                at: now.wallclock,
+                what: format!("the leader of group {group}"),
+                way: format!("from node {from} to node {to}"),
+                why: overload.to_string(),
+            })
         });
-        self.balancer.proposed = moves.collect();
-        self.holding().propose_layout(next, CommandWaiter::Balancer);
-        self.again = true;
+        let moves = moves.collect();
+        Some(vec![(Command::SetLayout { layout: Box::new(next) }, moves)])
+    }
+
+    fn plan_partitions(&self, overloads: &[Overload], loads: &Loads, now: Now) -> Plan {
+        if self.balance_mode() < BalanceMode::All {
+            return Plan::new();
+        }
+        let catalog = &self.control.catalog;
+        let layout = &catalog.layout().with_own_shards(self.config.shards);
+        let others = self.cluster.others().filter_map(|node| self.links.news_of(node));
+        let others = others.flat_map(|news| news.partitions.iter().copied());
+        let mut busiest = Vec::from_iter(self.reports.own_partitions().chain(others));
+        // Both the former and the present leader may have reported a partition.
+        busiest.sort_by_key(|load| load.key);
+        busiest.dedup_by_key(|load| load.key);
+        let may_take = |group| layout.holders(group).iter().all(|node| self.is_fit(group, *node));
+        let measured =
+            Measured { layout, overloads, loads, busiest: &busiest, may_take: &may_take };
+        let command = |Relief { topic, partition, from, to, bytes_per_second, cause }| {
+            let made = BalancerMove {
+                at: now.wallclock,
+                what: format!("partition {partition} of topic {}", topic.name),
+                way: format!("from group {from} to group {to}"),
+                why: format!("it got {:.1} MB/s, {cause}", bytes_per_second as f64 / 1e6),
+            };
+            let (id, target) = (topic.id, Target::Group(to));
+            (Command::Move(MoveChange::Begin { id, partition, target, pins: false }), vec![made])
+        };
+        catalog.relief(&measured).into_iter().map(command).collect()
+    }
+
+    fn propose_plan(&mut self, plan: Plan) {
+        for (number, (command, moves)) in plan.into_iter().enumerate() {
+            self.balancer.proposed.insert(number, moves);
+            let waiter = CommandWaiter::Balancer { command: number };
+            self.control.propose(
+                command,
+                waiter,
+                &self.cluster,
+                &mut self.groups,
+                &mut self.outputs,
+            );
+            self.again = true;
+        }
+    }
+
+    /// Whether a node's replica of a group may get more work.
+    fn is_fit(&self, group: RaftGroupId, node: NodeId) -> bool {
+        self.cluster.is_in_sync(group, node) && self.has_space(node)
     }
 
     /// Whether a node is known to have space on its disk.

@@ -110,6 +110,7 @@ impl Shard {
             fetches: &mut self.fetches,
             repairs: &mut self.repairs,
             peers: &mut self.peers,
+            transactions: &mut self.transactions,
             outputs: &mut self.outputs,
             state: &mut self.moves,
         }

@@ -25,7 +25,7 @@
 //! - `layout`: creates the groups that this node should hold, and deletes the others
 //! - `node_facts`: records each node's data directory and number of shards in the layout
 //! - `growth`: adds groups when the cluster has more shards than groups
-//! - `balancer`: plans other leaders when a shard stays overloaded
+//! - `balancer`: moves leaders and partitions when a shard stays overloaded
 //! - `leaders`: moves the leadership of groups to the nodes that should lead them
 //! - `level`: raises the cluster level
 //! - `serving`: decides when a shard starts to serve clients, and when it has stopped

@@ -9,7 +9,7 @@ use crate::shard::boundary::news::{CatalogMark, GroupReport, InSync, ShardReport
 use crate::shard::boundary::output::Output;
 use crate::shard::peers::news_wire::News;
 use crate::shard::{Shard, State};
-use hutong_protocol::model::ids::{CATALOG_GROUP, CATALOG_SHARD};
+use hutong_protocol::model::ids::{CATALOG_GROUP, CATALOG_SHARD, ShardId};
 use hutong_protocol::model::time::Time;
 
 /// How often a node sends news if nothing has changed.
@@ -35,8 +35,10 @@ impl Shard {
             }
         }
         if self.next_report <= now {
-            self.next_report = now + REPORT_INTERVAL;
-            self.report_groups();
+            self.report_groups(now);
+            if self.config.shard == CATALOG_SHARD && self.control.catalog.moves().len() > 0 {
+                self.outputs.push_back(Output::MeasureDisk);
+            }
         }
         if self.next_news <= now {
             self.next_news = now + NEWS_INTERVAL;
@@ -63,7 +65,10 @@ impl Shard {
         self.reports.loads(&self.control.catalog)
     }
 
-    fn report_groups(&mut self) {
+    /// Tells shard 0 the sizes of the groups that this shard leads, and their busiest partitions.
+    pub(super) fn report_groups(&mut self, now: Time) {
+        self.next_report = now + REPORT_INTERVAL;
+        let partitions = self.busiest_partitions();
         let logs = || self.groups.iter().map(|group| &group.log);
         let led = logs().filter(|log| log.is_serving()).map(|log| GroupReport {
             group: log.id,
@@ -71,13 +76,21 @@ impl Shard {
             bytes: log.live_bytes(),
         });
         let lacks_space = logs().any(|log| log.space_deadline().is_some());
-        let report = ShardReport { lacks_space, groups: led.collect() };
+        let report = ShardReport { lacks_space, groups: led.collect(), partitions };
         if self.config.shard == CATALOG_SHARD {
-            self.reports.hear_shard(CATALOG_SHARD, report);
+            self.on_report(CATALOG_SHARD, report, now);
         } else {
             let message = ShardMessage::Report(report);
             self.outputs.push_back(Output::SendShard { to: CATALOG_SHARD, message });
         }
+    }
+
+    /// On shard 0: a shard of this node reports. In a cluster, the node's news passes that on.
+    pub(super) fn on_report(&mut self, from: ShardId, report: ShardReport, now: Time) {
+        if !self.cluster.has_others() {
+            self.reports.hear(&report.groups, now);
+        }
+        self.reports.hear_shard(from, report);
     }
 
     /// Sends this node's news to the other nodes with the next tick of Raft's clock.
@@ -105,6 +118,8 @@ impl Shard {
             endpoints: self.config.endpoints.clone(),
             room: self.own_room(),
             reports: self.reports.own_groups(),
+            partitions: self.reports.own_partitions().collect(),
+            space: self.moves.space.filter(|_| self.control.catalog.moves().len() > 0),
         };
         self.reports.hear(&news.reports, now);
         self.links.hear(&news, now);

@@ -46,6 +46,12 @@ impl Shard {
             if self.leadership.next_disk_check <= now.time {
                 self.balance().check_only_disk(now.time);
                 self.tend_growth(now.time);
+                self.follow_balance_mode();
+            }
+            // A single node has no leader to move, so it only reports if partitions may move.
+            if self.traffic.is_on() && self.next_report <= now.time {
+                self.report_groups(now.time);
+                self.tend_balancer(now);
             }
             // A tool may ask questions even if the node is alone.
             if self.peers.has_links() {

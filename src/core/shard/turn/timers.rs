@@ -50,6 +50,9 @@ impl Shard {
                 true => (self.state != State::Stopped).then(|| {
                     self.peers.next_deadline().into_iter().fold(self.next_tick, Time::min)
                 }),
+                false if self.traffic.is_on() => {
+                    Some(self.leadership.next_disk_check.min(self.next_report))
+                }
                 false => Some(self.leadership.next_disk_check),
             },
             self.holdings.next_deadline(),

@@ -55,6 +55,7 @@ use hutong_core::shard::peers::backup_wire::GroupCut;
 use hutong_core::shard::peers::cut::Indexes;
 use hutong_core::shard::peers::hello::Hello;
 use hutong_core::shard::start::last_node::LastNode;
+use hutong_core::shard::start::moves::MOVED_AT_CUT;
 use hutong_core::shard::start::progress::Progress;
 use hutong_protocol::model::ids::{CATALOG_GROUP, DenseId, RaftGroupId, SegmentId};
 use hutong_protocol::model::release::FeatureLevel;
@@ -64,7 +65,7 @@ use shards::{Replica, Shard, Survey};
 use shared::SharedFiles;
 
 /// How many times a backup tries to bring its copies to a consistent end. An attempt fails if a
-/// leader changes, or a node deletes its journal faster than it is copied.
+/// leader changes, a partition moves, or a node deletes its journal faster than it is copied.
 const ROUNDS_MAX: u32 = 10;
 /// The pause before a backup's next attempt. It is longer than a leader election takes.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -141,17 +142,22 @@ pub fn back_up(order: &Order<'_>, progress: &mut dyn FnMut(u64)) -> Result<Made>
     let target = Target::at(&place.partial())?;
     let mut backup = Backup { target, earlier, copies: BTreeMap::new(), pace };
     let mut rounds = 1;
-    let (kept_progress, made_at_ms) = loop {
-        match backup.round(&found, order) {
-            Ok(cut) => break cut,
-            Err(error) if rounds == ROUNDS_MAX || error.is::<Final>() => return Err(error),
-            Err(_) => rounds += 1,
+    let Finished { contents, has_packs } = loop {
+        let (may_pass, error) = match backup.round(&found, order) {
+            Ok((progress, made_at_ms)) => match backup.finish(&hello, &progress, made_at_ms) {
+                Ok(finished) => break finished,
+                Err(error) => (error.to_string().contains(MOVED_AT_CUT), error),
+            },
+            Err(error) => (!error.is::<Final>(), error),
+        };
+        if rounds == ROUNDS_MAX || !may_pass {
+            return Err(error);
         }
+        rounds += 1;
         backup.pace.check_time()?;
         std::thread::sleep(PAUSE);
         found = survey()?;
     };
-    let Finished { contents, has_packs } = backup.finish(&hello, &kept_progress, made_at_ms)?;
     ensure!(!has_packs, HAS_PACKS);
     backup.keep(&contents)?;
     let name = place.finish(order.keep)?.display().to_string();

@@ -76,23 +76,38 @@ function diskReaders() {
   return [table.element, show];
 }
 
-/** Returns a table of the leaders that the balancer has moved, and a function to fill it. */
-function leaderMoves() {
-  const columns = [
-    { title: "Time", cell: (row) => time(row.at) },
-    { title: "Raft group", cell: (row) => row.group },
-    { title: "Leader", cell: (row) => `node ${row.from} to node ${row.to}` },
-    { title: "Why", cell: (row) => sentence(visible(row.why)) },
-  ];
-  const table = new Table({ title: "Leaders moved by load", columns, pageRows: 10 });
+/** Returns a table that is hidden while it has no rows, and a function to fill it. */
+function occasional(title, columns) {
+  const table = new Table({ title, columns, pageRows: 10 });
   table.element.classList.add("stacked");
-  const show = (rows = []) => {
-    table.element.hidden = rows.length === 0;
-    table.show({ rows });
+  const show = (rows) => {
+    table.element.hidden = !rows?.length;
+    table.show({ rows: rows ?? [] });
   };
   show();
   return [table.element, show];
 }
+
+const MOVED_BY_LOAD = [
+  { title: "Time", cell: (row) => time(row.at) },
+  { title: "What", cell: (row) => visible(row.what) },
+  { title: "Where", cell: (row) => visible(row.way) },
+  { title: "Why", cell: (row) => sentence(visible(row.why)) },
+];
+
+const MOVING = [
+  { title: "Partition", cell: (row) => `${visible(row.topic)}-${row.partition}` },
+  {
+    title: "Raft group",
+    cell: (row) => (row.to_group === null ? "" : `${row.from_group} to ${row.to_group}`),
+  },
+  numbers("Size", "bytes", size),
+  numbers("Left to copy", "bytes_left", size),
+  {
+    title: "State",
+    cell: (row) => (row.reason ? `${row.state}, because ${row.reason}` : row.state),
+  },
+];
 
 export function nodes(_, signal) {
   const table = new Table({ title: "Nodes", columns: COLUMNS, empty: "No node is known yet." });
@@ -100,17 +115,19 @@ export function nodes(_, signal) {
   const addRates = nodeRates();
   const [disk, showDisk] = diskUsers();
   const [cache, showCache] = diskReaders();
-  const [moves, showMoves] = leaderMoves();
+  const [moving, showMoving] = occasional("Moves of partitions", MOVING);
+  const [moved, showMoved] = occasional("Moved by load", MOVED_BY_LOAD);
   const alert = poll(signal, async () => {
     const answer = await get("nodes", { disks: true }, signal);
     addRates(answer);
     table.show(answer);
     showDisk(answer.ownDisk);
     showCache(answer.ownCache);
-    showMoves(answer.leaderMoves);
+    showMoving(answer.moves);
+    showMoved(answer.balancerMoves);
     return answer.mayDescribe
       ? nodeProblem(answer)
       : "the numbers need the right DESCRIBE on the cluster";
   });
-  return [h("h1", { class: "unseen" }, "Nodes"), alert, table.element, moves, disk, cache];
+  return [h("h1", { class: "unseen" }, "Nodes"), alert, table.element, moving, moved, disk, cache];
 }

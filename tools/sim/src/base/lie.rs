@@ -4,14 +4,12 @@
 use bytes::Bytes;
 
 use crate::base::ids::PartitionId;
-use hutong_core::journal::format::checksum;
-use hutong_core::moves::{self, Body, Image, Offer};
 use hutong_core::shard::message::ShardMessage;
 use hutong_core::shard::peers::wire::Request;
 use hutong_core::transactions::{Envelope, Message};
 use hutong_protocol::duplex::{self, Frame, Frames, HEAD_BYTES, Kind};
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::record_batch::{BatchHeader, batches};
+use hutong_protocol::kafka::record_batch::BatchHeader;
 use hutong_protocol::kafka::share::Verdict;
 use hutong_protocol::limits::FRAME_BYTES_MAX;
 use hutong_protocol::model::ack_level::AckLevel;
@@ -194,6 +192,20 @@ pub enum Lie {
     MovesWithoutProducers,
     /// The image of a moving partition has no queues.
     MovesWithoutQueues,
+    /// An excerpt of a moving partition loses the markers of aborted transactions.
+    MovesWithoutAborts,
+    /// An excerpt of a moving partition loses its tombstones, as if the source had dropped them.
+    MovesWithoutTombstones,
+    /// The source is told of an adoption that the target's journal doesn't have.
+    AdoptsEarly,
+    /// The source of a move loses its seal, and the others hear that the move has finished.
+    LosesSeal,
+    /// The source of a move hears that it was cancelled, and the others that it has finished.
+    CancelsAtSourceAlone,
+    /// A moved partition gets plain Raft terms as leader epochs.
+    MovesWithoutEpochBase,
+    /// A backup takes no notice of a move that finishes while its journals are cut.
+    CutsThroughMoves,
 }
 
 /// Offsets in a Raft message: its type, and whether it refuses a request.
@@ -220,30 +232,6 @@ pub fn on_the_way(lie: Lie, has_links_down: bool, received: Bytes) -> Bytes {
         duplex::put(&mut bent, frame.kind, frame.serial, &payload);
     }
     bent.into()
-}
-
-/// The message about a move that another shard gets in place of this one, if it is falsified.
-pub fn about_move(lie: Lie, message: &Bytes) -> Option<Bytes> {
-    let mut envelope = moves::Envelope::decode(message).ok()?;
-    let Body::Offers { offer, .. } = &mut envelope.body else { return None };
-    match (lie, offer) {
-        (Lie::MovesTooLittle, Offer::Excerpt(excerpt)) => {
-            let (second, _) = batches(&excerpt.batches).nth(1)?;
-            excerpt.batches = excerpt.batches.slice(second.start..);
-        }
-        (Lie::MovesWithoutProducers | Lie::MovesWithoutQueues, Offer::Image(part)) => {
-            let mut image = Image::decode(&part.bytes).ok()?;
-            match lie {
-                Lie::MovesWithoutQueues => image.queues.clear(),
-                // That is an empty list.
-                _ => image.producers = vec![0; 8],
-            }
-            part.bytes = image.encode();
-            part.sum = checksum(&part.bytes);
-        }
-        _ => return None,
-    }
-    Some(envelope.encode())
 }
 
 /// The `acks` with which a producer's request reaches the node.

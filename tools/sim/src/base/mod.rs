@@ -1,8 +1,9 @@
 //! Plain types that all other parts use.
 //!
-//! `plan` has the options of a run and what its seed decides, and `random` makes these decisions.
+//! `options` has the options of a run, and `plan` what its seed decides with the help of `random`.
 //! `events` is the queue of future events, and `trace` records past ones. `ids` names shards and
-//! partitions. `lie` lists the planted bugs, and `report` has the results of a run.
+//! partitions. `lie` lists the planted bugs, and `move_lies` plants those of moves. `report` has the
+//! results of a run.
 //! `tiers` is the part of a plan that concerns tiered storage. `lasting` names the faults that
 //! don't pass by themselves.
 
@@ -10,6 +11,8 @@ mod events;
 mod ids;
 mod lasting;
 pub mod lie;
+pub mod move_lies;
+mod options;
 mod plan;
 mod random;
 mod report;
@@ -20,7 +23,8 @@ pub use events::{BucketStep, Event, Events, Fault, ShardEvent};
 pub use ids::{PartitionId, ShardAddress, name};
 pub use lasting::Lasting;
 pub use lie::Lie;
-pub use plan::{MS, Options, Plan, RACKS, RARE, SECOND, SEGMENT_BYTES_TINY};
+pub use options::Options;
+pub use plan::{MS, Plan, RACKS, RARE, SECOND, SEGMENT_BYTES_TINY};
 pub use random::Random;
 pub use report::Report;
 pub use tiers::Tiers;

@@ -242,6 +242,8 @@ counts! {
         reopened: "reopened",
         excerpts: "excerpts",
         gaps: "offsets left out of copies",
+        inherited: "open transactions that moved along",
+        by_load: "moves by load",
     }
 }
 

@@ -32,6 +32,9 @@ pub struct Ledger {
     pub about_packs: Vec<(RaftGroupId, packs::Record)>,
     /// The offsets that partitions have got, and that `moves` hasn't checked yet.
     pub grown: Vec<(PartitionKey, Range<i64>)>,
+    /// The first record of each transaction that was open in a copy at its adoption, and that wasn't
+    /// checked yet.
+    pub inherited: Vec<(PartitionKey, Record)>,
 }
 
 /// All that was ever committed in a partition.
@@ -50,6 +53,8 @@ pub struct History {
     /// The offsets of each key's records, ascending. Those of a transaction come when it commits.
     keys: BTreeMap<u32, Vec<i64>>,
     pub log_start: i64,
+    /// Where a copy ended at its adoption, unless it has taken excerpts since.
+    pub adopted_until: Option<i64>,
     /// The offsets of each producer id's open transaction.
     open: BTreeMap<i64, Vec<i64>>,
     /// The first offset of each ended transaction, and that of its marker. The markers ascend.
@@ -256,10 +261,17 @@ impl Ledger {
         journal.applied = index;
         for entry in chain.into_iter().rev() {
             for record in entry.about_moves {
+                if let moves::Record::Copying(key) = record {
+                    self.partitions.entry(key).or_default().adopted_until = None;
+                }
                 let Ok(Some((key, image))) = journal.moves.apply(record) else { continue };
                 let history = self.partitions.entry(key).or_default();
                 history.log_start = history.log_start.max(image.log_start.0);
                 history.open.retain(|_, offsets| offsets[0] >= image.log_start.0);
+                history.adopted_until = Some(history.records.len() as i64);
+                let firsts =
+                    history.open.values().map(|offsets| history.records[offsets[0] as usize]);
+                self.inherited.extend(firsts.map(|first| (key, first)));
             }
             // The records of a copy were checked when its source committed them.
             let letters =

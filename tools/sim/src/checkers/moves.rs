@@ -2,9 +2,10 @@
 //!
 //! - Each record of a copy is the source's, with the same producer and leader epoch. A copy only
 //!   lacks records that the source has deleted or compacted away.
-//! - When a move finishes, the copy ends where the source ends, and has its log start. It has no
-//!   value without the tombstone that has deleted it, and no transaction is open in it.
-//! - From then on, the source commits no record, and the leader epoch is higher than all before.
+//! - When a move finishes, the copy's adoption is committed. Behind the offset of the adoption, the
+//!   source and the copy have only markers. The copy has the source's log start, and no value
+//!   without the tombstone that has deleted it.
+//! - From then on, the source commits only markers, and the leader epoch is higher than all before.
 //! - Once the faults have stopped, every move ends, and nothing of it is left.
 //!
 //! The other checks go by a partition's present key. So they show that clients notice nothing else.
@@ -24,7 +25,8 @@ impl Checker<'_> {
     pub fn check_moves(&mut self) -> Result<(), String> {
         for (key, offsets) in std::mem::take(&mut self.checks.consensus.ledger.grown) {
             let placement = &self.checks.consensus.placement;
-            if placement.left.contains(&key) {
+            let history = self.checks.consensus.ledger.history(key).expect("it has grown");
+            if placement.left.contains(&key) && !has_only_markers(history, offsets.start) {
                 return Err(format!("moves: partition key {key} has left, and gets {offsets:?}"));
             }
             if let Some(moving) = placement.catalog().and_then(|catalog| catalog.move_to(key)) {
@@ -54,8 +56,11 @@ impl Checker<'_> {
         let (Some(source), Some(copy)) = (ledger.history(from), ledger.history(key)) else {
             return Err("has records, and its source has none".into());
         };
-        let mut gaps = 0;
-        for record in &copy.records[first as usize..] {
+        let (mut gaps, end) = (0, copy.adopted_until.unwrap_or(copy.records.len() as i64));
+        if !has_only_markers(copy, end) {
+            return Err(format!("has got records behind offset {end}, where it was adopted"));
+        }
+        for record in &copy.records[first.min(end) as usize..end as usize] {
             let Some(original) = source.records.get(record.offset as usize) else {
                 return Err(format!("is longer than its source at offset {}", record.offset));
             };
@@ -75,14 +80,15 @@ impl Checker<'_> {
     fn check_finished(&self, Finished { from, to }: &Finished) -> Result<(), String> {
         let (consensus, empty) = (&self.checks.consensus, History::default());
         let [source, copy] =
-            [from, to].map(|it| consensus.ledger.history(it.key).unwrap_or(&empty));
-        let bounds = |history: &History| history.log_start..history.records.len() as i64;
-        if bounds(source) != bounds(copy) {
-            return Err(format!("which has {:?} in place of {:?}", bounds(copy), bounds(source)));
-        }
-        let end = bounds(copy).end;
-        if copy.stable_offset(end).min(source.stable_offset(end)) < end {
-            return Err("with an open transaction".into());
+            [from, to].map(|place| consensus.ledger.history(place.key).unwrap_or(&empty));
+        let end = copy.adopted_until.ok_or("whose adoption isn't committed")?;
+        let (of_copy, of_source) =
+            (copy.log_start..end, source.log_start..source.records.len() as i64);
+        if of_copy.start != of_source.start.min(end)
+            || end > of_source.end
+            || !has_only_markers(source, end)
+        {
+            return Err(format!("which has {of_copy:?} in place of {of_source:?}"));
         }
         let is_copied = |offset: i64| copy.records[offset as usize].role != Role::Gap;
         let is_back = |record: &&Record| {
@@ -93,7 +99,7 @@ impl Checker<'_> {
         if let Some(value) = copy.records[copy.log_start as usize..].iter().find(is_back) {
             return Err(format!("which has {value:?} without the last record of its key"));
         }
-        let [before, after] = [from, to].map(|it| it.epoch(consensus.last_term(it.group)));
+        let [before, after] = [from, to].map(|place| place.epoch(consensus.last_term(place.group)));
         match after > before {
             true => Ok(()),
             false => Err(format!("whose leader epoch falls from {before} to {after}")),
@@ -115,4 +121,8 @@ impl Checker<'_> {
             Some(format!("moves: node {node} keeps partition key {key} in group {}", group.log.id))
         })
     }
+}
+
+fn has_only_markers(history: &History, from: i64) -> bool {
+    history.records[from as usize..].iter().all(|record| matches!(record.role, Role::Marker { .. }))
 }

@@ -62,7 +62,7 @@ fn choose(catalog: &Catalog, random: &mut Random) -> Option<(String, Reassignabl
         let asked = ReassignablePartition::default().with_partition_index(number);
         asked.with_replicas(Some(brokers.collect()))
     } else {
-        Goal::Group(random.pick(&others)).for_partition(number)
+        Goal::Planned(random.pick(&others)).for_partition(number)
     };
     Some((topic.name.to_string(), asked))
 }
@@ -77,7 +77,8 @@ impl Behaviour for Mover {
             return again;
         }
         let catalog = world.checks.consensus.placement.catalog();
-        if let Some((name, partition)) = catalog.and_then(|it| choose(it, &mut world.random))
+        if let Some((name, partition)) =
+            catalog.and_then(|catalog| choose(catalog, &mut world.random))
             && let Some(connection) = link.roam(world, 20)
         {
             let topic = ReassignableTopic::default().with_name(text(&name).into());

@@ -1,6 +1,8 @@
 //! Loses, repeats and delays the messages between coordinators and participants, and those of
 //! moves. The network does that, too, but seldom at the moments that matter.
 
+use crate::base::lie::Lie;
+use crate::base::move_lies::{self, Receiver};
 use crate::base::{MS, SECOND, ShardAddress, ShardEvent, lie};
 use crate::world::World;
 use hutong_core::moves;
@@ -29,13 +31,8 @@ impl World {
                         format!("{:?}", moves::Envelope::decode(bytes))
                     )
                 });
-                if let Some(message) = lie::about_move(self.lie, bytes) {
-                    let message = ShardMessage::Move { group: *group, message };
-                    let from = ShardId(place.shard);
-                    self.input(
-                        ShardAddress { shard: to.0, ..place },
-                        Input::FromShard { from, message },
-                    );
+                if let Some(message) = move_lies::early_adoption(self.lie, *group, bytes) {
+                    self.input(place, Input::FromShard { from: to, message });
                     return true;
                 }
                 return self.is_delayed(place, to, message, MOVE_STRAY_PERCENT);
@@ -51,6 +48,18 @@ impl World {
         }
         let percent = self.plan.transactions.map_or(0, |load| load.stray_percent);
         self.is_delayed(place, to, message, percent)
+    }
+
+    /// The message as a planted bug lets it reach the shard `to`.
+    pub fn falsified(&self, node: usize, to: ShardId, message: ShardMessage) -> ShardMessage {
+        let Some(process) = self.hosts[node].node.as_ref().filter(|_| self.lie != Lie::Honest)
+        else {
+            return message;
+        };
+        let (shards, catalog) =
+            (process.shards.len() as u16, process.shards[usize::from(to.0)].shard.catalog());
+        move_lies::falsified(self.lie, &message, &Receiver { shard: to, shards, catalog })
+            .unwrap_or(message)
     }
 
     /// Delivers a message much later, with a probability of `percent`. Returns whether that is its

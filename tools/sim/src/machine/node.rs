@@ -183,6 +183,8 @@ impl Node {
             if plan.moves_leaders && formed_level >= FeatureLevel::BALANCE_BY_LOAD {
                 config.first_settings =
                     EAGER_BALANCER.map(|(name, value)| (name.into(), value.into())).into();
+                let all = ("hutong.balance".to_owned(), "all".to_owned());
+                config.first_settings.extend(plan.moves_partitions.then_some(all));
             }
             if plan.secured {
                 access::secure(&mut config);

@@ -12,6 +12,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::base::{Lie, MS, Random};
+use crate::kafka::Role;
 use crate::machine::{Host, Replica, node_ids, replicas};
 use crate::run::Run;
 use hutong_core::journal::source::{GroupFiles, SegmentSource};
@@ -81,17 +82,41 @@ impl Run {
         let (steps, applied) = Default::default();
         let mut cutting = Cutting { run: self, random, shards, steps, applied, result: Ok(()) };
         cutting.sample_leaders();
+        let before = cutting.committed_ends();
         let cut = Cut::make(&mut cutting, &groups);
         cutting.result.clone()?;
         let Ok(mut cut) = cut else { return Ok(()) };
         if cutting.run.world.lie == Lie::CutsOnce {
             cut.progress = cut.ends.values().map(|end| (end.group, end.committed)).collect();
         }
+        if cutting.run.world.lie == Lie::CutsThroughMoves {
+            cut.progress.values_mut().for_each(|until| *until = LogIndex(u64::MAX));
+        }
         let Some(restored) = cutting.restored(&cut, saved) else { return Ok(()) };
         cutting.run.world.report.counts.backups += 1;
         cutting.run.world.start_twin(&restored)?;
+        check_moved(&before, &restored)?;
         cutting.check(&cut, &restored)
     }
+}
+
+/// Checks that each moved partition of a backup has the records that were committed `before` it.
+fn check_moved(
+    before: &BTreeMap<FirstKey, Offset>,
+    restored: &BTreeMap<RaftGroupId, Checkpoint>,
+) -> Result<(), String> {
+    let catalogs = restored.values().filter_map(|state| state.catalog.as_ref());
+    let placements =
+        catalogs.flat_map(|catalog| catalog.topics()).flat_map(|topic| &topic.partitions);
+    for placement in placements.filter(|placement| placement.has_moved()) {
+        let kept =
+            restored.get(&placement.group).and_then(|state| state.partitions.by_key(placement.key));
+        let end = kept.map_or(Offset(0), |partition| partition.log_end());
+        if before.get(&placement.first_key).is_some_and(|before| end < *before) {
+            return Err(format!("a backup lacks offset {end} of the moved key {}", placement.key));
+        }
+    }
+    Ok(())
 }
 
 fn leaders(hosts: &[Host]) -> impl Iterator<Item = (usize, &Replica)> {
@@ -143,6 +168,20 @@ impl Cutting<'_> {
                 self.steps.entry(step).or_insert(if begins { Rc::default() } else { ends.clone() });
             }
         }
+    }
+
+    /// The offset behind the last record of each partition. A sealed partition may have markers that
+    /// its copy never gets, so markers don't count.
+    fn committed_ends(&self) -> BTreeMap<FirstKey, Offset> {
+        let consensus = &self.run.world.checks.consensus;
+        let topics = consensus.placement.catalog().into_iter().flat_map(|catalog| catalog.topics());
+        let ends = topics.flat_map(|topic| &topic.partitions).filter_map(|placement| {
+            let records = &consensus.ledger.history(placement.key)?.records;
+            let last =
+                records.iter().rposition(|record| !matches!(record.role, Role::Marker { .. }))?;
+            Some((placement.first_key, Offset(last as i64 + 1)))
+        });
+        ends.collect()
     }
 
     /// Restores each Raft group's state from the backup. Returns `None` if a leader's disk lacks

@@ -125,6 +125,7 @@ impl Run {
             Output::SendShard { message: ShardMessage::Report(_), .. }
                 if !world.plan.adds_groups && !world.plan.moves_leaders => {}
             Output::SendShard { to, message } => {
+                let message = world.falsified(node, to, message);
                 if !world.goes_astray(place, to, &message) {
                     world.send_message(place, to, message);
                 }
@@ -133,7 +134,8 @@ impl Run {
                 world.trace.event(world.now, &[5], || format!("  {place:?} says: {line}"));
                 world.report.counts.reliefs += u64::from(line.contains("too full for it to learn"));
                 world.report.counts.growths += u64::from(line.contains("Raft groups were added"));
-                world.report.counts.leader_moves += u64::from(line.contains("the average shard"));
+                world.report.counts.leader_moves += u64::from(line.contains(" moves from node "));
+                world.report.moves.by_load += u64::from(line.contains(" moves from group "));
                 let has_lost = world.lost.is_some_and(|(hit, _)| hit == node)
                     || world.names_removed_object(&line)
                     || world.plan.lasting.writes && !world.hosts[node].rotten.is_empty();

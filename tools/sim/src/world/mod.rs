@@ -273,8 +273,9 @@ fn new_plan(options: &Options, random: &mut Random) -> Plan {
     plan.adds_groups = options.lie == Lie::Honest
         && (plan.has_changes() || !plan.is_cluster() && !options.transactions);
     plan.moves_partitions = options.moves;
-    plan.moves_leaders =
-        options.lie == Lie::Honest && plan.is_cluster() && !options.seed.is_multiple_of(3);
+    plan.moves_leaders = options.lie == Lie::Honest
+        && (plan.is_cluster() || options.moves)
+        && !options.seed.is_multiple_of(3);
     plan
 }
 

@@ -493,11 +493,38 @@ mod moves {
 
     #[test]
     fn leaving_the_producers_behind() {
-        breaks(with_moves(nodes(1)), Lie::MovesWithoutProducers, 2, "idempotence:");
+        breaks(with_moves(nodes(1)), Lie::MovesWithoutProducers, 18, "idempotence:");
     }
 
     #[test]
     fn leaving_the_queues_behind() {
         breaks(with_moves(queues(1)), Lie::MovesWithoutQueues, 1, "it comes again after");
+    }
+
+    #[test]
+    fn losing_an_abort_marker_or_a_tombstone() {
+        breaks(with_moves(transactions(1)), Lie::MovesWithoutAborts, 1, "moves: the copy");
+        breaks(with_moves(nodes(1)), Lie::MovesWithoutTombstones, 1, "moves: the copy");
+    }
+
+    #[test]
+    fn reporting_an_adoption_before_it_commits() {
+        breaks(with_moves(nodes(1)), Lie::AdoptsEarly, 1, "whose adoption isn't committed");
+    }
+
+    #[test]
+    fn a_source_that_takes_records_after_the_move() {
+        breaks(with_moves(nodes(1)), Lie::LosesSeal, 1, "has left, and gets");
+        breaks(with_moves(nodes(1)), Lie::CancelsAtSourceAlone, 1, "has left, and gets");
+    }
+
+    #[test]
+    fn a_leader_epoch_without_a_base() {
+        breaks(with_moves(nodes(1)), Lie::MovesWithoutEpochBase, 1, "whose leader epoch falls");
+    }
+
+    #[test]
+    fn a_backup_that_ignores_moves() {
+        breaks(with_moves(large_journals(1)), Lie::CutsThroughMoves, 36, "of the moved key");
     }
 }

@@ -109,10 +109,8 @@ fn leaders_move_by_load_under_faults() {
 
 #[test]
 fn partitions_move_under_faults() {
-    pass_and_count(crate::with_moves(nodes(3)), &[1], 40, |report| report.moves.named());
-    for load in
-        [nodes(1), transactions(3), queues(3), bucket(3), Options { racks: true, ..nodes(3) }]
-    {
+    pass_and_count(crate::with_moves(transactions(3)), &[1], 40, |report| report.moves.named());
+    for load in [nodes(1), nodes(3), queues(3), bucket(3), Options { racks: true, ..nodes(3) }] {
         pass_and_count(crate::with_moves(load), &[2], 20, |report| {
             [(report.moves.finished, "moves")].into_iter()
         });

@@ -187,6 +187,11 @@ impl Cluster {
         GroupCopy(group, self.nodes[node].disk_of(group).clone())
     }
 
+    /// The disk of one group on a node.
+    pub fn disk_of(&mut self, node: usize, group: RaftGroupId) -> &mut Disk {
+        self.nodes[node].disk_of(group)
+    }
+
     /// Replaces one group of a stopped node by a copy.
     pub fn put_group_back(&mut self, node: usize, GroupCopy(group, copy): GroupCopy) {
         assert!(!self.runs(node), "it was killed");

@@ -156,7 +156,7 @@ impl Admin<'_> {
             initial_rebalance_delay_ms: config.initial_rebalance_delay_ms,
             auto_create_topics: config.auto_create_topics,
             has_exact_factors: self.was_formed_with_exact_factors(),
-            moves_leaders: BalanceConfig::default().moves_leaders(config.formed_level),
+            balance: BalanceConfig::default().mode(config.formed_level),
             rack: config.rack.clone(),
             connections_max_idle_ms: config.connections_max_idle.map(|max| max.as_millis() as u64),
             replicas_of_topics: catalog.copies_default(),

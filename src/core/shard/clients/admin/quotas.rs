@@ -105,7 +105,7 @@ impl Admin<'_> {
     ) -> Result<(), CatalogError> {
         let count =
             |id| self.control.catalog.topic_by_id(id).map_or(0, |topic| topic.partitions.len());
-        let partitions = match command {
+        let partitions = match command.unassigned() {
             Command::CreateTopic { partitions, .. } => *partitions as usize,
             Command::CreatePartitions { id, total, .. } => *total as usize - count(id),
             Command::DeleteTopic { id, .. } => count(id),

@@ -100,7 +100,13 @@ impl Admin<'_> {
             let from = place(topic, partition)?.group;
             Some((topic, partition, Listed::Proposed { from, to: target, motive }))
         };
-        catalog.spreading(room, self.config.shards).into_iter().filter_map(row).collect()
+        let staying = catalog.topics().filter(|_| may_move).flat_map(|topic| {
+            (0..).zip(&topic.partitions).filter_map(move |(number, placement)| {
+                Some((topic, number, Listed::Stays(catalog.stay_of(topic, placement)?)))
+            })
+        });
+        let planned = catalog.spreading(room, self.config.shards).into_iter().filter_map(row);
+        planned.chain(staying.take(MOVES_MAX)).collect()
     }
 
     /// A listed partition as Kafka describes it: the brokers of both groups, the target's first.
@@ -163,8 +169,9 @@ impl Admin<'_> {
         request: &AlterPartitionReassignmentsRequest,
     ) -> Result<Option<MoveChange>, Refusal> {
         let (catalog, partition) = (&self.control.catalog, asked.partition_index);
-        let found =
-            catalog.topic(topic.as_bytes()).and_then(|it| Some((it.id, place(it, partition)?)));
+        let found = catalog
+            .topic(topic.as_bytes())
+            .and_then(|topic| Some((topic.id, place(topic, partition)?)));
         let (id, placement) = found.ok_or_else(|| {
             let why = format!("There is no partition {partition} of topic {topic}.");
             (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, why)
@@ -176,8 +183,10 @@ impl Admin<'_> {
             return Ok(Some(MoveChange::Cancel { copy, why: Cancellation::Asked }));
         };
         let present = self.cluster.replicas(placement.group);
-        let target = match Goal::of(asked) {
-            Some(Goal::Group(group)) => Target::Group(group),
+        let goal = Goal::of(asked);
+        let target = match goal {
+            Some(Goal::Group(group) | Goal::Planned(group)) => Target::Group(group),
+            Some(Goal::Unpinned) => Target::Group(catalog.destination(&placement)),
             Some(Goal::Replicas(copies)) => Target::Copies { copies, down: self.cluster.down() },
             None if replicas.iter().map(|broker| broker.0).eq(present.iter().copied()) => {
                 match (moving, catalog.cancellation(placement.first_key)) {
@@ -190,12 +199,27 @@ impl Admin<'_> {
                 let why = format!("The replication factor would change from {now} to {then}.");
                 return Err((ErrorCode::INVALID_REPLICATION_FACTOR, why));
             }
-            None => match self.group_of_single_node(replicas) {
-                Some(group) => Target::Group(group),
-                None => target_of(replicas)?,
-            },
+            None => self.target_of(replicas)?,
         };
-        Ok(Some(MoveChange::Begin { id, partition, target }))
+        let pins = matches!(goal, None | Some(Goal::Group(_)));
+        Ok(Some(MoveChange::Begin { id, partition, target, pins }))
+    }
+
+    /// The nodes of these brokers, with the shard of the first. The catalog checks them.
+    pub(super) fn target_of(&self, brokers: &[BrokerId]) -> Result<Target, Refusal> {
+        if let Some(group) = self.group_of_single_node(brokers) {
+            return Ok(Target::Group(group));
+        }
+        let places: Option<Vec<_>> = brokers.iter().map(|id| node_and_shard_of(id.0)).collect();
+        match places.as_deref() {
+            Some(all @ &[(_, shard), ..]) => {
+                Ok(Target::Nodes { nodes: all.iter().map(|(node, _)| *node).collect(), shard })
+            }
+            _ => {
+                let why = "Name at least one broker, and no negative id.".to_owned();
+                Err((ErrorCode::INVALID_REPLICA_ASSIGNMENT, why))
+            }
+        }
     }
 
     /// The emptiest group on the one named broker of a single node. The catalog can't choose it,
@@ -206,20 +230,6 @@ impl Admin<'_> {
         let groups = catalog.layout().group_ids();
         let on_it = groups.filter(|group| self.cluster.replicas(*group) == [broker.0]);
         on_it.min_by_key(|group| catalog.partitions_in(*group))
-    }
-}
-
-/// The nodes of these brokers, with the shard of the first. The catalog checks them.
-fn target_of(brokers: &[BrokerId]) -> Result<Target, Refusal> {
-    let places: Option<Vec<_>> = brokers.iter().map(|id| node_and_shard_of(id.0)).collect();
-    match places.as_deref() {
-        Some(all @ &[(_, shard), ..]) => {
-            Ok(Target::Nodes { nodes: all.iter().map(|(node, _)| *node).collect(), shard })
-        }
-        _ => {
-            let why = "Name at least one broker, and no negative id.".to_owned();
-            Err((ErrorCode::INVALID_REPLICA_ASSIGNMENT, why))
-        }
     }
 }
 

@@ -9,7 +9,7 @@ use kafka_protocol::messages::create_topics_response::{
 };
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{
-    ApiKey, CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest,
+    ApiKey, BrokerId, CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest,
     CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
@@ -50,7 +50,6 @@ impl Admin<'_> {
                 Ok(command) => {
                     if !request.validate_only {
                         self.log_other_copies(topic, &command);
-                        self.log_assignment(&topic.name, &topic.assignments, &command);
                     }
                     let copies = self.control.catalog.copies_default();
                     let all = self.control.catalog.for_all_topics();
@@ -65,6 +64,10 @@ impl Admin<'_> {
                         result.topic_config_error_code =
                             ErrorCode::TOPIC_AUTHORIZATION_FAILED.code();
                     }
+                    let mut assigned = Vec::from_iter(&topic.assignments);
+                    assigned.sort_by_key(|assignment| assignment.partition_index);
+                    let lists = assigned.iter().map(|assignment| &assignment.broker_ids[..]);
+                    let command = self.assign(&topic.name, command, lists, request.validate_only);
                     commands.push(Some(command));
                 }
                 Err((code, message)) => {
@@ -99,8 +102,6 @@ impl Admin<'_> {
         self.log_without_effect(&without_effect);
         let mut partitions = topic.num_partitions;
         if !topic.assignments.is_empty() {
-            // The catalog decides where partitions are. So an explicit assignment only gives the
-            // number of partitions and of replicas.
             if topic.num_partitions != -1 || topic.replication_factor != -1 {
                 let why = "with an assignment, partitions and replication factor must be -1";
                 return Err((ErrorCode::INVALID_REQUEST, why.to_owned()));
@@ -186,16 +187,33 @@ impl Admin<'_> {
         self.outputs.push_back(Output::Log { level, line });
     }
 
-    /// Logs that the brokers which a client has named for new partitions aren't used.
-    fn log_assignment<T>(&mut self, topic: &str, assignments: &[T], command: &Command) {
-        if !assignments.is_empty() && self.control.catalog.check(command).is_ok() {
+    /// Adds the brokers that a client has named for each new partition to the command that creates
+    /// them. If they can't be followed, the cluster places all of the partitions, and logs why. No
+    /// request is refused for that, since clients don't know which brokers share a node.
+    fn assign<'a>(
+        &mut self,
+        topic: &str,
+        creation: Command,
+        lists: impl ExactSizeIterator<Item = &'a [BrokerId]>,
+        validate_only: bool,
+    ) -> Command {
+        let catalog = &self.control.catalog;
+        if lists.len() == 0 || validate_only || catalog.check(&creation).is_err() {
+            return creation;
+        }
+        let targets = lists.map(|brokers| self.target_of(brokers).map_err(|(_, why)| why));
+        let assigned = targets.collect::<Result<_, _>>().and_then(|targets| {
+            let command = Command::Assigned { creation: Box::new(creation.clone()), targets };
+            catalog.check(&command).map(|()| command).map_err(|why| why.to_string())
+        });
+        assigned.unwrap_or_else(|why| {
             let line = format!(
-                "topic {topic}: the replica assignment has no effect on which brokers are used, \
-                 since partitions share the replicas of their groups: 'hutong topic describe' \
-                 shows where they are"
+                "topic {topic}: the replica assignment has no effect, and 'hutong topic describe' \
+                 shows where the partitions are. {why}"
             );
             self.outputs.push_back(Output::Log { level: LogLevel::Warn, line });
-        }
+            creation
+        })
     }
 
     /// The command that creates a missing topic because a client asked for its metadata.
@@ -299,12 +317,13 @@ impl Admin<'_> {
                 total: wanted.count,
                 down: Some(self.cluster.down()),
             });
-            if let (Some(command), Some(assignments)) = (&command, &wanted.assignments)
-                && !request.validate_only
-            {
-                self.log_assignment(&wanted.name, assignments, command);
-            }
-            commands.push(command);
+            let assigned = wanted.assignments.as_deref().unwrap_or_default();
+            let lists = assigned.iter().map(|assignment| &assignment.broker_ids[..]);
+            commands.push(
+                command.map(|command| {
+                    self.assign(&wanted.name, command, lists, request.validate_only)
+                }),
+            );
         }
         let response = CreatePartitionsResponse::default().with_results(results);
         let response = Response::CreatePartitions(response);

@@ -101,7 +101,12 @@ impl Transacting<'_> {
             let allowed = routed.and_then(|_| self.rights.topic(&topic.name));
             let partitions = topic.partitions.iter().map(|number| {
                 let found = allowed.and_then(|()| self.placement(&topic.name, *number));
-                parts.extend(found.map(|it| (it.group, Part::Partition(it.first_key))));
+                if let Ok(placement) = found {
+                    // A move's target may have inherited the last transaction, so it must know that
+                    // one's outcome, too.
+                    let groups = [placement.group, self.catalog.destination(&placement)];
+                    parts.extend(groups.map(|group| (group, Part::Partition(placement.first_key))));
+                }
                 coordinator =
                     found.map_or(Err(ErrorCode::OPERATION_NOT_ATTEMPTED), |_| coordinator);
                 AddPartitionsToTxnPartitionResult::default()
@@ -146,6 +151,7 @@ impl Transacting<'_> {
         };
         let (mut groups, parts): (Vec<RaftGroupId>, Vec<Part>) = parts.into_iter().unzip();
         groups.dedup();
+        let parts = Vec::from_iter(BTreeSet::from_iter(parts));
         let caller = self.wait_for(coordinator, ticket, reply);
         let enrolment = Enrolment { id, producer, protocol: Protocol::V1, parts: &parts };
         self.with(coordinator, |leader, context| {

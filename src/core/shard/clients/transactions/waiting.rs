@@ -82,7 +82,7 @@ pub(crate) enum Reply {
 
 impl Transactions {
     /// A group's leader of transactions, if this node leads the group.
-    pub(super) fn leader<'a>(
+    pub(crate) fn leader<'a>(
         &mut self,
         log: &'a mut Log,
         cluster: &Cluster,

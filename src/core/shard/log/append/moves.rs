@@ -2,7 +2,7 @@
 
 use super::own::{self, OwnBatch};
 use super::{Fate, Workspace};
-use crate::moves::{Closing, Excerpt};
+use crate::moves::Excerpt;
 use crate::shard::log::Log;
 use crate::shard::log::outcome::ProduceOutcome;
 use crate::shard::log::partitions::Partitions;
@@ -26,21 +26,18 @@ pub(super) fn place(
     workspace.own.push((run, OwnBatch::Moved(excerpt.batches.clone())));
 }
 
-/// The refusal of the batch at index `number` of the request queue, if its partition is closed, or
-/// if it would begin a transaction where the open ones are being drained.
+/// The refusal of the batch at index `number` of the request queue, if its partition is closed.
 #[cold]
 pub(super) fn refusal(log: &mut Log, number: usize, catalog_version: u64) -> Option<Fate> {
     let batch = log.queue.get(number);
-    let (key, is_closed) = (batch.key, log.is_closed(batch.key, catalog_version));
-    let refused = Some(Fate::Refused(ProduceOutcome::Elsewhere));
-    let (Some(_), Some(leader)) = (batch.pass, &mut log.leaders.transactions.leader) else {
-        return refused.filter(|_| is_closed);
-    };
-    let header = BatchHeader::read(log.queue.bytes_of(batch))?;
-    let is_held = log.leaders.closing == Some(Closing::Draining(key))
-        && !leader.has_written(header.producer_id, key);
-    if (is_closed || is_held) && header.base_sequence == 0 {
-        leader.expect_first_batch(header.producer_id, key);
+    if !log.is_closed(batch.key, catalog_version) {
+        return None;
     }
-    refused.filter(|_| is_closed || is_held)
+    if let (Some(_), Some(leader)) = (batch.pass, &mut log.leaders.transactions.leader)
+        && let Some(header) = BatchHeader::read(log.queue.bytes_of(batch))
+        && header.base_sequence == 0
+    {
+        leader.expect_first_batch(header.producer_id, batch.key);
+    }
+    Some(Fate::Refused(ProduceOutcome::Elsewhere))
 }

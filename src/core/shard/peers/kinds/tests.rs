@@ -1,7 +1,9 @@
 //! Tests that each request has the bytes that nodes of other releases know.
 
 use crate::metadata::layout::growth::Room;
+use crate::metadata::layout::loads::PartitionLoad;
 use crate::shard::boundary::endpoints::Endpoints;
+use crate::shard::boundary::input::DiskSpace;
 use crate::shard::boundary::news::{CatalogMark, GroupReport, InSync};
 use crate::shard::peers::hello::tests::encoded;
 use crate::shard::peers::kinds::RequestKind;
@@ -44,13 +46,16 @@ fn about_nodes() -> Vec<Example> {
         endpoints: Endpoints::unnamed("b", 9),
         room: Room { by_disk: Some(6), ..Room::FIXED },
         reports: vec![GroupReport { group: GROUP, end: Position(0x4000), bytes: 5 }],
+        partitions: vec![PartitionLoad { key: PartitionKey(2), share_ppm: 3, bytes: 4 }],
+        space: Some(DiskSpace { total: 9, free: 8 }),
     };
     vec![
         (
             Request::News(Box::new(news)),
             "28 03000000 07000000 01 0500000000000000 ab00000000000000 00 0100 01000000 \
              0100 06000000 0900000000000000 0100 03000000 0200 0100 61 01 0000 0100 62 0900 \
-             01 00 0600 ffff 0100 06000000 0040000000000000 0500000000000000",
+             01 00 0600 ffff 0100 06000000 0040000000000000 0500000000000000 \
+             0100 02000000 03000000 0400000000000000 0900000000000000 0800000000000000",
         ),
         (Request::Catalog(mark), "29 0500000000000000 ab00000000000000"),
         (Request::Relay { route, request: &[3] }, "2a 06000000 03000000 0100 01000000 03"),

@@ -16,7 +16,7 @@ use crate::partition::Partition;
 use crate::shard::log::evidence::Evidence;
 use crate::shard::log::settled::Waits;
 use crate::shard::settle::ages::Ages;
-use crate::shard::settle::context::{Allowed, Context, has_deadline};
+use crate::shard::settle::context::{Allowed, Context};
 use crate::shard::settle::lanes::{Lanes, Proposal};
 use crate::shard::settle::rewrites::{self, piece_bytes};
 use hutong_protocol::model::ids::PartitionKey;
@@ -81,7 +81,7 @@ impl Compactor {
             let key = partition.key;
             let Some(rules) = context.compaction(key) else { continue };
             let mut is_late = false;
-            if has_deadline(&rules) {
+            if rules.has_deadline() {
                 let cleaned = manifest.cleaned(key).map_or(Offset(0), Cleaned::until);
                 let first_dirty = cleaned.max(partition.log_start());
                 let age = self.dirty.of(partition, first_dirty, manifest, context.now.wallclock);

@@ -11,7 +11,7 @@ use crate::partition::Partition;
 use crate::partition::index::Retention;
 use crate::shard::log::entry::ControlItem;
 use crate::shard::settle::ages::{Ages, prune};
-use crate::shard::settle::context::{Context, has_deadline};
+use crate::shard::settle::context::Context;
 use crate::shard::settle::pauses::PAUSE;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::{LogIndex, Offset};
@@ -60,7 +60,7 @@ impl EarlyPasses {
             let key = partition.key;
             let is_unsettled = partition.journal_from() < partition.high_watermark();
             let rules = if is_unsettled { context.compaction(key) } else { None };
-            if rules.as_ref().is_some_and(has_deadline) {
+            if rules.as_ref().is_some_and(Compaction::has_deadline) {
                 filler = Some(ControlItem::filler(partition));
             }
             let manifest = &log.settled.manifest;
@@ -103,7 +103,7 @@ impl EarlyPasses {
         // Records are settled `min.compaction.lag.ms` before `max.compaction.lag.ms` is over. The
         // newest record of their block is then old enough to compact when the oldest one is due.
         let lag_ms = rules.max_lag_ms - rules.min_lag_ms;
-        let is_late = has_deadline(rules)
+        let is_late = rules.has_deadline()
             && (self.unsettled.of(partition, from, manifest, now.wallclock) >= Some(lag_ms)
                 || has_records_older_than(lag_ms));
         // Producers may send old timestamps. So timestamps only count towards `segment.ms` for

@@ -96,7 +96,9 @@ impl Scheduler {
 
     /// Removes the files that are no longer needed, and starts the jobs that are due.
     pub fn plan(&mut self, context: &mut Context<'_>) {
-        context.group.log.settled.due = None;
+        let log = &mut context.group.log;
+        log.settled.due = None;
+        log.settled.erasures.follow_moves(context.catalog, &log.stores.moves, &log.journal);
         end_backups_pin(context);
         if context.group.following.is_closed() || !self.reports.is_empty() {
             return;

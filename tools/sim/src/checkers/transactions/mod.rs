@@ -17,6 +17,7 @@ use crate::base::{PartitionId, name};
 use crate::checkers::Checker;
 use crate::kafka::{Epoch, Identity, Record, Role, Sender, Source};
 use hutong_protocol::kafka::record_batch::Producer;
+use hutong_protocol::model::ids::PartitionKey;
 
 /// All that is known about the transactions of a run.
 #[derive(Debug, Default)]
@@ -24,8 +25,11 @@ pub struct Transactions {
     all: Vec<Transaction>,
     /// The transaction of each batch that isn't stored yet, by its first sequence number.
     unstored: BTreeMap<(PartitionId, Epoch, i32), usize>,
-    /// The transaction that each producer id has open in a partition.
-    open: BTreeMap<(PartitionId, i64), usize>,
+    /// The transaction that each producer id has open under a partition key. Around the end of a move, a
+    /// transaction is open in both the source and the copy.
+    open: BTreeMap<(PartitionKey, i64), usize>,
+    /// The transaction that begins at each such offset of a partition.
+    beginnings: BTreeMap<(PartitionId, i64), usize>,
     /// By consumer group and partition: the offsets from which committed transactions have
     /// consumed. Each has the transaction, and the time since when its commit is known.
     consumed: BTreeMap<(String, PartitionId), BTreeMap<i64, (usize, u64)>>,
@@ -134,6 +138,18 @@ impl Checker<'_> {
 
     /// Checks the batches and markers that were committed since the last call.
     pub fn check_markers(&mut self) -> Result<(), String> {
+        for (copy, first) in std::mem::take(&mut self.checks.consensus.ledger.inherited) {
+            let (partition, checks) =
+                (self.checks.consensus.placement.ids[&copy], &mut self.checks.transactions);
+            match checks.beginnings.get(&(partition, first.offset)) {
+                Some(number) => _ = checks.open.insert((copy, first.producer.id), *number),
+                None if !self.topics.is_live(&partition.0) => {}
+                None => {
+                    return Err(format!("moves: key {copy} inherits a transaction at {first:?}"));
+                }
+            }
+            self.report.moves.inherited += 1;
+        }
         for (group, key, record) in std::mem::take(&mut self.checks.consensus.ledger.transactional)
         {
             let partition = self.checks.consensus.placement.ids[&key];
@@ -141,8 +157,8 @@ impl Checker<'_> {
             self.trace.event(self.now, &[25], line);
             let checked = match record.role {
                 _ if !self.topics.is_live(&partition.0) => Ok(()),
-                Role::Marker { commit } => self.marked(group.0, partition, &record, commit),
-                _ => self.appended(group.0, partition, &record),
+                Role::Marker { commit } => self.marked(group.0, (partition, key), &record, commit),
+                _ => self.appended(group.0, (partition, key), &record),
             };
             checked.map_err(|why| format!("{why}; {}", line()))?;
         }
@@ -152,7 +168,7 @@ impl Checker<'_> {
     fn appended(
         &mut self,
         group: u32,
-        partition: PartitionId,
+        (partition, key): (PartitionId, PartitionKey),
         first: &Record,
     ) -> Result<(), String> {
         let (checks, by) = (&mut self.checks.transactions, first.producer);
@@ -164,7 +180,11 @@ impl Checker<'_> {
         if transaction.marked.contains(&group) {
             return checks.broken(number, "has a batch behind its marker");
         }
-        match checks.open.insert((partition, by.id), number) {
+        match checks.open.insert((key, by.id), number) {
+            None => {
+                checks.beginnings.insert((partition, first.offset), number);
+                Ok(())
+            }
             Some(open) if open != number => {
                 checks.broken(number, &format!("has a batch before the marker of number {open}"))
             }
@@ -175,11 +195,11 @@ impl Checker<'_> {
     fn marked(
         &mut self,
         group: u32,
-        partition: PartitionId,
+        (partition, key): (PartitionId, PartitionKey),
         marker: &Record,
         commit: bool,
     ) -> Result<(), String> {
-        let number = self.checks.transactions.open.remove(&(partition, marker.producer.id));
+        let number = self.checks.transactions.open.remove(&(key, marker.producer.id));
         let number = number.ok_or("transactions: a marker has no records")?;
         self.ended(number, commit, "a marker")?;
         let checks = &mut self.checks.transactions;
@@ -220,10 +240,12 @@ impl Checker<'_> {
     pub fn transactions_at_rest(&self) -> Result<(), String> {
         let checks = &self.checks.transactions;
         let is_live = |partition: &PartitionId| self.topics.is_live(&partition.0);
-        if let Some(((partition, _), number)) =
-            checks.open.iter().find(|((partition, _), _)| is_live(partition))
-        {
-            return checks.broken(*number, &format!("hangs in {}", name(partition)));
+        let placement = &self.checks.consensus.placement;
+        for ((key, _), number) in &checks.open {
+            let partition = &placement.ids[key];
+            if is_live(partition) && !placement.discarded.contains(key) {
+                return checks.broken(*number, &format!("hangs in {}", name(partition)));
+            }
         }
         let is_torn = |transaction: &Transaction| {
             matches!(transaction.outcome, Some((true, _)))

@@ -1,0 +1,136 @@
+//! Checks at a move's target whether an offer fits the copy and the disks. No replica can refuse
+//! what is committed, so all checks come before the journal.
+
+use super::excerpts;
+use crate::journal::format::checksum;
+use crate::metadata::Move;
+use crate::moves::{Arrival, Excerpt, Image, ImagePart, Offer, Record};
+use crate::partition::Partition;
+use crate::shard::boundary::input::DiskSpace;
+use crate::shard::log::entry::ControlItem;
+use crate::shard::log::{Log, moves};
+use crate::transactions::Opened;
+use hutong_protocol::limits::QUEUES_MAX;
+use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::moves::Cancellation;
+use hutong_protocol::model::position::Offset;
+
+/// A copy must not fill a disk above this share, since producers need the rest.
+const DISK_PERCENT_MAX: u128 = 80;
+/// A copy is taken on a fuller disk if it needs at most this share of the free space.
+const NEGLIGIBLE_PERCENT: u128 = 1;
+
+/// An offer that fits, in the form in which the journal gets it.
+#[derive(Debug)]
+pub(super) struct Fitting {
+    log_start: Offset,
+    records: Vec<Record>,
+    excerpt: Option<Excerpt>,
+    /// The open transactions of an image that is now whole.
+    pub open: Vec<Opened>,
+}
+
+/// Whether a disk has no room for this many more bytes of a copy.
+pub(super) fn would_fill(DiskSpace { total, free }: DiskSpace, bytes: u64) -> bool {
+    let [total, free, bytes] = [total, free, bytes].map(u128::from);
+    let used = total.saturating_sub(free) + bytes;
+    100 * used > DISK_PERCENT_MAX * total && 100 * bytes > NEGLIGIBLE_PERCENT * free
+}
+
+impl Fitting {
+    /// `None` if the offer is empty, late or early.
+    ///
+    /// # Errors
+    /// Why the move must be cancelled.
+    pub fn of(
+        log: &Log,
+        moving: &Move,
+        log_start: Offset,
+        offer: Offer,
+        has_deadline: bool,
+    ) -> Result<Option<Fitting>, Cancellation> {
+        let (key, store) = (moving.copy, &log.stores.moves);
+        let Some(copy) = log.partitions.by_key(key) else { return Ok(None) };
+        if let Some(&Arrival::Adopted { attempt, has_inherited: true, .. }) =
+            store.arrivals().get(&key)
+        {
+            let is_over = attempt < moving.attempt;
+            return if is_over { Err(Cancellation::Interrupted) } else { Ok(None) };
+        }
+        let is_unnoted = has_deadline && !store.deadlines().contains_key(&key);
+        let records = Vec::from_iter(is_unnoted.then_some(Record::HasDeadline(key)));
+        let mut fitting = Fitting { log_start, records, excerpt: None, open: Vec::new() };
+        let bytes = match offer {
+            Offer::Excerpt(excerpt) if fits(&excerpt, copy)? => {
+                fitting.records.extend((!store.is_copying(key)).then_some(Record::Copying(key)));
+                fitting.excerpt.insert(excerpt).batches.len()
+            }
+            Offer::Image(part) if part.attempt >= moving.attempt => {
+                let Some(open) = follows(&part, log, copy)? else { return Ok(None) };
+                let bytes = part.bytes.len();
+                fitting.open = open;
+                fitting.records.push(Record::Image(key, log.replica.term(), part));
+                bytes
+            }
+            _ => return Ok(None),
+        };
+        if log.refuses_records(bytes) { Err(Cancellation::NoSpace) } else { Ok(Some(fitting)) }
+    }
+
+    /// Queues the offer for the journal.
+    pub fn queue(self, log: &mut Log, key: PartitionKey) {
+        let Some(copy) = log.partitions.by_key(key) else { return };
+        let offset = self.log_start.min(copy.high_watermark());
+        if offset > copy.log_start() {
+            log.control.push(ControlItem::LogStart { partition: key, offset, request: None });
+        }
+        log.record_moves(&self.records, self.excerpt.map(|excerpt| (key, excerpt)));
+    }
+}
+
+fn fits(excerpt: &Excerpt, copy: &Partition) -> Result<bool, Cancellation> {
+    match excerpt.from == copy.log_end() {
+        true if !excerpts::is_intact(excerpt) => Err(Cancellation::Misfit),
+        fits => Ok(fits),
+    }
+}
+
+/// `None` unless a part of an image is the next one. The last part must make an image that fits the
+/// copy. For that part, the result has the image's open transactions.
+fn follows(
+    part: &ImagePart,
+    log: &Log,
+    copy: &Partition,
+) -> Result<Option<Vec<Opened>>, Cancellation> {
+    let draft = log.stores.moves.draft(copy.key).filter(|draft| draft.is_followed_by(part));
+    let earlier = match (log.stores.moves.arrivals().get(&copy.key), draft) {
+        // This attempt may have finished by now, so no late image may replace its state.
+        (Some(Arrival::Adopted { attempt, .. }), _) if *attempt >= part.attempt => return Ok(None),
+        _ if part.at == 0 => &[][..],
+        (_, Some(draft)) => &draft.bytes,
+        (_, None) => return Ok(None),
+    };
+    if !part.is_last {
+        return Ok(Some(Vec::new()));
+    }
+    let bytes = [earlier, &part.bytes].concat();
+    let image = Image::decode(&bytes).ok().filter(|_| checksum(&bytes) == part.sum);
+    let image = image.ok_or(Cancellation::Misfit)?;
+    if image.epochs.end != copy.log_end() {
+        return Ok(None);
+    }
+    let (_, queues) = moves::contents(&image).or(Err(Cancellation::Misfit))?;
+    // A transaction whose marker was deleted before it was copied has no records either.
+    let open = copy.open_transactions().filter(|(_, first)| *first >= image.log_start);
+    let open = Vec::from_iter(open.map(|(producer_id, _)| producer_id));
+    let is_listed = |id: &i64| image.open.iter().any(|opened| opened.producer.id == *id);
+    if !open.iter().all(is_listed) || queues.iter().any(|(id, _)| id.partition != copy.key) {
+        return Err(Cancellation::Misfit);
+    }
+    let others = log.stores.queues.iter().len() - log.stores.queues.ids_of(copy.key).count();
+    match queues.iter().len() {
+        count @ 1.. if others + count > QUEUES_MAX => Err(Cancellation::TooManyQueues),
+        // The copy can't show a transaction whose first records were deleted. So that must end first.
+        _ => Ok((open.len() == image.open.len()).then_some(image.open)),
+    }
+}

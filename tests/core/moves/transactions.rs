@@ -1,0 +1,147 @@
+//! Tests of transactions whose partition moves.
+
+use super::*;
+use hutong_testkit::transactions::{
+    Isolation, Producer as Transactional, Protocol, THIRD, in_each,
+};
+
+/// A producer with the record `value` in the moving partition. Its coordinator is in this group.
+fn open_at(
+    cluster: &mut Cluster,
+    coordinator: RaftGroupId,
+    protocol: Protocol,
+    value: &str,
+) -> Transactional {
+    let id = cluster.id_beside(("t", coordinator.0 as i32), value);
+    let mut producer = Transactional::start_as(cluster, &id, protocol);
+    producer.send(cluster, MOVED, value);
+    producer
+}
+
+#[test]
+fn an_aborted_transaction_that_spans_excerpts_stays_hidden() {
+    let large = "x".repeat(200_000);
+    for layout in LAYOUTS {
+        let cluster = &mut layout.start_with(|config| config.segment_bytes = 8 << 20);
+        let protocol = Protocol::V2;
+        let mut producer = Transactional::start(cluster, protocol);
+        (0..6).for_each(|_| _ = producer.send(cluster, MOVED, &large));
+        producer.abort(cluster);
+        producer.send(cluster, MOVED, "kept");
+        producer.commit(cluster);
+        relocate(cluster, MOVED, TARGET);
+        assert_eq!(cluster.committed(MOVED), ["kept"]);
+        cluster.restart_all();
+        assert_eq!(cluster.committed(MOVED), ["kept"]);
+    }
+}
+
+#[test]
+fn a_transaction_that_has_added_the_partition_before_the_move_commits_after_it() {
+    in_each(&LAYOUTS, |cluster, mut producer| {
+        producer.try_add(cluster, &[MOVED]).unwrap();
+        producer.send(cluster, THIRD, "before");
+        relocate(cluster, MOVED, TARGET);
+        producer.send(cluster, MOVED, "after");
+        assert_eq!(cluster.committed(MOVED), [""; 0]);
+        producer.commit(cluster);
+        assert_eq!([cluster.committed(THIRD), cluster.committed(MOVED)], [["before"], ["after"]]);
+    });
+}
+
+#[test]
+fn open_transactions_move_along_and_go_on_wherever_their_coordinators_are() {
+    for (layout, protocol) in
+        LAYOUTS.into_iter().flat_map(|layout| Protocol::BOTH.map(|protocol| (layout, protocol)))
+    {
+        for coordinator in [0, 1, 2].map(RaftGroupId) {
+            let cluster = &mut layout.start();
+            let mut kept = open_at(cluster, coordinator, protocol, "kept");
+            let mut dropped = open_at(cluster, coordinator, protocol, "dropped");
+            relocate(cluster, MOVED, TARGET);
+            assert_eq!(cluster.committed(MOVED), [""; 0]);
+            cluster.restart_all();
+            kept.send(cluster, MOVED, "later");
+            dropped.abort(cluster);
+            // It moves on with one of them still open.
+            relocate(cluster, MOVED, SOURCE);
+            kept.commit(cluster);
+            cluster.until(1000, |cluster| cluster.is_stable());
+            assert_eq!(cluster.committed(MOVED), ["kept", "later"]);
+            assert_eq!(cluster.ends(MOVED), (5, 5), "each has one marker");
+        }
+    }
+}
+
+#[test]
+fn a_transaction_that_ends_at_any_step_gets_one_marker() {
+    for (coordinator, commit) in [(0, true), (1, false), (2, true)] {
+        let prepare =
+            |cluster: &mut Cluster| open_at(cluster, RaftGroupId(coordinator), Protocol::V2, "a");
+        at_each_step_after(Layout::Nodes, prepare, |cluster, mut producer| {
+            producer.try_end(cluster, commit).unwrap();
+            wait_for_end(cluster);
+            assert_eq!(cluster.group_of(MOVED), TARGET);
+            assert_eq!(cluster.ends(MOVED), (2, 2));
+            assert_eq!(cluster.committed(MOVED), ["a"][..usize::from(commit)]);
+        });
+    }
+}
+
+#[test]
+fn an_open_transaction_outlasts_a_crash_of_all_nodes_at_any_step() {
+    let prepare = |cluster: &mut Cluster| open_at(cluster, RaftGroupId(0), Protocol::V2, "a");
+    at_each_step_after(Layout::Nodes, prepare, |cluster, mut producer| {
+        cluster.restart_all();
+        producer.commit(cluster);
+        wait_for_end(cluster);
+        cluster.until(3000, |cluster| cluster.is_stable());
+        assert_eq!((cluster.ends(MOVED), cluster.committed(MOVED)), ((2, 2), vec!["a".into()]));
+    });
+}
+
+#[test]
+fn a_copy_that_has_a_marker_of_its_own_is_deleted_if_the_partition_is_reopened() {
+    let cluster = &mut Layout::Nodes.start();
+    let mut producer = open_at(cluster, SOURCE, Protocol::V2, "a");
+    // The adoption is committed, and never reaches the last voter.
+    cluster.stall_group(0, Some(TARGET));
+    begin(cluster, MOVED, TARGET);
+    cluster.run_ms(100);
+    producer.commit(cluster);
+    cluster.until(5000, |cluster| !is_sealed(cluster));
+    cluster.stall_group(0, None);
+    wait_for_end(cluster);
+    assert_eq!(listed(cluster, MOVED), Some(Listed::Cancelled(Cancellation::Interrupted)));
+    assert_eq!((cluster.ends(MOVED), cluster.committed(MOVED)), ((2, 2), vec!["a".into()]));
+    relocate(cluster, MOVED, TARGET);
+}
+
+#[test]
+fn a_move_says_that_it_waits_for_a_transaction_whose_first_records_are_deleted() {
+    let cluster = &mut Layout::Nodes.start();
+    let mut producer = open_at(cluster, SOURCE, Protocol::V2, "a");
+    producer.send(cluster, MOVED, "b");
+    cluster.call(2, 2, &hutong_testkit::requests::delete_before("t", MOVED.1, 1));
+    begin(cluster, MOVED, TARGET);
+    cluster.run_ms(3000);
+    assert_eq!((obstacle(cluster), is_sealed(cluster)), (Some(Obstacle::Transactions), false));
+    producer.commit(cluster);
+    wait_for_end(cluster);
+    assert_eq!(cluster.group_of(MOVED), TARGET);
+    assert_eq!(cluster.read(MOVED, 1, Isolation::Committed), ["b"]);
+}
+
+#[test]
+fn the_last_node_of_a_cluster_keeps_a_transaction_that_commits_at_any_step() {
+    let prepare = |cluster: &mut Cluster| open_at(cluster, SOURCE, Protocol::V2, "a");
+    at_each_step_after(Layout::Nodes, prepare, |cluster, mut producer| {
+        producer.try_end(cluster, true).unwrap();
+        (0..3).for_each(|node| cluster.kill(node));
+        cluster.leave_alone(2).unwrap();
+        cluster.restart(2);
+        cluster.elect();
+        cluster.until(3000, |cluster| cluster.is_stable());
+        assert_eq!((cluster.ends(MOVED), cluster.committed(MOVED)), ((2, 2), vec!["a".into()]));
+    });
+}
