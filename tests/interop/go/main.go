@@ -49,6 +49,13 @@ func main() {
 		fmt.Fprintln(os.Stderr, runWorker(os.Args[2], os.Args[3], os.Args[4]))
 		os.Exit(1)
 	}
+	if os.Args[1] == "admin" {
+		if err := runAdmin(os.Args[2], os.Args[3], os.Args[4], os.Args[5:]); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			os.Exit(1)
+		}
+		return
+	}
 	if os.Args[1] == "produce" || os.Args[1] == "consume" {
 		if err := pipe(os.Args[1:]); err != nil {
 			fmt.Fprintln(os.Stderr, err)

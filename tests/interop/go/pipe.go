@@ -66,12 +66,15 @@ func login(file string) []kgo.Opt {
 		return regexp.MustCompile(name + `="([^"]*)"`).FindStringSubmatch(properties["sasl.jaas.config"])[1]
 	}
 
-	config := &tls.Config{RootCAs: x509.NewCertPool()}
-	config.RootCAs.AppendCertsFromPEM(must(os.ReadFile(properties["ssl.truststore.location"])))
-	if keystore, has := properties["ssl.keystore.location"]; has {
-		config.Certificates = []tls.Certificate{must(tls.LoadX509KeyPair(keystore, keystore))}
+	options := []kgo.Opt{kgo.SeedBrokers(strings.Split(properties["bootstrap.servers"], ",")...), kgo.Rack(properties["client.rack"])}
+	if truststore, has := properties["ssl.truststore.location"]; has {
+		config := &tls.Config{RootCAs: x509.NewCertPool()}
+		config.RootCAs.AppendCertsFromPEM(must(os.ReadFile(truststore)))
+		if keystore, has := properties["ssl.keystore.location"]; has {
+			config.Certificates = []tls.Certificate{must(tls.LoadX509KeyPair(keystore, keystore))}
+		}
+		options = append(options, kgo.DialTLSConfig(config))
 	}
-	options := []kgo.Opt{kgo.SeedBrokers(strings.Split(properties["bootstrap.servers"], ",")...), kgo.DialTLSConfig(config), kgo.Rack(properties["client.rack"])}
 
 	switch properties["sasl.mechanism"] {
 	case "SCRAM-SHA-256":

@@ -9,9 +9,10 @@ function readLogin(file) {
   const read = path => path && readFileSync(path, 'utf8')
   const properties = pairs(read(file), /^(.*?)=(.*)$/gm)
   const keystore = read(properties['ssl.keystore.location'])
+  const ca = read(properties['ssl.truststore.location'])
   return {
     bootstrap: properties['bootstrap.servers'],
-    tls: { ca: read(properties['ssl.truststore.location']), cert: keystore, key: keystore },
+    tls: ca && { ca, cert: keystore, key: keystore },
     mechanism: properties['sasl.mechanism'],
     token: read(properties['sasl.oauthbearer.token.endpoint.url']?.replace('file:', '')),
     ...pairs(properties['sasl.jaas.config'] ?? '', /(username|password)="([^"]*)"/g)
