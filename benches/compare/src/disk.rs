@@ -115,9 +115,7 @@ impl Disk {
 
     /// The bytes that the device has read and written. `None` if the folder isn't on one device.
     pub fn bytes(&self) -> Option<[f64; 2]> {
-        let stat = fs::read_to_string(format!("/sys/dev/block/{}/stat", self.number)).ok()?;
-        let sectors = |at| stat.split_whitespace().nth(at)?.parse::<f64>().ok();
-        Some([sectors(2)? * 512.0, sectors(6)? * 512.0])
+        bytes_of(&self.number)
     }
 
     /// Writes all dirty pages.
@@ -166,6 +164,13 @@ impl Drop for Disk {
 pub fn device_of(path: &Path) -> anyhow::Result<String> {
     let device = fs::metadata(path).context("can't look at the disk")?.dev();
     Ok(format!("{}:{}", major(device), minor(device)))
+}
+
+/// The bytes that the device with this number has read and written.
+pub fn bytes_of(device: &str) -> Option<[f64; 2]> {
+    let stat = fs::read_to_string(format!("/sys/dev/block/{device}/stat")).ok()?;
+    let sectors = |at| stat.split_whitespace().nth(at)?.parse::<f64>().ok();
+    Some([sectors(2)? * 512.0, sectors(6)? * 512.0])
 }
 
 /// Returns whether it worked. The I/O of a killed process may take a moment to end.

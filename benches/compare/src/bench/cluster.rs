@@ -62,7 +62,7 @@ pub struct Levels {
 
 impl Levels {
     pub fn run(&self) -> Result<()> {
-        let disks = Disks::in_memory(2.0)?;
+        let disks = Disks::in_memory(&FOLDERS, 2.0)?;
         let nodes = cluster()?;
         let create = || nodes[0].topic("create load --partitions 1 --if-not-exists");
         nodes[0].until("make a topic", || Ok(create().is_ok()))?;
@@ -117,8 +117,8 @@ pub struct CatchUp {
 
 impl CatchUp {
     pub fn run(&self) -> Result<()> {
-        let disks =
-            self.disk_mb.map(|_| Disks::in_memory(self.gib.get() as f64 + 3.0)).transpose()?;
+        let gib = self.gib.get() as f64 + 3.0;
+        let disks = self.disk_mb.map(|_| Disks::in_memory(&FOLDERS, gib)).transpose()?;
         FOLDERS.iter().try_for_each(fs::create_dir_all)?;
         let raw = if let (Some(disks), Some(mb)) = (&disks, self.disk_mb) {
             FOLDERS.iter().try_for_each(|folder| disks.limit_speed(folder, mb))?;

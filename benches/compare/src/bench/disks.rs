@@ -11,7 +11,7 @@ use nix::sys::mman::{MmapAdvise, madvise};
 
 use super::rig::{command, now, run};
 use crate::child::output_of;
-use crate::disk::{device_of, files, put, unmount};
+use crate::disk::{bytes_of, device_of, files, put, unmount};
 
 const CGROUPS: &str = "/sys/fs/cgroup";
 
@@ -45,11 +45,11 @@ impl Disks {
         Ok(disks)
     }
 
-    /// Also gives the folders `1`, `2` and `3` a file system each, on a loop device in memory.
-    pub fn in_memory(gib: f64) -> Result<Disks> {
+    /// Also gives these folders a file system each, on a loop device in memory.
+    pub fn in_memory(folders: &[&'static str], gib: f64) -> Result<Disks> {
         let mut disks = Disks::new()?;
         disks.mount("-t tmpfs -o size=100% memory", "memory")?;
-        for node in ["1", "2", "3"] {
+        for node in folders {
             // Memory that was used before is faster.
             run(&format!("dd if=/dev/zero of=memory/{node} bs=1M count={:.0}", gib * 1024.0))?;
             run(&format!("mkfs.ext4 -q -E lazy_itable_init=0,lazy_journal_init=0 memory/{node}"))?;
@@ -99,6 +99,12 @@ fn throttle(group: &Path, device: &str, (old, new): Limit, rate: u64) -> Result<
     }
     let rate = if rate > 0 { rate.to_string() } else { "max".into() };
     put(&group.join("io.max"), &format!("{device} {new}={rate}"))
+}
+
+/// The bytes that the disk of a folder has written so far.
+pub fn written(folder: &str) -> Result<f64> {
+    let bytes = bytes_of(&device_of(Path::new(folder))?);
+    Ok(bytes.context("a disk doesn't say how much it has written")?[1])
 }
 
 /// The files below a folder whose names begin and end so.

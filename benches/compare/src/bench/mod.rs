@@ -1,14 +1,16 @@
 //! `hutong-bench`: measurements of Hutong, one for each subcommand.
 //!
 //! `rig` runs nodes and loads, `disks` makes and limits disks, and `table` shows the figures. The
-//! benches are in `rates`, `runtimes`, `costs`, `cluster`, `tls`, `turns`, `settling`, `bucket` and
-//! `queues`. The last one also starts Kafka and `rabbitmq`, and has more parts in `jobs`.
+//! benches are in `rates`, `runtimes`, `costs`, `cluster`, `tls`, `turns`, `settling`, `bucket`,
+//! `moves` and `queues`. The last one also starts Kafka and `rabbitmq`, and has more parts in
+//! `jobs`.
 
 mod bucket;
 mod cluster;
 mod costs;
 mod disks;
 mod jobs;
+mod moves;
 mod queues;
 mod rabbitmq;
 mod rates;
@@ -57,6 +59,7 @@ enum Bench {
     Queues(queues::Queues),
     Turns(turns::Turns),
     Bucket(bucket::Bucket),
+    Moves(moves::Moves),
 }
 
 /// Runs `hutong-bench` with the arguments of this process.
@@ -78,6 +81,7 @@ pub fn main() -> ExitCode {
         Bench::Settling(it) => rig::within(|| it.run()),
         Bench::Turns(it) => rig::within(|| it.run()),
         Bench::Bucket(it) => rig::within(|| it.run()),
+        Bench::Moves(it) => rig::within(|| it.run()),
         Bench::Queues(it) => rig::within(|| it.run()),
     };
     // Ctrl-C also reaches the nodes, so the error may tell of their end instead.
