@@ -28,7 +28,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("core/shard", CORE),
     ("core/coordinator", &["limits", "model", "replicated"]),
     ("core/transactions", &["limits", "model", "replicated"]),
-    ("core/moves", &["limits", "model", "replicated"]),
+    ("core/moves", &["limits", "model", "replicated", "transactions"]),
     ("core/queues", &["kafka", "limits", "model", "replicated"]),
     ("core/", &["limits", "model"]),
     // From `kafka`, only the end of a frame is needed, because sockets deliver bytes and a shard

@@ -20,7 +20,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 const REPORT_PAUSE: Duration = Duration::from_secs(5);
 
 const DELETED: &str = "its topic was deleted";
-const REPLACED: &str = "another move has taken its place";
+const REPLACED: &str = "another move has taken its place, or its topic was created anew";
 
 /// The moves that a command has begun and that aren't over, each with its target group.
 pub struct Watch(BTreeMap<Partition, RaftGroupId>);

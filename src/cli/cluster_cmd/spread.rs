@@ -57,7 +57,9 @@ pub(super) fn tell_of_staying(cluster: &mut Cluster) -> Result<()> {
     }
     counts.into_iter().try_for_each(|((topic, why), count)| {
         let (count, topic) = (plural(count, "partition"), printable(&topic));
-        print(&format!("left alone: {count} of topic {topic}, because {why}\n"))
+        print(&format!(
+            "not moved to another Raft group: {count} of topic {topic}, because {why}\n"
+        ))
     })
 }
 

@@ -52,12 +52,12 @@ pub struct MoveArgs {
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 struct To {
-    /// Move the partitions to this Raft group, of those that 'hutong cluster status' shows. In a cluster,
-    /// group 0 takes none
+    /// Move the partitions to this Raft group, of those that 'hutong cluster status' shows. In a
+    /// cluster, group 0 takes none
     #[arg(long, value_name = "GROUP")]
     to_group: Option<u32>,
-    /// Move the partitions to groups on just these nodes. The first node leads the first partition, the
-    /// second the next, and so on
+    /// Move the partitions to groups on just these nodes. The first node leads the first partition,
+    /// the second the next, and so on
     #[arg(long, value_name = "NODE,...", value_delimiter = ',',
           value_parser = clap::value_parser!(u32).range(..=i64::from(NODE_ID_MAX)))]
     to_nodes: Vec<u32>,

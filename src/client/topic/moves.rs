@@ -65,8 +65,8 @@ pub fn list(cluster: &mut Cluster, listing: Listing) -> Result<Moves> {
     rows(cluster.ask_controller(&listing.request(), |answer| vec![answer.error_code])?)
 }
 
-/// Like `list`, but asks the broker that the client has connected to. That one answers while there is
-/// no controller, too.
+/// Like `list`, but asks the broker that the client has connected to. That one answers while there
+/// is no controller, too.
 pub fn list_at_seed(cluster: &mut Cluster, listing: Listing) -> Result<Moves> {
     rows(cluster.any().send(&listing.request())?)
 }

@@ -74,8 +74,8 @@ impl BalanceConfig {
         }
     }
 
-    /// The mode of a cluster that was formed at this level. An upgrade doesn't turn the balancer on,
-    /// since an operator may have chosen the leaders.
+    /// The mode of a cluster that was formed at this level. An upgrade doesn't turn the balancer
+    /// on, since an operator may have chosen the leaders.
     pub(crate) fn mode(&self, formed_level: FeatureLevel) -> BalanceMode {
         let is_new = formed_level >= FeatureLevel::BALANCE_BY_LOAD;
         self.mode.unwrap_or(if is_new { BalanceMode::Leaders } else { BalanceMode::Off })

@@ -85,8 +85,8 @@ impl Catalog {
         ranked.into_iter().map(|(_, relief)| relief).collect()
     }
 
-    /// Gives a move the group of the idlest shard as its target, and adds it to the `traffic`. Returns
-    /// `None` if the move doesn't help.
+    /// Gives a move the group of the idlest shard as its target, and adds it to the `traffic`.
+    /// Returns `None` if the move doesn't help.
     fn place<'a>(
         &self,
         relief: Relief<'a>,

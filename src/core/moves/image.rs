@@ -1,5 +1,5 @@
-//! The state that a moving partition has beside its batches. The target finds the offsets of open and
-//! aborted transactions in the batches themselves.
+//! The state that a moving partition has beside its batches. The target finds the offsets of open
+//! and aborted transactions in the batches themselves.
 
 use crate::transactions::{Opened, Record};
 use hutong_protocol::model::codec::{DecodeError, Reader, put_bytes, put_list, read_list};

@@ -15,8 +15,8 @@
 //! only lifts a seal whose attempt the catalog has given up. So never do both groups take records.
 //!
 //! A transaction that ends in steps 3 to 5 gets a marker in the sealed partition, where no client
-//! sees it. Before the adoption, that marker is copied. After it, the copy gets a marker of its own.
-//! So a copy with inherited transactions is deleted if the partition is reopened.
+//! sees it. Before the adoption, that marker is copied. After it, the copy gets a marker of its
+//! own. So a copy with inherited transactions is deleted if the partition is reopened.
 //!
 //! - `record`, `store`: the records in the journals of both groups, and their result
 //! - `image`: the state that a partition has beside its batches

@@ -7,7 +7,7 @@ use super::record::Record;
 use hutong_protocol::limits::MOVES_MAX;
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list, put_option, read_list};
 use hutong_protocol::model::ids::PartitionKey;
-use hutong_protocol::model::position::{Position, Term};
+use hutong_protocol::model::position::{Offset, Position, Term};
 
 /// Closes a partition for one attempt to hand it over to its copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,9 +22,13 @@ pub enum Arrival {
     /// The copy takes excerpts. Its open transactions are the source's business, and get no markers
     /// here. `draft` has the parts of an image that have come so far, as one part.
     Copying { draft: Option<ImagePart> },
-    /// The copy is whole. It is the partition if the catalog finishes this attempt. If it
-    /// `has_inherited` open transactions, it gets their markers here, and so fits no later attempt.
-    Adopted { attempt: u32, term: Term, epochs: Epochs, has_inherited: bool },
+    /// The copy is whole. It is the partition if the catalog finishes this attempt. If it has
+    /// `inherited` open transactions, it gets their markers here, and so fits no later attempt.
+    ///
+    /// A marker has no leader epoch until the move has finished. A consumer behind it still names
+    /// the source's last epoch, and would see a truncation if that ended before the marker. So
+    /// `epochs` ends one offset later than the image for each of these transactions.
+    Adopted { attempt: u32, term: Term, epochs: Epochs, inherited: u32 },
 }
 
 /// All that a Raft group remembers of moves.
@@ -127,9 +131,10 @@ impl Store {
             return Ok(None);
         }
         let image = Image::decode(&whole.bytes)?;
-        let (attempt, epochs) = (whole.attempt, image.epochs.clone());
-        let has_inherited = !image.open.is_empty();
-        self.arrivals.insert(key, Arrival::Adopted { attempt, term, epochs, has_inherited });
+        let (attempt, inherited) = (whole.attempt, image.open.len() as u32);
+        let end = Offset(image.epochs.end.0 + i64::from(inherited));
+        let epochs = Epochs { end, ..image.epochs.clone() };
+        self.arrivals.insert(key, Arrival::Adopted { attempt, term, epochs, inherited });
         Ok(Some(image))
     }
 
@@ -168,12 +173,12 @@ impl Arrival {
                 out.push(2);
                 draft.encode(out);
             }
-            Arrival::Adopted { attempt, term, epochs, has_inherited } => {
+            Arrival::Adopted { attempt, term, epochs, inherited } => {
                 out.push(3);
                 out.extend(attempt.to_le_bytes());
                 out.extend(term.0.to_le_bytes());
                 epochs.encode(out);
-                out.push(u8::from(*has_inherited));
+                out.extend(inherited.to_le_bytes());
             }
         }
     }
@@ -186,7 +191,7 @@ impl Arrival {
                 attempt: reader.u32()?,
                 term: Term(reader.u64()?),
                 epochs: Epochs::decode(reader)?,
-                has_inherited: reader.boolean()?,
+                inherited: reader.u32()?,
             },
             tag => return Err(DecodeError::UnknownTag { what: "state of a copy", tag }),
         })

@@ -240,7 +240,8 @@ impl Leader {
     }
 
     /// Asks to take part in a transaction that is open in a partition which is moving here. Once
-    /// that has worked, [`Leader::inherit_all`] can succeed. Nobody waits for an answer to `caller`.
+    /// that has worked, [`Leader::inherit_all`] can succeed. Nobody waits for an answer to
+    /// `caller`.
     pub(crate) fn ask_to_inherit(&mut self, caller: Caller, other: &Opened, now: Now) {
         let Opened { ref id, coordinator, producer, number, .. } = *other;
         if self.participant.has_open(other) {

@@ -228,7 +228,7 @@ families! {
     LEADER_MOVES "hutong_balance_leader_moves_total" Counter []
         "Leaders that this node has moved off overloaded shards, as the leader of group 0."
     PARTITION_MOVES "hutong_balance_partition_moves_total" Counter []
-        "Partitions that this node has begun to move off overloaded shards, as the leader of group 0."
+        "Moves of partitions off overloaded shards that this node has begun, as leader of group 0."
     REPLICA_LAG "hutong_group_replica_lag_entries" Gauge ["shard", "group", "node"]
         "Journal entries that aren't on a replica's disk, as its leader knows; told by the leader."
     REPLICA_LAG_BYTES "hutong_group_replica_lag_bytes" Gauge ["shard", "group", "node"]

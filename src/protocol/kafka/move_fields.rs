@@ -31,7 +31,8 @@ pub enum Goal {
 pub enum Listing {
     /// The moving partitions, and those whose last move was cancelled.
     WithCancelled = 1,
-    /// The partitions that should move, so that all topics use all shards, and those that must stay.
+    /// The partitions that should move, so that all topics use all shards, and those that must
+    /// stay.
     Proposed = 2,
 }
 

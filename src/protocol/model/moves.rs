@@ -60,7 +60,7 @@ reasons! {
         Turn = 1: "other moves come first",
         NoAnswer = 2: "the target group doesn't answer: see 'hutong cluster status'",
         Replicas = 3: "a replica of the target is down or behind: see 'hutong cluster status'",
-        Transactions = 4: "an open transaction can't move along: end it, or see 'hutong cluster status'",
+        Transactions = 4: "an open transaction can't move along: end it",
         Outrun = 5: "producers write faster than the partition is copied: slow them down",
         Unreadable = 6: "records can't be read: see the log of the partition's leader",
         Backup = 7: "a backup is choosing where its journals end",
@@ -77,6 +77,6 @@ reasons! {
         Misfit = 5: "the copy didn't match the partition: begin the move again",
         Restored = 6: "the cluster was restored or recovered: begin the move again",
         Interrupted = 7: "it was interrupted while transactions moved along: begin the move again",
-        Deadline = 8: "it has waited past max.compaction.lag.ms: see the leader's log for the cause",
+        Deadline = 8: "it has waited past max.compaction.lag.ms: the leader's log says why",
     }
 }

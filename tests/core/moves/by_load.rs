@@ -94,3 +94,17 @@ fn nothing_moves_by_reports_that_have_stopped_coming() {
     assert_eq!(moves(cluster), 0);
     cluster.assert_said(0, "nothing is moved by load while node 0 doesn't report on group 2");
 }
+
+#[test]
+fn the_copy_of_a_move_is_no_traffic_that_would_move_partitions_back() {
+    let cluster = &mut crowded(Layout::Shards);
+    cluster.set(Some("t"), "retention.ms", "-1").unwrap();
+    cluster.set(None, "hutong.balance", "off").unwrap();
+    load(cluster, 20, [60; 3]);
+    cluster.set(None, "hutong.balance.delay.ms", "3000").unwrap();
+    cluster.set(None, "hutong.balance", "all").unwrap();
+    cluster.run_ms(10_000);
+    (0..3).for_each(|number| begin(cluster, ("t", number), SOURCE));
+    cluster.run_ms(30_000);
+    assert_eq!((groups(cluster), moves(cluster)), ([SOURCE.0; 3], 0));
+}

@@ -20,7 +20,7 @@ pub(super) fn leader_epoch(cluster: &mut Cluster) -> i32 {
 }
 
 /// The answer of OffsetForLeaderEpoch: an epoch, and the offset at which it ends.
-fn end_of(cluster: &mut Cluster, epoch: i32) -> (i32, i64) {
+pub(super) fn end_of(cluster: &mut Cluster, epoch: i32) -> (i32, i64) {
     let partition = OffsetForLeaderPartition::default()
         .with_partition(MOVED.1)
         .with_current_leader_epoch(-1)

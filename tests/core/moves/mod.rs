@@ -117,8 +117,8 @@ fn is_sealed(cluster: &Cluster) -> bool {
     sources.any(|source| !source.log.stores.moves.seals().is_empty())
 }
 
-/// Runs `fault` on a new cluster for each turn of a move, up to the first turn after its end. `prepare`
-/// fills the cluster first.
+/// Runs `fault` on a new cluster for each turn of a move, up to the first turn after its end.
+/// `prepare` fills the cluster first.
 fn at_each_step_after<T>(
     layout: Layout,
     prepare: impl Fn(&mut Cluster) -> T,

@@ -1,5 +1,6 @@
 //! Tests of transactions whose partition moves.
 
+use super::contents::{end_of, leader_epoch};
 use super::*;
 use hutong_testkit::transactions::{
     Isolation, Producer as Transactional, Protocol, THIRD, in_each,
@@ -143,5 +144,46 @@ fn the_last_node_of_a_cluster_keeps_a_transaction_that_commits_at_any_step() {
         cluster.elect();
         cluster.until(3000, |cluster| cluster.is_stable());
         assert_eq!((cluster.ends(MOVED), cluster.committed(MOVED)), ((2, 2), vec!["a".into()]));
+    });
+}
+
+#[test]
+fn no_client_gets_the_answer_to_a_target_s_wish_to_inherit_a_transaction() {
+    let cluster = &mut Layout::Shards.start();
+    let (coordinator, target) = (0, TARGET.0 as usize);
+    let mut moving = open_at(cluster, RaftGroupId(0), Protocol::V1, "a");
+    let id = cluster.id_beside(("t", 1), "other");
+    let other = Transactional::start_as(cluster, &id, Protocol::V1);
+    // The wish reaches the coordinator after the transaction has ended, and so is refused.
+    cluster.mute(target);
+    begin(cluster, MOVED, TARGET);
+    cluster.run_ms(100);
+    cluster.mute(coordinator);
+    moving.try_end(cluster, true).unwrap();
+    _ = cluster.unmute(coordinator);
+    cluster.stall_group(target, Some(TARGET));
+    let call = other.ask_coordinator(cluster, &other.add_request(&[THIRD]));
+    cluster.run_ms(5);
+    cluster.unmute(target).deliver(cluster);
+    cluster.run_ms(20);
+    cluster.stall_group(target, None);
+    let added = call.answer(cluster).results_by_topic_v3_and_below.remove(0).results_by_partition;
+    assert_eq!(ErrorCode(added[0].partition_error_code), ErrorCode::NONE);
+    wait_for_end(cluster);
+    assert_eq!(cluster.committed(MOVED), ["a"]);
+}
+
+#[test]
+fn a_consumer_behind_a_marker_of_the_hand_over_sees_no_truncation() {
+    let prepare = |cluster: &mut Cluster| {
+        (open_at(cluster, SOURCE, Protocol::V2, "a"), leader_epoch(cluster))
+    };
+    at_each_step_after(Layout::Nodes, prepare, |cluster, (mut producer, epoch)| {
+        producer.try_end(cluster, false).unwrap();
+        wait_for_end(cluster);
+        append(cluster, MOVED, &["b"]);
+        assert_eq!(end_of(cluster, epoch), (epoch, 2));
+        relocate(cluster, MOVED, SOURCE);
+        assert_eq!(end_of(cluster, epoch), (epoch, 2));
     });
 }

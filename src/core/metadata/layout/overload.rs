@@ -92,8 +92,8 @@ impl Layout {
         (!causes.is_empty()).then_some(LeaderPlan { next, causes })
     }
 
-    /// The layout as a node with this many shards sees it. A single node doesn't keep their number in
-    /// the layout, since the first record of shards has the groups of a cluster placed anew.
+    /// The layout as a node with this many shards sees it. A single node doesn't keep their number
+    /// in the layout, since the first record of shards has the groups of a cluster placed anew.
     pub(crate) fn with_own_shards(&self, shards: u16) -> Cow<'_, Layout> {
         let mut layout = Cow::Borrowed(self);
         if self.count_members() == 1 {

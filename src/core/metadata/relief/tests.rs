@@ -1,3 +1,5 @@
+//! Tests which partitions the balancer moves off an overloaded shard.
+
 use std::collections::BTreeMap;
 
 use super::*;

@@ -39,8 +39,15 @@ impl<Reply> Default for Waitlist<Reply> {
 
 impl<Reply> Waitlist<Reply> {
     /// The caller that the next call of `add` is for.
-    pub(crate) fn next_caller(&self) -> Caller {
+    pub(super) fn next_caller(&self) -> Caller {
         Caller(self.next_caller)
+    }
+
+    /// A caller that no request will ever be. Its answers are dropped.
+    pub(crate) fn nobody(&mut self) -> Caller {
+        let caller = self.next_caller();
+        self.next_caller += 1;
+        caller
     }
 
     pub(super) fn add(&mut self, waiting: Waiting<Reply>) -> Caller {

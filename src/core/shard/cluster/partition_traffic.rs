@@ -39,9 +39,9 @@ impl PartitionTraffic {
         }
     }
 
-    /// The busiest partitions, each with its share of its group's traffic in parts per million. It is
-    /// called once a second, and lets older traffic than `window` fade. `group_of` tells a partition's
-    /// group if this shard leads that.
+    /// The busiest partitions, each with its share of its group's traffic in parts per million. It
+    /// is called once a second, and lets older traffic than `window` fade. `group_of` tells a
+    /// partition's group if this shard leads that.
     pub fn busiest(
         &mut self,
         window: Duration,

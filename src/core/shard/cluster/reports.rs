@@ -17,7 +17,7 @@ use hutong_protocol::model::time::Time;
 /// Traffic that is this many seconds old counts about a third as much as that of the moment.
 const WINDOW_SECONDS: f64 = 120.0;
 /// For how long a report says where a journal ends.
-const REPORT_LIFE: Duration = Duration::from_secs(3);
+pub(crate) const REPORT_LIFE: Duration = Duration::from_secs(3);
 
 /// The latest reports.
 #[derive(Debug, Default)]

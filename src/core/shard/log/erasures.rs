@@ -64,7 +64,8 @@ impl Erasures {
         if is_unchanged { None } else { self.read(catalog, group, moves, journal) }
     }
 
-    /// Has the catalog read again if moves have left other keys in the journal than it was read with.
+    /// Has the catalog read again if moves have left other keys in the journal than it was read
+    /// with.
     pub fn follow_moves(&mut self, catalog: &Catalog, moves: &moves::Store, journal: &Journal) {
         if !left_in(catalog, moves, journal).eq(self.left.iter().copied()) {
             self.seen_version = u64::MAX;

@@ -72,8 +72,8 @@ impl Log {
         self.control.push(ControlItem::about_moves(all, excerpt));
     }
 
-    /// Closes a partition. All that clients were told of its queues, and all dead letters for it, go
-    /// into the journal before the seal.
+    /// Closes a partition. All that clients were told of its queues, and all dead letters for it,
+    /// go into the journal before the seal.
     pub(crate) fn seal(&mut self, key: PartitionKey, seal: Seal, has_deadline: bool) {
         self.take_decisions::<queues::Leader>();
         self.leaders.sealing = Some(key);
@@ -142,7 +142,10 @@ impl LeaderEpochs<'_> {
     pub fn end_of(&self, asked: i32) -> Option<(i32, Offset)> {
         let term = self.placement.term_of(asked)?;
         match self.inherited {
-            Some((arrived, epochs)) if term < arrived => Some(epochs.end_of(asked)),
+            Some((arrived, epochs)) if term < arrived => {
+                let (epoch, end) = epochs.end_of(asked);
+                Some((epoch, end.min(self.partition.log_end())))
+            }
             _ => {
                 let (term, end) = self.partition.end_of_epoch(term, self.current)?;
                 Some((self.placement.epoch(term).min(asked), end))

@@ -51,8 +51,7 @@ impl Fitting {
     ) -> Result<Option<Fitting>, Cancellation> {
         let (key, store) = (moving.copy, &log.stores.moves);
         let Some(copy) = log.partitions.by_key(key) else { return Ok(None) };
-        if let Some(&Arrival::Adopted { attempt, has_inherited: true, .. }) =
-            store.arrivals().get(&key)
+        if let Some(&Arrival::Adopted { attempt, inherited: 1.., .. }) = store.arrivals().get(&key)
         {
             let is_over = attempt < moving.attempt;
             return if is_over { Err(Cancellation::Interrupted) } else { Ok(None) };
@@ -130,7 +129,8 @@ fn follows(
     let others = log.stores.queues.iter().len() - log.stores.queues.ids_of(copy.key).count();
     match queues.iter().len() {
         count @ 1.. if others + count > QUEUES_MAX => Err(Cancellation::TooManyQueues),
-        // The copy can't show a transaction whose first records were deleted. So that must end first.
+        // The copy can't show a transaction whose first records were deleted. So that must end
+        // first.
         _ => Ok((open.len() == image.open.len()).then_some(image.open)),
     }
 }

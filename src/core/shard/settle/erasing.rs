@@ -6,8 +6,9 @@
 //! closes its segment, each member settles and removes all segments up to that one, and no file is
 //! used again.
 //!
-//! No compaction reaches the values that a move leaves behind: in its source, or in a cancelled copy.
-//! If they have a deadline, they are erased in the same way, and at once (`moves::Record::Erase`).
+//! No compaction reaches the values that a move leaves behind: in its source, or in a cancelled
+//! copy. If they have a deadline, they are erased in the same way, and at once
+//! (`moves::Record::Erase`).
 //!
 //! A kept segment isn't rewritten if it only has such values among its remains. Those are erased in
 //! spare time once the journal has let go of the segment, and at once after a round.
@@ -196,8 +197,8 @@ impl Eraser {
         Some((erasure.until, filler))
     }
 
-    /// Moves `erased_until` over the segments before `until`, as far as an entry on this disk follows
-    /// them and their grace time is over.
+    /// Moves `erased_until` over the segments before `until`, as far as an entry on this disk
+    /// follows them and their grace time is over.
     fn let_closed_segments_go(&mut self, context: &mut Context<'_>, until: Position) {
         let (now, segment_bytes) = (context.now.time, context.config.segment_bytes);
         let last_byte = context.applied_on_disk().0.saturating_sub(1);
@@ -313,8 +314,8 @@ fn partitions_with_deadline<'a>(
     })
 }
 
-/// The end of the segments in which moves have left values with a deadline, and an item that changes
-/// nothing.
+/// The end of the segments in which moves have left values with a deadline, and an item that
+/// changes nothing.
 fn left_by_moves(context: &Context<'_>) -> Option<(Position, ControlItem)> {
     let deadlines = context.group.log.stores.moves.deadlines().iter();
     let (until, key) = deadlines.filter_map(|(key, until)| Some(((*until)?, *key))).max()?;

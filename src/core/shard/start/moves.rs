@@ -9,6 +9,7 @@ use crate::partition::Partition;
 use crate::shard::log::checkpoint::Checkpoint;
 use crate::shard::peers::cut::Indexes;
 use hutong_protocol::model::ids::RaftGroupId;
+use hutong_protocol::model::position::Offset;
 
 /// The end of the refusal of a backup that another cut may avoid.
 pub const MOVED_AT_CUT: &str = "moved just as the journals were cut: try again";
@@ -52,18 +53,19 @@ pub(super) fn end_moves(
 fn finish(moving: &Move, groups: &Groups, catalog: &Catalog) -> Option<Command> {
     let Move { from, copy, target, attempt, .. } = *moving;
     let (source, target) = (groups.get(&catalog.placement(from)?.group)?, groups.get(&target)?);
-    let &Arrival::Adopted { attempt: adopted, term: target_term, ref epochs, .. } =
+    let &Arrival::Adopted { attempt: adopted, term: target_term, ref epochs, inherited } =
         target.stores.moves.arrivals().get(&copy)?
     else {
         return None;
     };
+    let image_end = Offset(epochs.end.0 - i64::from(inherited));
     let end_in = |group: &Checkpoint, key| group.partitions.by_key(key).map(Partition::log_end);
     // Behind the end of the image, a partition that is still sealed only has markers.
     let is_sealed =
         source.stores.moves.seals().get(&from) == Some(&Seal { copy, attempt: adopted });
     let source_end =
-        end_in(source, from).map(|end| if is_sealed { end.min(epochs.end) } else { end });
-    let has_more = source_end <= Some(epochs.end) && source_end < end_in(target, copy);
+        end_in(source, from).map(|end| if is_sealed { end.min(image_end) } else { end });
+    let has_more = source_end <= Some(image_end) && source_end < end_in(target, copy);
     let handover =
         Handover { source_term: source.applied.term, target_term, arrived: target.applied.index };
     has_more.then_some(Command::Move(MoveChange::Finish { copy, attempt, handover }))

@@ -18,7 +18,12 @@ impl Shard {
             match event {
                 LogEvent::Committed { partition, bytes } => {
                     self.fetches.on_committed(partition, bytes);
-                    self.traffic.add(partition, bytes);
+                    // The excerpts of a copy are no traffic of its clients.
+                    if self.traffic.is_on()
+                        && !self.groups.at(index).log.stores.moves.is_copying(partition)
+                    {
+                        self.traffic.add(partition, bytes);
+                    }
                     self.shares.on_committed(partition);
                 }
                 LogEvent::Command { command, request_id } => {

@@ -12,6 +12,7 @@ use crate::metadata::relief::{Measured, Relief};
 use crate::metadata::{Applied, BalanceMode, CatalogError, Command, MoveChange, Target};
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::cluster::catalog_control::CommandWaiter;
+use crate::shard::cluster::reports::REPORT_LIFE;
 use crate::shard::cluster::traffic_window::TrafficWindow;
 use crate::shard::moving::sizes;
 use crate::shard::peers::pulse::{BALANCER_MOVES_MAX, BalancerMove};
@@ -26,6 +27,8 @@ pub(crate) struct Balancer {
     window: TrafficWindow,
     /// Since when the balancer can't work. It is `Time::NEVER` once the reason is logged.
     paused_at: Option<Time>,
+    /// Until when the reports may count the copy of a move as traffic.
+    copies_count_until: Time,
     /// The moves of each proposed command that waits for its result, by the command's number.
     proposed: BTreeMap<usize, Vec<BalancerMove>>,
     /// The last moves that this node has decided, the oldest first.
@@ -33,6 +36,14 @@ pub(crate) struct Balancer {
     /// How many leaders and partitions this node has had moved since the process began.
     pub leader_count: u64,
     pub partition_count: u64,
+}
+
+impl Balancer {
+    /// A partition is moving. It may arrive before the balancer next measures.
+    pub(super) fn on_copy(&mut self, now: Time) {
+        self.copies_count_until = now + REPORT_LIFE;
+        self.window.clear();
+    }
 }
 
 /// The commands of one decision, each with the moves that it makes.
@@ -105,7 +116,8 @@ impl Shard {
         self.traffic.switch(has_other_shards && self.balance_mode() == BalanceMode::All);
     }
 
-    /// The busiest partitions that this shard leads. There are none unless the balancer may move them.
+    /// The busiest partitions that this shard leads. There are none unless the balancer may move
+    /// them.
     pub(super) fn busiest_partitions(&mut self) -> Vec<PartitionLoad> {
         self.follow_balance_mode();
         let catalog = &self.control.catalog;
@@ -133,7 +145,7 @@ impl Shard {
     /// Why the present traffic says nothing about the layout, as the end of a sentence.
     fn journal_ends(&self, now: Time) -> Result<Vec<Position>, String> {
         let (layout, overview) = (self.control.catalog.layout(), &self.cluster.overview);
-        if self.control.catalog.moves().len() > 0 {
+        if now < self.balancer.copies_count_until || self.control.catalog.moves().len() > 0 {
             return Err("partitions are moving: see 'hutong topic moves'".to_owned());
         }
         for id in layout.staying() {

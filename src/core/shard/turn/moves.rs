@@ -16,6 +16,9 @@ impl Shard {
             return false;
         }
         self.moves.is_used = true;
+        if self.control.catalog.moves().len() > 0 {
+            self.balancer.on_copy(now.time);
+        }
         let has_more = self.moving(now).advance();
         let proposals = std::mem::take(&mut self.moves.proposals);
         let proposes = !proposals.is_empty();

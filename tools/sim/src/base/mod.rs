@@ -2,10 +2,9 @@
 //!
 //! `options` has the options of a run, and `plan` what its seed decides with the help of `random`.
 //! `events` is the queue of future events, and `trace` records past ones. `ids` names shards and
-//! partitions. `lie` lists the planted bugs, and `move_lies` plants those of moves. `report` has the
-//! results of a run.
-//! `tiers` is the part of a plan that concerns tiered storage. `lasting` names the faults that
-//! don't pass by themselves.
+//! partitions. `lie` lists the planted bugs, and `move_lies` plants those of moves. `report` has
+//! the results of a run. `tiers` is the part of a plan that concerns tiered storage. `lasting`
+//! names the faults that don't pass by themselves.
 
 mod events;
 mod ids;

@@ -32,8 +32,8 @@ pub struct Ledger {
     pub about_packs: Vec<(RaftGroupId, packs::Record)>,
     /// The offsets that partitions have got, and that `moves` hasn't checked yet.
     pub grown: Vec<(PartitionKey, Range<i64>)>,
-    /// The first record of each transaction that was open in a copy at its adoption, and that wasn't
-    /// checked yet.
+    /// The first record of each transaction that was open in a copy at its adoption, and that
+    /// wasn't checked yet.
     pub inherited: Vec<(PartitionKey, Record)>,
 }
 

@@ -170,8 +170,8 @@ impl Cutting<'_> {
         }
     }
 
-    /// The offset behind the last record of each partition. A sealed partition may have markers that
-    /// its copy never gets, so markers don't count.
+    /// The offset behind the last record of each partition. A sealed partition may have markers
+    /// that its copy never gets, so markers don't count.
     fn committed_ends(&self) -> BTreeMap<FirstKey, Offset> {
         let consensus = &self.run.world.checks.consensus;
         let topics = consensus.placement.catalog().into_iter().flat_map(|catalog| catalog.topics());

@@ -25,8 +25,8 @@ pub struct Transactions {
     all: Vec<Transaction>,
     /// The transaction of each batch that isn't stored yet, by its first sequence number.
     unstored: BTreeMap<(PartitionId, Epoch, i32), usize>,
-    /// The transaction that each producer id has open under a partition key. Around the end of a move, a
-    /// transaction is open in both the source and the copy.
+    /// The transaction that each producer id has open under a partition key. Around the end of a
+    /// move, a transaction is open in both the source and the copy.
     open: BTreeMap<(PartitionKey, i64), usize>,
     /// The transaction that begins at each such offset of a partition.
     beginnings: BTreeMap<(PartitionId, i64), usize>,
