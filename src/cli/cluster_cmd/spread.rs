@@ -38,7 +38,10 @@ pub(super) fn run(cluster: &mut Cluster, dry_run: bool, wait: u64) -> Result<boo
     if wait == 0 {
         return Ok(true);
     }
-    let is_in_place = |partition: &Partition, place: &Place| matches!(plan[partition], Listed::Proposed { to, .. } if to == place.group);
+    let is_in_place = |partition: &Partition, place: &Place| match plan[partition] {
+        Listed::Proposed { to, .. } => to == place.group,
+        _ => false,
+    };
     Watch::begin(cluster, &plan.keys().cloned().collect(), is_in_place)?.wait(cluster, wait)?;
     match proposed(cluster)?.is_empty() || plan.len() < MOVES_MAX {
         true => print("done: the partitions have moved\n")?,
