@@ -19,6 +19,8 @@ fn partitions_move_under_load_and_through_a_kill_and_no_record_is_lost_or_double
     nodes.all[1].restart();
     let are_over = || ask(&all, "topic moves").out == "no partition is moving\n";
     wait_until("the moves end", LONG_PATIENCE, are_over);
+    ask(&all, "cluster balance --dry-run").expect(0, "an operator has chosen the place");
+    ask(&all, "topic move verify --unpin").expect(0, "unpinned 3 partitions of topic verify");
     ask(&all, "cluster balance --dry-run").expect(0, "other shards lead less of the topic");
 
     ask(&all, "topic move verify -p 0 --to-nodes 3,1").expect(0, "done: 1 partition of");
