@@ -171,11 +171,16 @@ test("a leader that was moved off an overloaded node is listed with the reason",
   const flags = `${SMALL} --cluster-id shop --peers ${peers} --groups 3`;
   const [node, other] = await Promise.all(times(2, (id) => serve(`${flags} --node-id ${id}`)));
   node.run("topic create clicks -p 2");
-  for (const group of [1, 2]) node.run(`cluster transfer ${group} 0`);
   node.run("cluster config set hutong.balance.busy.bytes.per.second=1 hutong.balance.delay.ms=3s");
   await page.goto(`${other.url}#/nodes`);
   const row = page.getByRole("row", { name: /node 0 to node 1.*Shard 0 of node 0 wrote/ });
+  let crowdAt = 0;
   await until(async () => {
+    // A new cluster spreads its leaders once it knows all shards, which may undo these transfers.
+    if (Date.now() >= crowdAt) {
+      for (const group of [1, 2]) node.run(`cluster transfer ${group} 0`);
+      crowdAt = Date.now() + 30_000;
+    }
     for (const partition of [0, 1]) node.run(`produce clicks -p ${partition}`, "a");
     await page.clock.fastForward(3000);
     return (await row.count()) > 0;

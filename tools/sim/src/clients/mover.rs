@@ -15,6 +15,8 @@ use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId, ShardId, broker_id
 
 /// How long the client waits for a response, in nanoseconds.
 const RESPONSE_TIMEOUT: u64 = 2 * SECOND;
+/// Now and then the client pauses for this long, since the balancer only acts while nothing moves.
+const REST: u64 = 8 * SECOND;
 /// The client begins no move while this many are unfinished, so that most of them end.
 const UNFINISHED_MAX: usize = 4;
 
@@ -72,7 +74,8 @@ impl Behaviour for Mover {
         if !world.is_loaded() {
             return Ok(None);
         }
-        let again = Ok(Some(world.random.around(self.every)));
+        let rests = world.plan.moves_leaders && world.random.chance(15);
+        let again = Ok(Some(if rests { REST } else { world.random.around(self.every) }));
         if link.waits_until(world, self.sent_at + RESPONSE_TIMEOUT) {
             return again;
         }

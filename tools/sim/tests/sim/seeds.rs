@@ -109,7 +109,9 @@ fn leaders_move_by_load_under_faults() {
 
 #[test]
 fn partitions_move_under_faults() {
-    pass_and_count(crate::with_moves(transactions(3)), &[1], 40, |report| report.moves.named());
+    pass_and_count(crate::with_moves(transactions(3)), &[6, 7, 16, 26], 80, |report| {
+        report.moves.named()
+    });
     for load in [nodes(1), nodes(3), queues(3), bucket(3), Options { racks: true, ..nodes(3) }] {
         pass_and_count(crate::with_moves(load), &[2], 20, |report| {
             [(report.moves.finished, "moves")].into_iter()
