@@ -74,7 +74,6 @@ impl Plan {
             Lie::KeepsNoReserve => (self.full_every, self.retained_percent) = (4 * SECOND, 0),
             Lie::ConfirmsUnwritten
             | Lie::MovesTooLittle
-            | Lie::MovesWithoutProducers
             | Lie::MovesWithoutAborts
             | Lie::MovesWithoutTombstones
             | Lie::AdoptsEarly
@@ -83,6 +82,13 @@ impl Plan {
             | Lie::MovesWithoutEpochBase
             | Lie::CutsThroughMoves
             | Lie::MovesWithoutQueues => (self.groups, self.shards) = (3, 3),
+            Lie::MovesWithoutProducers => {
+                // A producer must lose an acknowledgement just before its partition moves.
+                (self.groups, self.shards, self.producers) = (3, 3, 4);
+                (self.think, self.write) = (10 * MS, 10 * MS);
+                self.disconnect_every = 30 * MS;
+                self.faults_for = 30 * SECOND;
+            }
             Lie::DecidesEarly => {
                 self.crash_every = SECOND / 2;
                 self.restart = 5 * MS;

@@ -465,7 +465,7 @@ mod while_faults_last {
         breaks(
             Options { settles: false, ..lasting(3, "writes") },
             Lie::SkipsRepair,
-            6,
+            2,
             "doesn't hold Written",
         );
     }
@@ -493,7 +493,7 @@ mod moves {
 
     #[test]
     fn leaving_the_producers_behind() {
-        breaks(with_moves(nodes(1)), Lie::MovesWithoutProducers, 18, "idempotence:");
+        breaks(with_moves(nodes(1)), Lie::MovesWithoutProducers, 15, "idempotence:");
     }
 
     #[test]
