@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use super::admissions::Admissions;
 use super::id_state::{IdState, Novelty, Phase, Rise};
 use super::leader::{Context, Leader};
 use super::message::{Asker, Enrolment, Message};
@@ -16,7 +17,7 @@ use hutong_protocol::limits::{
 };
 use hutong_protocol::model::ids::{ConnectionId, RaftGroupId};
 use hutong_protocol::model::position::Term;
-use hutong_protocol::model::time::Now;
+use hutong_protocol::model::time::{Now, Time};
 
 /// Clients get no higher epoch, even if no producer id is at hand. The rest is for forced aborts.
 const EPOCH_LAST: i16 = i16::MAX - 8;
@@ -27,6 +28,7 @@ pub(super) struct LiveId {
     pub id: Rc<str>,
     pub state: IdState,
     pub parts: BTreeSet<Part>,
+    pub admissions: Admissions,
     pub clock: Clock,
     pub waiters: Vec<Waiter>,
     /// The batch with its last record.
@@ -71,6 +73,7 @@ impl LiveId {
             id,
             state,
             parts: BTreeSet::new(),
+            admissions: Admissions::default(),
             clock: Clock::new(now.time),
             waiters: Vec::new(),
             recorded: 0,
@@ -106,9 +109,11 @@ impl LiveId {
         outbox: &mut Outbox,
         is_done: impl Fn(RaftGroupId, &Outcome) -> bool,
     ) {
-        let owed = self.state.unconfirmed.len();
-        self.state.unconfirmed.retain(|(to, outcome)| !is_done(*to, outcome));
-        self.has_news |= self.state.unconfirmed.len() < owed;
+        let done = self.state.unconfirmed.extract_if(.., |(to, outcome)| is_done(*to, outcome));
+        for (to, outcome) in done {
+            self.admissions.forget(to, outcome.number);
+            self.has_news = true;
+        }
         self.release_waiters(outbox);
     }
 
@@ -211,17 +216,22 @@ impl Leader {
 
     /// Handles AddPartitionsToTxn and AddOffsetsToTxn. The answer waits until `groups` know the
     /// last outcome. Before that they would take new records for those of the last transaction.
+    /// So would other groups that have had the parts, none of which had moved by `unmoved_at`.
     pub fn add(
         &mut self,
         caller: Caller,
         connection: ConnectionId,
         enrolment: &Enrolment<'_>,
-        groups: Vec<RaftGroupId>,
+        mut groups: Vec<RaftGroupId>,
+        unmoved_at: Option<Time>,
         now: Now,
     ) {
-        let joined =
-            self.join(enrolment, &groups, now).map(|live| live.connection = Some(connection));
-        self.answer_when_confirmed(caller, enrolment.id, joined.map(|()| groups), now);
+        let joined = self.join(enrolment, &groups, now).map(|live| {
+            live.connection = Some(connection);
+            groups.extend(live.admissions.groups_of(enrolment.parts, unmoved_at));
+            groups
+        });
+        self.answer_when_confirmed(caller, enrolment.id, joined, now);
     }
 
     fn answer_when_confirmed(
@@ -300,11 +310,16 @@ impl Leader {
         // A partition may have moved to this group since the producer has added it.
         let has_moved = live.state.phase == Phase::Ongoing
             && matches!(enrolment.parts.first(), Some(Part::Partition(_)));
-        match is_added {
-            true if is_known => Ok(&self.ids[enrolment.id]),
-            true if has_moved => Ok(self.join(enrolment, &[group], now)?),
-            _ => Err(Fault::NotAdded),
+        let is_own = group == self.outbox.own.group;
+        let live = match is_added {
+            true if is_known => self.ids.get_mut(enrolment.id).ok_or(Fault::UnknownProducer)?,
+            true if has_moved => self.join(enrolment, &[group], now)?,
+            _ => return Err(Fault::NotAdded),
+        };
+        if !is_own {
+            live.admissions.note(group, live.state.number, enrolment.parts);
         }
+        Ok(live)
     }
 
     /// Adds a group to an open transaction, because a partition with its records is moving there.

@@ -14,11 +14,13 @@
 //! - `message`: the messages between a coordinator and its participants
 //! - `leader`: the leader of one group, which is a coordinator and a participant at once
 //! - `coordinator`, `timers`: new epochs, participants and ends; time-outs and expiry
+//! - `admissions`: the participants that must know an outcome before a part is added again
 //! - `participant`: asks the coordinator before data is accepted, and makes the markers
 //! - `outbox`: the records, markers and messages that were decided
 //! - `restore`: new producer ids and the ends of open transactions, when journals end at different
 //!   moments
 
+mod admissions;
 mod coordinator;
 mod id_state;
 mod leader;

@@ -82,6 +82,11 @@ impl Leader {
         live.parts.extend(&stored.parts);
         self.parts += live.parts.len();
         let state = &mut live.state;
+        let others = state.groups.iter().filter(|group| **group != self.outbox.own.group);
+        let owed = state.unconfirmed.iter().map(|(group, outcome)| (*group, outcome.number));
+        for (group, number) in others.map(|group| (*group, state.number)).chain(owed) {
+            live.admissions.take_over(group, number, now.time);
+        }
         live.clock.owed_then = state.number;
         // If the clock was set back, each new leader would otherwise give the whole time again.
         live.has_news = state.since > now.wallclock;

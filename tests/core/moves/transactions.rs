@@ -2,6 +2,9 @@
 
 use super::contents::{end_of, leader_epoch};
 use super::*;
+use hutong_core::shard::message::ShardMessage;
+use hutong_core::shard::output::Output;
+use hutong_protocol::model::ids::ShardId;
 use hutong_testkit::transactions::{
     Isolation, Producer as Transactional, Protocol, THIRD, in_each,
 };
@@ -186,4 +189,72 @@ fn a_consumer_behind_a_marker_of_the_hand_over_sees_no_truncation() {
         relocate(cluster, MOVED, SOURCE);
         assert_eq!(end_of(cluster, epoch), (epoch, 2));
     });
+}
+
+#[test]
+fn a_target_that_can_not_write_holds_up_no_transaction() {
+    in_each_layout(|cluster| {
+        let mut producer = open_at(cluster, RaftGroupId(0), Protocol::V1, "earlier");
+        producer.commit(cluster);
+        cluster.stall_everywhere(Some(("t", TARGET.0 as i32)));
+        begin(cluster, MOVED, TARGET);
+        for value in ["a", "b", "c"] {
+            producer.send(cluster, MOVED, value);
+            producer.commit(cluster);
+        }
+        assert_eq!(cluster.committed(MOVED), ["earlier", "a", "b", "c"]);
+    });
+}
+
+#[test]
+fn a_coordinator_that_has_not_heard_of_a_move_keeps_two_transactions_apart() {
+    let cluster = &mut Layout::Shards.start();
+    let (coordinator, target) = (1, RaftGroupId(0));
+    let mut producer = open_at(cluster, RaftGroupId(1), Protocol::V1, "before");
+    cluster.hang(0, |output| {
+        matches!(
+            output,
+            Output::SendShard { to: ShardId(1), message: ShardMessage::Applied { .. } }
+        )
+    });
+    cluster.send(0, 1, &request("t", Goal::Group(target).for_partition(MOVED.1)));
+    cluster.until(1000, |cluster| cluster.group_of(MOVED) == target);
+    producer.send(cluster, MOVED, "after");
+    // Only the source hears of the abort. The target would take the next record for an aborted one.
+    cluster.hang(coordinator, |output| {
+        let Output::SendShard { to: ShardId(0), message } = output else { return false };
+        matches!(message, ShardMessage::Transactions { .. })
+    });
+    producer.abort(cluster);
+    let added = producer.ask_coordinator(cluster, &producer.add_request(&[MOVED]));
+    if added.within(cluster, 100).is_none() {
+        cluster.hang(coordinator, |_| false);
+        added.answer(cluster);
+    }
+    producer.send(cluster, MOVED, "kept");
+    cluster.hang(coordinator, |_| false);
+    producer.commit(cluster);
+    assert_eq!(cluster.committed(MOVED), ["kept"]);
+}
+
+#[test]
+fn a_new_coordinator_waits_for_every_participant_that_may_have_a_moved_partition() {
+    let cluster = &mut Layout::Nodes.start();
+    let (beside_coordinator, in_target) = (("t", 0), ("t", TARGET.0 as i32));
+    relocate(cluster, MOVED, TARGET);
+    let mut producer = open_at(cluster, RaftGroupId(0), Protocol::V1, "a");
+    relocate(cluster, MOVED, SOURCE);
+    cluster.stall_everywhere(Some(in_target));
+    producer.commit(cluster);
+    cluster.hand_over(beside_coordinator, 2);
+    cluster.run_ms(15_000);
+    // By now the catalog is confirmed, and shows that this partition has never moved.
+    producer.send(cluster, beside_coordinator, "b");
+    let added = producer.ask_coordinator(cluster, &producer.add_request(&[MOVED]));
+    assert!(added.within(cluster, 100).is_none());
+    cluster.stall_everywhere(None);
+    added.answer(cluster);
+    producer.send(cluster, MOVED, "c");
+    producer.commit(cluster);
+    assert_eq!(cluster.committed(MOVED), ["a", "c"]);
 }

@@ -22,6 +22,7 @@ use crate::transactions::{Caller, EndRequest, Enrolment, Part, Producer, Protoco
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::TRANSACTION_WAIT_MS;
 use hutong_protocol::model::ids::RaftGroupId;
+use hutong_protocol::model::time::Time;
 
 /// The first version of EndTxn whose clients all send it again if they are asked to. After one
 /// refusal, a producer of kafkajs can neither commit, abort nor begin.
@@ -34,6 +35,8 @@ struct Added<'a> {
     id: &'a str,
     producer: Producer,
     parts: BTreeSet<(RaftGroupId, Part)>,
+    /// A time by which none of the parts had ever moved to another group, if one is known.
+    unmoved_at: Option<Time>,
 }
 
 impl Transacting<'_> {
@@ -97,15 +100,14 @@ impl Transacting<'_> {
         let id = request.v3_and_below_transactional_id.as_str();
         let routed = self.route_recorded(id, None);
         let (mut coordinator, mut parts) = (routed, BTreeSet::new());
+        let mut unmoved_at = self.gate.evidence(self.now).map(|evidence| evidence.at());
         let topics = request.v3_and_below_topics.iter().map(|topic| {
             let allowed = routed.and_then(|_| self.rights.topic(&topic.name));
             let partitions = topic.partitions.iter().map(|number| {
                 let found = allowed.and_then(|()| self.placement(&topic.name, *number));
                 if let Ok(placement) = found {
-                    // A move's target may have inherited the last transaction, so it must know that
-                    // one's outcome, too.
-                    let groups = [placement.group, self.catalog.destination(&placement)];
-                    parts.extend(groups.map(|group| (group, Part::Partition(placement.first_key))));
+                    parts.insert((placement.group, Part::Partition(placement.first_key)));
+                    unmoved_at.take_if(|_| placement.has_moved());
                 }
                 coordinator =
                     found.map_or(Err(ErrorCode::OPERATION_NOT_ATTEMPTED), |_| coordinator);
@@ -121,8 +123,8 @@ impl Transacting<'_> {
         response.results_by_topic_v3_and_below = topics.collect();
         let epoch = request.v3_and_below_producer_epoch;
         let producer = Producer { id: request.v3_and_below_producer_id.0, epoch };
-        let (reply, added) = (Reply::AddPartitions(response), Added { id, producer, parts });
-        self.add(ticket, reply, coordinator, added);
+        let added = Added { id, producer, parts, unmoved_at };
+        self.add(ticket, Reply::AddPartitions(response), coordinator, added);
     }
 
     /// Handles an AddOffsetsToTxn request.
@@ -134,7 +136,8 @@ impl Transacting<'_> {
             .and_then(|coordinator| self.rights.group(&request.group_id).map(|()| coordinator));
         let group = self.catalog.coordinator_of(&request.group_id);
         let parts = BTreeSet::from([(group, Part::Offsets(group))]);
-        self.add(ticket, Reply::AddOffsets, coordinator, Added { id, producer, parts });
+        let added = Added { id, producer, parts, unmoved_at: Some(self.now.time) };
+        self.add(ticket, Reply::AddOffsets, coordinator, added);
     }
 
     fn add(
@@ -142,7 +145,7 @@ impl Transacting<'_> {
         ticket: Ticket,
         reply: Reply,
         coordinator: Result<RaftGroupId, ErrorCode>,
-        Added { id, producer, parts }: Added<'_>,
+        Added { id, producer, parts, unmoved_at }: Added<'_>,
     ) {
         let coordinator = match coordinator {
             Ok(coordinator) if self.shuts_out(ticket, coordinator, id, producer) => return,
@@ -151,11 +154,10 @@ impl Transacting<'_> {
         };
         let (mut groups, parts): (Vec<RaftGroupId>, Vec<Part>) = parts.into_iter().unzip();
         groups.dedup();
-        let parts = Vec::from_iter(BTreeSet::from_iter(parts));
         let caller = self.wait_for(coordinator, ticket, reply);
         let enrolment = Enrolment { id, producer, protocol: Protocol::V1, parts: &parts };
         self.with(coordinator, |leader, context| {
-            leader.add(caller, ticket.connection(), &enrolment, groups, context.now)
+            leader.add(caller, ticket.connection(), &enrolment, groups, unmoved_at, context.now)
         });
     }
 
