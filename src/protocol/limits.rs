@@ -743,6 +743,9 @@ pub const FETCH_ABORTED_MAX: usize = 10_000;
 pub const STAGED_OFFSETS_BYTES_MAX: usize = 64 << 20;
 /// How many refused first batches a leader remembers. The lowest producer id is forgotten first.
 pub const EXPECTED_BATCHES_MAX: usize = 100_000;
+/// How many batches a shard remembers that it has refused for the moment. The oldest one is
+/// forgotten first.
+pub const REFUSED_BATCHES_MAX: usize = 10_000;
 /// A producer with this epoch gets a new producer id, long before an epoch could overflow.
 pub const PRODUCER_EPOCH_MAX: i16 = 30_000;
 /// How long a request waits for a coordinator or a participant. Then its client is told to ask

@@ -34,6 +34,9 @@ impl Sequence {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SequenceCheck {
     Append,
+    /// The batch isn't the first one of its producer, which the partition doesn't know. It may be
+    /// appended, unless it is known to overtake another one.
+    Unknown,
     /// The batch already exists, at this offset.
     Duplicate(Offset),
     /// The batch doesn't follow the producer's last batch.
@@ -88,8 +91,11 @@ impl Producers {
             // In a new partition, a later batch may have overtaken the producer's first one. If it
             // were appended, the first one could only be refused. Elsewhere the producer may have
             // been forgotten, and continues where it was.
-            let overtakes = is_new && sequence.first != 0;
-            return if overtakes { SequenceCheck::OutOfOrder } else { SequenceCheck::Append };
+            return match sequence.first {
+                0 => SequenceCheck::Append,
+                _ if is_new => SequenceCheck::OutOfOrder,
+                _ => SequenceCheck::Unknown,
+            };
         };
         if sequence.epoch < producer.epoch {
             return SequenceCheck::Fenced;

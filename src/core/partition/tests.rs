@@ -205,7 +205,7 @@ fn a_producer_is_held_to_its_sequence() {
     let mut producers = Producers::default();
     assert_eq!(
         producers.judge(&sequence(0, 5, 1), false),
-        SequenceCheck::Append,
+        SequenceCheck::Unknown,
         "nothing is known of it"
     );
     for first in 0..7 {

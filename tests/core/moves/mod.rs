@@ -4,6 +4,7 @@
 //! - `deletions`: what is deleted while a partition moves
 //! - `by_load`: when the balancer moves partitions
 //! - `transactions`: transactions that are open while their partition moves
+//! - `pipelines`: batches that are under way when a partition opens
 //! - `faults`: what happens at each step of a move
 //! - `requests`: how moves are asked for, refused and listed
 
@@ -11,6 +12,7 @@ mod by_load;
 mod contents;
 mod deletions;
 mod faults;
+mod pipelines;
 mod requests;
 mod transactions;
 
@@ -103,7 +105,7 @@ fn listed(cluster: &mut Cluster, partition: Partition) -> Option<Listed> {
     Listed::of(topics.first()?.partitions.first()?)
 }
 
-/// What keeps the only move waiting.
+/// The obstacle that keeps the only move waiting.
 #[track_caller]
 fn obstacle(cluster: &mut Cluster) -> Option<Obstacle> {
     match listed(cluster, MOVED) {

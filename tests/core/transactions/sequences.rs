@@ -81,6 +81,12 @@ fn no_batch_overtakes_one_that_has_waited_for_the_coordinator_in_vain() {
         cluster.mute(COORDINATOR);
         assert_eq!(producer.try_send(cluster, FAR, "first"), Err(ErrorCode::NOT_ENOUGH_REPLICAS));
         cluster.unmute(COORDINATOR);
+        // The batches that may have been under way get the same error, so that no client aborts.
+        for sequence in 1..5 {
+            let mut ahead = producer.clone();
+            ahead.sequences.insert(FAR, sequence);
+            assert_eq!(ahead.try_send(cluster, FAR, "later"), Err(ErrorCode::NOT_ENOUGH_REPLICAS));
+        }
         assert_the_second_batch_waits_for_the_first(cluster, &mut producer);
     });
 }

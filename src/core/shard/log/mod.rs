@@ -5,6 +5,7 @@
 //! -> apply. This file keeps the order; `append` turns the queue into entries.
 //!
 //! - `request_queue`: checked batches that wait to be appended
+//! - `refused_batches`: batches that their producers will send again, and that none may overtake
 //! - `append/`: turns the queue into entries. `control` adds what isn't records, `transactions` the
 //!   markers, `own` the broker's own batches, `mirror` and `moves` excerpts, and `padding` sets
 //!   compacted runs apart
@@ -72,6 +73,7 @@ pub mod outcome;
 pub mod packed;
 pub mod partitions;
 pub mod pending_responses;
+pub mod refused_batches;
 pub mod replay;
 pub mod request_queue;
 pub mod retention;

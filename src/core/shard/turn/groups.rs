@@ -120,7 +120,8 @@ impl Shard {
         let group = self.groups.at_mut(index);
         let mut refused = Vec::new();
         let catalog = &self.control.catalog;
-        append::append(&mut group.log, &mut self.workspace, catalog, now, |batch, outcome| {
+        let (workspace, remembered) = (&mut self.workspace, &mut self.produce.refused);
+        append::append(&mut group.log, workspace, remembered, catalog, now, |batch, outcome| {
             refused.push((batch.answer, outcome));
         });
         let mut produce = self.produce();

@@ -22,6 +22,7 @@ use crate::shard::clients::transactions::Refusals;
 use crate::shard::cluster::Cluster;
 use crate::shard::log::outcome::{Appended, ProduceOutcome};
 use crate::shard::log::partitions::PartitionSlot;
+use crate::shard::log::refused_batches::RefusedBatches;
 use crate::shard::log::request_queue::{Backlog, ProduceAnswer, QueuedBatch, SingleProduce};
 use crate::shard::replication::groups::{GroupIndex, RaftGroups};
 use crate::transactions::Pass;
@@ -66,6 +67,7 @@ pub struct ProduceState {
     /// The index in the catalog of the last batch's topic.
     last_topic: u32,
     pub(crate) deleted_topics: DeletedTopics,
+    pub(crate) refused: RefusedBatches,
     /// How many bytes were decompressed in this turn to count records.
     pub(crate) decompressed_bytes: u64,
     /// How much waits in the queues of all groups. It is only used while requests are accepted.
@@ -382,10 +384,16 @@ impl<'a> Produce<'a> {
         let number = usize::try_from(partition.partition);
         let placement = number.ok().and_then(|number| topic.partitions.get(number));
         let placement = placement.ok_or(ProduceOutcome::UnknownPartition)?;
-        let group = self.groups.index(placement.group).ok_or(ProduceOutcome::Elsewhere)?;
+        let Some(group) = self.groups.index(placement.group) else {
+            self.note_misdirected(placement, frame, partition.records.clone());
+            return Err(ProduceOutcome::Elsewhere);
+        };
         let leads = self.groups.at(group).log.is_serving();
         let slot = self.groups.at(group).log.partitions.slot(placement.key);
-        let slot = slot.filter(|_| leads).ok_or(ProduceOutcome::Elsewhere)?;
+        let Some(slot) = slot.filter(|_| leads) else {
+            self.note_misdirected(placement, frame, partition.records.clone());
+            return Err(ProduceOutcome::Elsewhere);
+        };
         let config = &topic.config;
         if config.is_mirror != MIRROR {
             return Err(if MIRROR { mirror::IS_OPEN } else { mirror::IS_MIRROR });
@@ -425,6 +433,21 @@ impl<'a> Produce<'a> {
             && self.state.deleted_topics.has(&topic.name);
         let place = Checked::at(group, slot, placement);
         Ok((topic, Checked { ack_level, append_time, max_timestamp, goes_on, pass, ..place }))
+    }
+
+    /// Remembers a batch for a partition that this shard doesn't lead. An election or a move may
+    /// bring the partition here before the producer's next batch.
+    #[cold]
+    #[inline(never)]
+    fn note_misdirected(
+        &mut self,
+        placement: &PartitionPlacement,
+        frame: &[u8],
+        records: Option<Range<usize>>,
+    ) {
+        if let Some(batch) = records.and_then(|at| BatchHeader::read(&frame[at])) {
+            self.state.refused.note(placement.first_key, &batch, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        }
     }
 
     #[inline(always)]

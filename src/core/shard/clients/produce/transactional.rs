@@ -69,11 +69,13 @@ impl Produce<'_> {
         let (protocol, parts) = (protocol_of(header), &[Part::Partition(placement.first_key)]);
         let enrolment = Enrolment { id, producer, protocol, parts };
         let admitted = admitted(log, &enrolment, self.refusals);
-        if admitted == Err(Fault::Busy)
-            && batch.base_sequence == 0
-            && let Some(leader) = &mut log.leaders.transactions.leader
-        {
-            leader.expect_first_batch(producer.id, placement.key);
+        if admitted == Err(Fault::Busy) {
+            self.state.refused.note(placement.first_key, batch, code_of(Fault::Busy, header));
+            if batch.base_sequence == 0
+                && let Some(leader) = &mut log.leaders.transactions.leader
+            {
+                leader.expect_first_batch(producer.id, placement.key);
+            }
         }
         match admitted {
             Ok((_, pass)) => Ok(pass),

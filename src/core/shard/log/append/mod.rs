@@ -17,6 +17,7 @@ use crate::shard::log::Log;
 use crate::shard::log::entry::{AppendedEntry, ControlItem, Grown};
 use crate::shard::log::outcome::{Appended, PendingProduce, ProduceOutcome};
 use crate::shard::log::partitions::PartitionSlot;
+use crate::shard::log::refused_batches::RefusedBatches;
 use crate::shard::log::request_queue::{ProduceAnswer, QueuedBatch, RequestQueue};
 use crate::shard::log::transactions::Edge;
 use control::{control_bytes, control_run, take_control};
@@ -97,6 +98,7 @@ const NONE: u32 = u32::MAX;
 pub fn append(
     log: &mut Log,
     workspace: &mut Workspace,
+    refused: &mut RefusedBatches,
     catalog: &Catalog,
     now: Now,
     mut answered: impl FnMut(QueuedBatch, ProduceOutcome),
@@ -134,7 +136,8 @@ pub fn append(
                 return;
             }
         }
-        append_entry(log, workspace, catalog, EntryPlan { term, index, count, now }, &mut answered);
+        let plan = EntryPlan { term, index, count, now };
+        append_entry(log, workspace, refused, catalog, plan, &mut answered);
         if count > 0 {
             log.settled.write_throttle.charge(unpadded, now.time);
         }
@@ -184,6 +187,7 @@ struct EntryPlan {
 fn append_entry(
     log: &mut Log,
     workspace: &mut Workspace,
+    refused: &mut RefusedBatches,
     catalog: &Catalog,
     plan: EntryPlan,
     answered: &mut impl FnMut(QueuedBatch, ProduceOutcome),
@@ -195,7 +199,7 @@ fn append_entry(
         let epochs = own::Epochs { catalog, term: plan.term };
         own::place_all(&control, &log.partitions, workspace, epochs, plan.now);
     }
-    decide(log, workspace, count, catalog.version, plan.now);
+    decide(log, workspace, refused, count, catalog, plan.now);
     workspace.lines.clear();
     let control_runs = control.iter().zip(&commands).map(|(item, data)| control_run(item, data));
     workspace.lines.extend(control_runs);
@@ -212,11 +216,18 @@ fn append_entry(
 
 /// Decides for each of the first `count` batches of the queue whether it is appended or refused.
 /// Those that are appended get their offsets and runs.
-fn decide(log: &mut Log, workspace: &mut Workspace, count: usize, catalog_version: u64, now: Now) {
+fn decide(
+    log: &mut Log,
+    workspace: &mut Workspace,
+    refused: &mut RefusedBatches,
+    count: usize,
+    catalog: &Catalog,
+    now: Now,
+) {
     workspace.fates.clear();
-    let has_closed = log.has_closed(catalog_version);
+    let has_closed = log.has_closed(catalog.version);
     for number in 0..count {
-        if has_closed && let Some(refusal) = moves::refusal(log, number, catalog_version) {
+        if has_closed && let Some(refusal) = moves::refusal(log, refused, number, catalog) {
             workspace.fates.push(refusal);
             continue;
         }
@@ -225,13 +236,15 @@ fn decide(log: &mut Log, workspace: &mut Workspace, count: usize, catalog_versio
             Some(partition) if batch.pass.is_some() => {
                 let leader = log.leaders.transactions.leader.as_deref_mut();
                 let (bytes, number) = (log.queue.bytes_of(batch), number as u32);
-                transactions::place_batch(leader, partition, workspace, batch, bytes, number, now)
+                let to = Destination { partition, refused, catalog };
+                transactions::place_batch(leader, to, workspace, batch, bytes, number, now)
             }
             Some(_) if batch.is_mirrored => mirror::place(log, workspace, number, now),
             Some(partition) => {
                 let header = BatchHeader::read(log.queue.bytes_of(batch));
                 let header = header.expect("only batches that were checked are queued");
-                place(partition, workspace, batch, &header, number as u32, false, now)
+                let to = Destination { partition, refused, catalog };
+                place(to, workspace, batch, &header, number as u32, false, now)
             }
             None => Fate::Refused(ProduceOutcome::UnknownPartition),
         };
@@ -249,9 +262,16 @@ fn sequence_of(header: &BatchHeader) -> Option<Sequence> {
     })
 }
 
+/// A batch's partition, with the refused batches that it must not overtake.
+struct Destination<'a> {
+    partition: &'a mut Partition,
+    refused: &'a mut RefusedBatches,
+    catalog: &'a Catalog,
+}
+
 #[inline(always)]
 fn place(
-    partition: &mut Partition,
+    Destination { partition, refused, catalog }: Destination<'_>,
     workspace: &mut Workspace,
     batch: &QueuedBatch,
     header: &BatchHeader,
@@ -278,7 +298,17 @@ fn place(
     match verdict {
         SequenceCheck::Append => {}
         SequenceCheck::Duplicate(base_offset) => return Fate::Placed { base_offset },
-        SequenceCheck::OutOfOrder => return Fate::Refused(ProduceOutcome::OutOfOrder),
+        SequenceCheck::Unknown | SequenceCheck::OutOfOrder => {
+            if let Some((placement, sequence)) = catalog.placement(batch.key).zip(sequence)
+                && let Some(code) = refused.repeat_for(placement.first_key, sequence)
+            {
+                let why = "an earlier batch was refused: send both again in their order";
+                return Fate::Refused(ProduceOutcome::Refused(code, why));
+            }
+            if verdict == SequenceCheck::OutOfOrder {
+                return Fate::Refused(ProduceOutcome::OutOfOrder);
+            }
+        }
         SequenceCheck::Fenced => return Fate::Refused(ProduceOutcome::Fenced),
     }
     // A batch without timestamps counts as old as its entry.

@@ -2,10 +2,13 @@
 
 use super::own::{self, OwnBatch};
 use super::{Fate, Workspace};
+use crate::metadata::Catalog;
 use crate::moves::Excerpt;
 use crate::shard::log::Log;
 use crate::shard::log::outcome::ProduceOutcome;
 use crate::shard::log::partitions::Partitions;
+use crate::shard::log::refused_batches::RefusedBatches;
+use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::BatchHeader;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::time::Now;
@@ -28,13 +31,22 @@ pub(super) fn place(
 
 /// The refusal of the batch at index `number` of the request queue, if its partition is closed.
 #[cold]
-pub(super) fn refusal(log: &mut Log, number: usize, catalog_version: u64) -> Option<Fate> {
+pub(super) fn refusal(
+    log: &mut Log,
+    refused: &mut RefusedBatches,
+    number: usize,
+    catalog: &Catalog,
+) -> Option<Fate> {
     let batch = log.queue.get(number);
-    if !log.is_closed(batch.key, catalog_version) {
+    if !log.is_closed(batch.key, catalog.version) {
         return None;
     }
+    let header = BatchHeader::read(log.queue.bytes_of(batch));
+    if let Some((placement, header)) = catalog.placement(batch.key).zip(header) {
+        refused.note(placement.first_key, &header, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+    }
     if let (Some(_), Some(leader)) = (batch.pass, &mut log.leaders.transactions.leader)
-        && let Some(header) = BatchHeader::read(log.queue.bytes_of(batch))
+        && let Some(header) = header
         && header.base_sequence == 0
     {
         leader.expect_first_batch(header.producer_id, batch.key);

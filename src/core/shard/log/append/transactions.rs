@@ -4,9 +4,8 @@
 //! transactions before, so batches of those that still wait are refused, and the batches of a
 //! producer's next transaction follow the marker of its last one.
 
-use super::{Fate, Workspace, own, place};
+use super::{Destination, Fate, Workspace, own, place};
 use crate::journal::format::RUN_BYTES;
-use crate::partition::Partition;
 use crate::shard::log::outcome::ProduceOutcome;
 use crate::shard::log::partitions::Partitions;
 use crate::shard::log::request_queue::QueuedBatch;
@@ -57,7 +56,7 @@ pub(super) fn place_markers(
 #[inline(never)]
 pub(super) fn place_batch(
     leader: Option<&mut Leader>,
-    partition: &mut Partition,
+    to: Destination<'_>,
     workspace: &mut Workspace,
     batch: &QueuedBatch,
     bytes: &[u8],
@@ -77,7 +76,7 @@ pub(super) fn place_batch(
         }
         Err(_) => return Fate::Refused(ProduceOutcome::Fenced),
     };
-    let fate = place(partition, workspace, batch, &header, number, begins_at_zero, now);
+    let fate = place(to, workspace, batch, &header, number, begins_at_zero, now);
     if let Fate::Append { base_offset: offset, .. } = fate
         && leader.wrote(producer_id, key)
     {

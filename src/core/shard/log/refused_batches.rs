@@ -1,0 +1,93 @@
+//! Remembers the batches of idempotent producers that a shard has refused for the moment, for
+//! example because their partition was about to arrive.
+//!
+//! A producer has several batches under way, so the next ones may come when the cause is gone.
+//! They get the same error, and the producer sends them all again in their order. If they were
+//! called out of order, librdkafka would abort its transaction. And a partition that doesn't know
+//! the producer yet would append them, and could then never take the first one.
+
+use std::collections::VecDeque;
+
+use rustc_hash::FxHashMap;
+
+use crate::partition::producers::Sequence;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::record_batch::BatchHeader;
+use hutong_protocol::limits::{PRODUCER_BATCHES_REMEMBERED, REFUSED_BATCHES_MAX};
+use hutong_protocol::model::ids::FirstKey;
+
+/// The earliest refused batch for each producer id and partition.
+#[derive(Debug, Default)]
+pub struct RefusedBatches {
+    all: FxHashMap<(i64, FirstKey), Refused>,
+    /// The keys of `all`, the oldest first.
+    order: VecDeque<(i64, FirstKey)>,
+}
+
+#[derive(Debug)]
+struct Refused {
+    epoch: i16,
+    sequence: i32,
+    code: ErrorCode,
+    /// How many later batches may still be under way. Another node may have taken the refused batch
+    /// long ago, so a real gap must not stay hidden for more batches than these.
+    later_left: usize,
+}
+
+impl RefusedBatches {
+    /// Notes that a batch has got an error after which its producer sends it again.
+    pub fn note(&mut self, key: FirstKey, batch: &BatchHeader, code: ErrorCode) {
+        if batch.producer_id < 0 {
+            return;
+        }
+        let (id, epoch) = ((batch.producer_id, key), batch.producer_epoch);
+        let earlier = self.all.get(&id).filter(|earlier| earlier.epoch == epoch);
+        let sequence =
+            earlier.map_or(i32::MAX, |earlier| earlier.sequence).min(batch.base_sequence);
+        let refused =
+            Refused { epoch, sequence, code, later_left: PRODUCER_BATCHES_REMEMBERED - 1 };
+        if self.all.insert(id, refused).is_none() {
+            self.order.push_back(id);
+        }
+        if self.order.len() > REFUSED_BATCHES_MAX
+            && let Some(oldest) = self.order.pop_front()
+        {
+            self.all.remove(&oldest);
+        }
+    }
+
+    /// The error for a batch that doesn't follow a stored one, if it may follow a refused one.
+    #[cold]
+    pub fn repeat_for(&mut self, key: FirstKey, batch: Sequence) -> Option<ErrorCode> {
+        let refused = self.all.get_mut(&(batch.producer_id, key))?;
+        if refused.epoch != batch.epoch || refused.sequence >= batch.first {
+            return None;
+        }
+        refused.later_left = refused.later_left.checked_sub(1)?;
+        Some(refused.code)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hutong_protocol::kafka::record_batch::{Producer, build_batch};
+
+    #[test]
+    fn only_later_batches_of_the_same_epoch_wait_and_the_oldest_refusal_makes_room() {
+        let (mut refused, key) = (RefusedBatches::default(), FirstKey(1));
+        let code = ErrorCode::NOT_LEADER_OR_FOLLOWER;
+        for id in 0..=REFUSED_BATCHES_MAX as i64 {
+            for base_sequence in [3, 4] {
+                let batch =
+                    build_batch(&[(None, b"")], 0, Producer { id, epoch: 0, base_sequence });
+                refused.note(key, &BatchHeader::read(&batch).unwrap(), code);
+            }
+        }
+        let found =
+            [(0, 0, 4), (1, 0, 3), (1, 1, 4), (1, 0, 4)].map(|(producer_id, epoch, first)| {
+                refused.repeat_for(key, Sequence { producer_id, epoch, first, count: 1 })
+            });
+        assert_eq!(found, [None, None, None, Some(code)]);
+    }
+}
