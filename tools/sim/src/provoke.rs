@@ -81,6 +81,7 @@ impl Plan {
             | Lie::CancelsAtSourceAlone
             | Lie::MovesWithoutEpochBase
             | Lie::CutsThroughMoves
+            | Lie::LosesInheritedMarker
             | Lie::MovesWithoutQueues => (self.groups, self.shards) = (3, 3),
             Lie::MovesWithoutProducers => {
                 // A producer must lose an acknowledgement just before its partition moves.
@@ -88,6 +89,11 @@ impl Plan {
                 (self.think, self.write) = (10 * MS, 10 * MS);
                 self.disconnect_every = 30 * MS;
                 self.faults_for = 30 * SECOND;
+            }
+            Lie::ReportsOldLoads => {
+                // Groups must be idle between their bursts.
+                (self.groups, self.shards, self.producers) = (3, 3, 4);
+                (self.think, self.faults_for) = (8 * SECOND, 120 * SECOND);
             }
             Lie::DecidesEarly => {
                 self.crash_every = SECOND / 2;

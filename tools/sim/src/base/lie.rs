@@ -206,6 +206,11 @@ pub enum Lie {
     MovesWithoutEpochBase,
     /// A backup takes no notice of a move that finishes while its journals are cut.
     CutsThroughMoves,
+    /// A move's target confirms the outcome of a transaction that has moved along, and doesn't
+    /// write its marker.
+    LosesInheritedMarker,
+    /// The shards' reports of their loads are many seconds old when the balancer gets them.
+    ReportsOldLoads,
 }
 
 /// Offsets in a Raft message: its type, and whether it refuses a request.
@@ -333,10 +338,7 @@ pub fn describe(bytes: &[u8]) -> String {
 
 /// The confirmation that a coordinator gets for an outcome, which then never reaches the group
 /// `to`.
-pub fn confirm_unwritten(lie: Lie, to: RaftGroupId, messages: &[u8]) -> Option<ShardMessage> {
-    if lie != Lie::ConfirmsUnwritten {
-        return None;
-    }
+pub fn confirm_unwritten(to: RaftGroupId, messages: &[u8]) -> Option<ShardMessage> {
     let sent = Envelope::decode_all(messages).next()?.ok()?;
     let Message::Outcome { number, .. } = sent.message else { return None };
     let (group, mut messages) = (sent.from, Vec::new());

@@ -6,8 +6,11 @@ use crate::base::lie::Lie;
 use crate::kafka::{Record, Role, wire};
 use hutong_core::journal::format::checksum;
 use hutong_core::metadata::{Catalog, Command, MoveChange};
-use hutong_core::moves::{Adoption, Body, Envelope, Holding, Image, Offer};
+use hutong_core::moves::{Adoption, Arrival, Body, Envelope, Holding, Image, Offer};
+use hutong_core::partition::Partition;
+use hutong_core::shard::log::Log;
 use hutong_core::shard::message::ShardMessage;
+use hutong_core::transactions;
 use hutong_protocol::kafka::record_batch::batches;
 use hutong_protocol::model::ids::{RaftGroupId, ShardId, shard_of_group};
 use hutong_protocol::model::moves::Cancellation;
@@ -58,6 +61,17 @@ pub fn early_adoption(lie: Lie, to: RaftGroupId, message: &Bytes) -> Option<Shar
     let body = Body::Holds(Holding { end, is_in_sync: true, draft: None, adoption });
     let message = Envelope { from: to, body, ..sent }.encode();
     Some(ShardMessage::Move { group: sent.from, message })
+}
+
+/// Whether the first message is about an open transaction that has moved into this log.
+pub fn is_about_inherited(log: &Log, messages: &[u8]) -> bool {
+    let Some(Ok(sent)) = transactions::Envelope::decode_all(messages).next() else { return false };
+    log.stores.moves.arrivals().iter().any(|(key, arrival)| {
+        let Arrival::Adopted { epochs, .. } = arrival else { return false };
+        let mut open =
+            log.partitions.by_key(*key).into_iter().flat_map(Partition::open_transactions);
+        open.any(|(producer_id, first)| producer_id == sent.producer.id && first < epochs.end)
+    })
 }
 
 fn offer(lie: Lie, message: &Bytes) -> Option<Bytes> {

@@ -10,9 +10,11 @@
 //! rules of transactions, `shares` those of share groups, and `mirror` those of a mirror topic.
 //! `erasure` searches the disks for values that compaction has removed. `packs` checks the bucket.
 //! `service` checks what clients get while a fault lasts, and `epochs` the leader epochs of a name
-//! that is used again. `moves` compares the copy of a moving partition with its source.
+//! that is used again. `moves` compares the copy of a moving partition with its source, and
+//! `balancer` checks why it moves.
 
 pub mod access;
+pub mod balancer;
 pub mod compaction;
 pub mod consensus;
 pub mod deadlines;
@@ -70,6 +72,7 @@ pub struct Checks {
     pub shares: shares::Shares,
     /// When each node began to serve each Raft group after its last election.
     pub serves_since: BTreeMap<(usize, u32), u64>,
+    pub traffic: balancer::Traffic,
     pub transactions: transactions::Transactions,
     /// The time at which a process, a link or a clock last changed, or at which a brief network cut
     /// ends. The checks of progress count their deadlines from here.
@@ -109,6 +112,7 @@ impl Checks {
         for group in shard.groups().iter().filter(|group| group.log.is_serving()) {
             let (id, consensus) = (group.log.id.0, &self.consensus);
             self.serves_since.entry((place.node, id)).or_insert(now);
+            self.traffic.applied(id, group.log.applied().index, now);
             if consensus.is_newest(id, group.log.replica.term().0) {
                 let is_kept = |name: &str| consensus.coordinator_for(name) == Some(id);
                 self.groups.kept(&group.log.stores.consumer_groups, is_kept, now)?;

@@ -4,6 +4,7 @@
 use crate::base::lie::Lie;
 use crate::base::move_lies::{self, Receiver};
 use crate::base::{MS, SECOND, ShardAddress, ShardEvent, lie};
+use crate::machine::replicas;
 use crate::world::World;
 use hutong_core::moves;
 use hutong_core::shard::input::Input;
@@ -13,6 +14,8 @@ use hutong_protocol::model::ids::ShardId;
 
 /// How many of the messages about moves go astray.
 const MOVE_STRAY_PERCENT: u64 = 10;
+/// How late a planted bug delivers the reports of loads.
+const OLD_LOADS_AGE: u64 = 15 * SECOND;
 
 impl World {
     /// A shard sends a message to another one. Returns whether it fails to arrive in its order.
@@ -37,12 +40,21 @@ impl World {
                 }
                 return self.is_delayed(place, to, message, MOVE_STRAY_PERCENT);
             }
+            ShardMessage::Report(_) if self.lie == Lie::ReportsOldLoads => {
+                self.deliver_after(OLD_LOADS_AGE, place, to, message);
+                return true;
+            }
             _ => return false,
         };
         self.trace.event(self.now, &[26], || {
             format!("  for group {group}: {:?}", Envelope::decode_all(messages).collect::<Vec<_>>())
         });
-        if let Some(message) = lie::confirm_unwritten(self.lie, *group, messages) {
+        let is_unwritten = self.lie == Lie::ConfirmsUnwritten
+            || self.lie == Lie::LosesInheritedMarker
+                && replicas(&self.hosts).any(|(_, held)| {
+                    held.log.id == *group && move_lies::is_about_inherited(&held.log, messages)
+                });
+        if is_unwritten && let Some(message) = lie::confirm_unwritten(*group, messages) {
             self.input(place, Input::FromShard { from: to, message });
             return true;
         }
@@ -75,10 +87,21 @@ impl World {
             return false;
         }
         let mean = self.random.pick(&[5 * MS, 100 * MS, SECOND]);
-        let (at, number) = (self.now + self.random.around(mean), self.strays.len());
+        let delay = self.random.around(mean);
+        self.deliver_after(delay, place, to, message);
+        self.random.chance(50)
+    }
+
+    fn deliver_after(
+        &mut self,
+        delay: u64,
+        place: ShardAddress,
+        to: ShardId,
+        message: &ShardMessage,
+    ) {
+        let (at, number) = (self.now + delay, self.strays.len());
         self.strays.push((ShardId(place.shard), message.clone()));
         self.schedule(at, ShardAddress { shard: to.0, ..place }, ShardEvent::Stray { number });
-        self.random.chance(50)
     }
 
     /// Such a message arrives after all.

@@ -11,7 +11,7 @@ mod processes;
 mod restore;
 mod turns;
 
-use crate::base::{BucketStep, Event, Fault, Options, Random, Report, SECOND, ShardEvent};
+use crate::base::{BucketStep, Event, Fault, Lie, Options, Random, Report, SECOND, ShardEvent};
 use crate::checkers::liveness;
 use crate::clients::Clients;
 use crate::clients::operator::Operator;
@@ -73,7 +73,8 @@ impl Run {
         if options.mirror {
             clients.begin_mirror(&mut world);
         }
-        if options.moves {
+        // The balancer rests while an operator moves partitions.
+        if options.moves && options.lie != Lie::ReportsOldLoads {
             clients.begin_moves(&mut world);
         }
         if let Some(tiers) = plan.bucket {

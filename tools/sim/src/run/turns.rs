@@ -135,7 +135,7 @@ impl Run {
                 world.report.counts.reliefs += u64::from(line.contains("too full for it to learn"));
                 world.report.counts.growths += u64::from(line.contains("Raft groups were added"));
                 world.report.counts.leader_moves += u64::from(line.contains(" moves from node "));
-                world.report.moves.by_load += u64::from(line.contains(" moves from group "));
+                world.checker().check_move_by_load(&line)?;
                 let has_lost = world.lost.is_some_and(|(hit, _)| hit == node)
                     || world.names_removed_object(&line)
                     || world.plan.lasting.writes && !world.hosts[node].rotten.is_empty();

@@ -275,7 +275,8 @@ fn new_plan(options: &Options, random: &mut Random) -> Plan {
     plan.moves_partitions = options.moves;
     plan.moves_leaders = options.lie == Lie::Honest
         && (plan.is_cluster() || options.moves)
-        && !options.seed.is_multiple_of(3);
+        && !options.seed.is_multiple_of(3)
+        || options.lie == Lie::ReportsOldLoads;
     plan
 }
 

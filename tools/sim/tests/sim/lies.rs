@@ -524,6 +524,16 @@ mod moves {
     }
 
     #[test]
+    fn losing_the_marker_of_a_transaction_that_has_moved_along() {
+        breaks(with_moves(transactions(1)), Lie::LosesInheritedMarker, 3, "aborts by a marker");
+    }
+
+    #[test]
+    fn balancing_by_loads_that_have_ended() {
+        breaks(with_moves(large_journals(1)), Lie::ReportsOldLoads, 1, "has long been idle");
+    }
+
+    #[test]
     fn a_backup_that_ignores_moves() {
         breaks(with_moves(large_journals(1)), Lie::CutsThroughMoves, 36, "of the moved key");
     }
