@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::change::Cluster;
 use super::config;
 use super::found::{Found, Led, list};
-use hutong_client::cluster::Cluster as Client;
 use hutong_client::connection::Connection;
 use hutong_client::topic::moves::places_at;
 use hutong_core::metadata::layout::Layout;
@@ -70,7 +69,7 @@ impl Cluster<'_> {
         if !is_well || found.level? < FeatureLevel::SHARED_DISKS {
             return None;
         }
-        let mut client = Client::connect_as(self.bootstrap, self.timeout, self.login).ok()?;
+        let mut client = self.client().ok()?;
         let settings = config::read(&mut client).ok()?;
         let setting = settings.iter().find(|setting| setting.name.as_str() == JOURNALS_PER_NODE)?;
         setting.value.as_ref()?.parse().ok().filter(|journals| *journals > 0)

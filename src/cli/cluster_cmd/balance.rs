@@ -55,6 +55,7 @@ impl Cluster<'_> {
     pub fn balance(&self, args: &BalanceArgs) -> anyhow::Result<()> {
         // Nothing moves in a cluster that can't be balanced now.
         repeated(PAUSE, PASSING, || self.plan_balance())?;
+        let staying = spread::staying(&mut self.client()?)?;
         let mut has_moves = self.spread_partitions(args)?;
         if let Some(plan) = repeated(PAUSE, PASSING, || self.begin_balance(args.dry_run))? {
             has_moves = true;
@@ -64,7 +65,7 @@ impl Cluster<'_> {
                 self.spread_partitions(args)?;
             }
         }
-        spread::tell_of_staying(&mut self.client()?)?;
+        print(&staying)?;
         match has_moves {
             true => Ok(()),
             false => print("nothing to move: the groups are spread as evenly as they can be\n"),
@@ -76,7 +77,8 @@ impl Cluster<'_> {
         spread::run(&mut self.client()?, args.dry_run, args.wait.wait)
     }
 
-    fn client(&self) -> anyhow::Result<Client> {
+    /// A Kafka client for the cluster.
+    pub(super) fn client(&self) -> anyhow::Result<Client> {
         Client::connect_as(self.bootstrap, self.timeout, self.login)
     }
 

@@ -43,27 +43,27 @@ pub(super) fn run(cluster: &mut Cluster, dry_run: bool, wait: u64) -> Result<boo
         _ => false,
     };
     Watch::begin(cluster, &plan.keys().cloned().collect(), is_in_place)?.wait(cluster, wait)?;
-    match proposed(cluster)?.is_empty() || plan.len() < MOVES_MAX {
+    match plan.len() < MOVES_MAX || proposed(cluster)?.is_empty() {
         true => print("done: the partitions have moved\n")?,
         false => print("the partitions have moved, and more should: run this command again\n")?,
     }
     Ok(true)
 }
 
-/// Names the partitions that no plan moves, with the reason.
-pub(super) fn tell_of_staying(cluster: &mut Cluster) -> Result<()> {
+/// The lines that name the partitions which no plan moves, with the reason.
+pub(super) fn staying(cluster: &mut Cluster) -> Result<String> {
+    cluster.turn_to_up_to_date()?;
     let mut counts = BTreeMap::<_, usize>::new();
     for ((topic, _), listed) in moves::list(cluster, Listing::Proposed)? {
         if let Listed::Stays(why) = listed {
             *counts.entry((topic, why.to_string())).or_default() += 1;
         }
     }
-    counts.into_iter().try_for_each(|((topic, why), count)| {
+    let lines = counts.into_iter().map(|((topic, why), count)| {
         let (count, topic) = (plural(count, "partition"), printable(&topic));
-        print(&format!(
-            "not moved to another Raft group: {count} of topic {topic}, because {why}\n"
-        ))
-    })
+        format!("not moved to another Raft group: {count} of topic {topic}, because {why}\n")
+    });
+    Ok(lines.collect())
 }
 
 /// The partitions that the controller proposes to move.
