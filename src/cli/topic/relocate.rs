@@ -14,7 +14,9 @@ use hutong_client::records::leaders::Leaders;
 use hutong_client::topic::moves::{self, Place};
 use hutong_protocol::kafka::move_fields::{Goal, Listed, Listing};
 use hutong_protocol::limits::{MOVES_MAX, NODE_ID_MAX};
-use hutong_protocol::model::ids::{BROKERS_PER_NODE, NodeId, RaftGroupId, ShardId, broker_id};
+use hutong_protocol::model::ids::{
+    BROKERS_PER_NODE, NodeId, RaftGroupId, ShardId, broker_id, node_and_shard_of,
+};
 use hutong_protocol::model::units::seconds;
 
 /// No node has this shard, so a list of brokers with it leaves the shard to the cluster.
@@ -92,7 +94,8 @@ impl To {
 
     /// Whether a partition is where it was asked to be.
     fn is_reached(&self, Place { group, replicas }: &Place) -> bool {
-        let nodes = replicas.iter().map(|broker| (broker / BROKERS_PER_NODE) as u32);
+        let nodes =
+            replicas.iter().filter_map(|broker| node_and_shard_of(*broker)).map(|(node, _)| node.0);
         match (self.to_group, self.replication_factor) {
             (Some(asked), _) => group.0 == asked,
             (_, Some(count)) => replicas.len() == count as usize,

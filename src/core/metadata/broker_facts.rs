@@ -22,7 +22,7 @@ pub struct BrokerFacts {
     /// Whether topics get exactly the number of replicas that they ask for, if the cluster's
     /// settings don't say.
     pub has_exact_factors: bool,
-    /// What the cluster moves by load, if its settings don't say.
+    /// The balancer's mode, if the cluster's settings name none.
     pub balance: super::BalanceMode,
     /// The rack of the broker's node. It is empty if there is none.
     pub rack: String,

@@ -73,21 +73,6 @@ impl Image {
 }
 
 impl Epochs {
-    /// The leader epoch of the record at an offset, if it is one of these records.
-    pub fn at(&self, offset: Offset) -> Option<i32> {
-        let begun = self.starts.iter().rfind(|(_, start)| *start <= offset);
-        begun.filter(|_| offset < self.end).map(|(epoch, _)| *epoch)
-    }
-
-    /// The largest epoch up to `asked` that has records, or `asked` itself if none has. Also
-    /// returns the offset at which the next epoch begins.
-    pub fn end_of(&self, asked: i32) -> (i32, Offset) {
-        let (before, after) =
-            self.starts.split_at(self.starts.partition_point(|(epoch, _)| *epoch <= asked));
-        let epoch = before.last().map_or(asked, |(epoch, _)| *epoch);
-        (epoch, after.first().map_or(self.end, |(_, start)| *start))
-    }
-
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         out.extend(self.end.0.to_le_bytes());
         put_list(out, &self.starts, |out, (epoch, start)| {

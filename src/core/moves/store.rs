@@ -7,7 +7,7 @@ use super::record::Record;
 use hutong_protocol::limits::MOVES_MAX;
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list, put_option, read_list};
 use hutong_protocol::model::ids::PartitionKey;
-use hutong_protocol::model::position::{Offset, Position, Term};
+use hutong_protocol::model::position::{Position, Term};
 
 /// Closes a partition for one attempt to hand it over to its copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,10 +24,6 @@ pub enum Arrival {
     Copying { draft: Option<ImagePart> },
     /// The copy is whole. It is the partition if the catalog finishes this attempt. If it has
     /// `inherited` open transactions, it gets their markers here, and so fits no later attempt.
-    ///
-    /// A marker has no leader epoch until the move has finished. A consumer behind it still names
-    /// the source's last epoch, and would see a truncation if that ended before the marker. So
-    /// `epochs` ends one offset later than the image for each of these transactions.
     Adopted { attempt: u32, term: Term, epochs: Epochs, inherited: u32 },
 }
 
@@ -60,6 +56,11 @@ impl Store {
     /// deleted have the position before which the journal may have their values.
     pub fn deadlines(&self) -> &BTreeMap<PartitionKey, Option<Position>> {
         &self.deadlines
+    }
+
+    /// The deleted keys that had a deadline, each behind the position up to which it is erased.
+    pub(crate) fn erased(&self) -> impl Iterator<Item = (Position, PartitionKey)> {
+        self.deadlines.iter().filter_map(|(key, until)| Some(((*until)?, *key)))
     }
 
     /// Whether a catalog of this version may still have partitions here that have left.
@@ -106,8 +107,8 @@ impl Store {
     /// No member knows when all others have erased a key. So the newest `MOVES_MAX` keys stay.
     fn erase(&mut self, key: PartitionKey, until: Position) {
         self.deadlines.insert(key, Some(until));
-        let deleted = || self.deadlines.iter().filter_map(|(key, until)| Some(((*until)?, *key)));
-        if let Some((_, oldest)) = deleted().min().filter(|_| deleted().count() > MOVES_MAX) {
+        let oldest = self.erased().min().filter(|_| self.erased().count() > MOVES_MAX);
+        if let Some((_, oldest)) = oldest {
             self.deadlines.remove(&oldest);
         }
     }
@@ -132,8 +133,7 @@ impl Store {
         }
         let image = Image::decode(&whole.bytes)?;
         let (attempt, inherited) = (whole.attempt, image.open.len() as u32);
-        let end = Offset(image.epochs.end.0 + i64::from(inherited));
-        let epochs = Epochs { end, ..image.epochs.clone() };
+        let epochs = image.epochs.clone();
         self.arrivals.insert(key, Arrival::Adopted { attempt, term, epochs, inherited });
         Ok(Some(image))
     }

@@ -49,6 +49,7 @@ pub(super) fn catalog_so_far(target: &Target, node: LastNode<'_>) -> anyhow::Res
     let files = [target.files(CATALOG_GROUP)?];
     let mut source = DirSource::new(target.path());
     let alone = node.of_cluster(&files, &mut source, &Progress::default());
+    let alone = alone.map_err(|why| why.to_string());
     let first =
         alone.and_then(|alone| checkpoint_of(&alone, CATALOG_GROUP)?.ok_or("it is gone".into()));
     first.map_err(|why| anyhow!("the catalog can't be read: {why}"))

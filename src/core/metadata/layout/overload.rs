@@ -126,14 +126,21 @@ impl Layout {
     }
 }
 
+/// A rate for the log, in a unit that doesn't round a low one to nothing.
+pub(crate) fn rate_in_words(bytes_per_second: u64) -> String {
+    match bytes_per_second {
+        ..1_000_000 => format!("{:.1} kB/s", bytes_per_second as f64 / 1e3),
+        _ => format!("{:.1} MB/s", bytes_per_second as f64 / 1e6),
+    }
+}
+
 impl fmt::Display for Overload {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (node, shard) = self.shard;
-        let [own, average] = [self.bytes_per_second, self.average].map(|rate| rate as f64 / 1e6);
+        let [own, average] = [self.bytes_per_second, self.average].map(rate_in_words);
         write!(
             f,
-            "shard {shard} of node {node} wrote {own:.1} MB/s as a leader, and the average shard \
-             {average:.1} MB/s"
+            "shard {shard} of node {node} wrote {own} as a leader, and the average shard {average}"
         )
     }
 }

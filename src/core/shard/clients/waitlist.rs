@@ -43,16 +43,15 @@ impl<Reply> Waitlist<Reply> {
         Caller(self.next_caller)
     }
 
-    /// A caller that no request will ever be. Its answers are dropped.
-    pub(crate) fn nobody(&mut self) -> Caller {
+    /// Takes a caller that no later request will be. Its answers are dropped unless it is added.
+    pub(crate) fn take_caller(&mut self) -> Caller {
         let caller = self.next_caller();
         self.next_caller += 1;
         caller
     }
 
     pub(super) fn add(&mut self, waiting: Waiting<Reply>) -> Caller {
-        let caller = self.next_caller();
-        self.next_caller += 1;
+        let caller = self.take_caller();
         self.next_check = self.next_check.min(waiting.until);
         self.requests.insert(caller, waiting);
         caller

@@ -108,7 +108,10 @@ impl Log {
         placement: PartitionPlacement,
     ) -> LeaderEpochs<'a> {
         let inherited = match self.stores.moves.arrivals().get(&partition.key) {
-            Some(Arrival::Adopted { term, epochs, .. }) => Some((*term, epochs)),
+            Some(Arrival::Adopted { term, epochs, inherited, .. }) => {
+                let end = Offset(epochs.end.0 + i64::from(*inherited));
+                Some(BroughtEpochs { arrived: *term, starts: &epochs.starts, end })
+            }
             _ => None,
         };
         LeaderEpochs { partition, placement, current: self.replica.term(), inherited }
@@ -121,8 +124,36 @@ pub(crate) struct LeaderEpochs<'a> {
     partition: &'a Partition,
     placement: PartitionPlacement,
     current: Term,
-    /// The term in which the partition has arrived, and the epochs that it has brought.
-    inherited: Option<(Term, &'a Epochs)>,
+    inherited: Option<BroughtEpochs<'a>>,
+}
+
+/// The leader epochs of the records that a partition has brought from other groups.
+#[derive(Clone, Copy)]
+struct BroughtEpochs<'a> {
+    /// The term in which the partition has arrived.
+    arrived: Term,
+    starts: &'a [(i32, Offset)],
+    /// The end of the image, and one more offset for each transaction that has moved along. Its
+    /// marker has no leader epoch until the move has finished. A consumer behind the marker still
+    /// names the source's last epoch, and would see a truncation if that ended earlier.
+    end: Offset,
+}
+
+impl BroughtEpochs<'_> {
+    /// The leader epoch of the record at an offset, if it is one of these records.
+    fn at(&self, offset: Offset) -> Option<i32> {
+        let begun = self.starts.iter().rfind(|(_, start)| *start <= offset);
+        begun.filter(|_| offset < self.end).map(|(epoch, _)| *epoch)
+    }
+
+    /// The largest epoch up to `asked` that has records, or `asked` itself if none has. Also
+    /// returns the offset at which the next epoch begins.
+    fn end_of(&self, asked: i32) -> (i32, Offset) {
+        let (before, after) =
+            self.starts.split_at(self.starts.partition_point(|(epoch, _)| *epoch <= asked));
+        let epoch = before.last().map_or(asked, |(epoch, _)| *epoch);
+        (epoch, after.first().map_or(self.end, |(_, start)| *start))
+    }
 }
 
 impl LeaderEpochs<'_> {
@@ -135,14 +166,14 @@ impl LeaderEpochs<'_> {
     pub fn at(&self, offset: Offset) -> i32 {
         let term = self.partition.epoch_at(offset).or_else(|| self.partition.first_epoch());
         let own = || self.placement.epoch(term.unwrap_or(self.current));
-        self.inherited.and_then(|(_, epochs)| epochs.at(offset)).unwrap_or_else(own)
+        self.inherited.and_then(|epochs| epochs.at(offset)).unwrap_or_else(own)
     }
 
     /// The answer to Kafka's OffsetForLeaderEpoch: see [`Partition::end_of_epoch`].
     pub fn end_of(&self, asked: i32) -> Option<(i32, Offset)> {
         let term = self.placement.term_of(asked)?;
         match self.inherited {
-            Some((arrived, epochs)) if term < arrived => {
+            Some(epochs) if term < epochs.arrived => {
                 let (epoch, end) = epochs.end_of(asked);
                 Some((epoch, end.min(self.partition.log_end())))
             }
@@ -156,9 +187,10 @@ impl LeaderEpochs<'_> {
     /// Each epoch that has records, with its first offset.
     fn starts(&self) -> Vec<(i32, Offset)> {
         let (start, end) = (self.partition.log_start(), self.partition.high_watermark());
-        let inherited = self.inherited.iter().flat_map(|(_, epochs)| {
-            epochs.starts.iter().map(|(_, offset)| *offset).chain([epochs.end])
-        });
+        let inherited = self
+            .inherited
+            .iter()
+            .flat_map(|epochs| epochs.starts.iter().map(|(_, offset)| *offset).chain([epochs.end]));
         let own = self.partition.epochs_behind(start).iter().map(|epoch| epoch.offset);
         let mut offsets = Vec::from_iter(inherited.chain(own).chain([start]));
         offsets.retain(|offset| (start..end).contains(offset));

@@ -104,7 +104,7 @@ impl Moving<'_> {
                 match Fitting::of(log, moving, log_start, offer, has_deadline) {
                     Ok(Some(fitting)) => {
                         for opened in &fitting.open {
-                            let caller = self.transactions.waitlist.nobody();
+                            let caller = self.transactions.waitlist.take_caller();
                             let leader =
                                 self.transactions.leader(log, self.cluster, self.connections, now);
                             leader?.ask_to_inherit(caller, opened, now);

@@ -317,8 +317,7 @@ fn partitions_with_deadline<'a>(
 /// The end of the segments in which moves have left values with a deadline, and an item that
 /// changes nothing.
 fn left_by_moves(context: &Context<'_>) -> Option<(Position, ControlItem)> {
-    let deadlines = context.group.log.stores.moves.deadlines().iter();
-    let (until, key) = deadlines.filter_map(|(key, until)| Some(((*until)?, *key))).max()?;
+    let (until, key) = context.group.log.stores.moves.erased().max()?;
     let filler = ControlItem::about_moves(&[moves::Record::Erase(key, until)], None);
     Some((Position(until.0.next_multiple_of(context.config.segment_bytes)), filler))
 }

@@ -23,7 +23,7 @@ use crate::shard::log::states::StateKind;
 use crate::shard::log::transactions::apply_edges;
 use crate::shard::start::fence::fence;
 use crate::shard::start::loss::{Loss, loss_of, vote_of};
-use crate::shard::start::moves::end_moves;
+use crate::shard::start::moves::{Unusable, end_moves};
 use crate::shard::start::open::{Replayed, replay_group};
 use crate::shard::start::progress::Progress;
 use crate::shard::start::unmarked::Unmarked;
@@ -124,6 +124,7 @@ impl LastNode<'_> {
                 _ => layout.with_only(self.node),
             }
         })
+        .map_err(|why| why.to_string())
     }
 
     /// Returns the state with which the groups begin as a cluster of their own, for a copy of a
@@ -166,19 +167,20 @@ impl LastNode<'_> {
             node.address = None;
             Ok(next)
         })
+        .map_err(|why| why.to_string())
     }
 
     /// Returns the state with which the groups of a whole cluster's backup begin on one node. This
     /// node holds all its groups.
     ///
     /// # Errors
-    /// A sentence: the files can't be trusted.
+    /// If the files can't be trusted, or a partition has moved during their cut.
     pub fn of_cluster(
         &self,
         files: &[GroupFiles],
         source: &mut dyn SegmentSource,
         progress: &Progress,
-    ) -> Result<Alone, String> {
+    ) -> Result<Alone, Unusable> {
         self.begin_anew(files, source, progress, |layout, _| Ok(layout.restored_on(&[self.node])))
     }
 
@@ -188,11 +190,12 @@ impl LastNode<'_> {
         source: &mut dyn SegmentSource,
         progress: &Progress,
         next_layout: impl FnOnce(&Layout, bool) -> Result<Layout, String>,
-    ) -> Result<Alone, String> {
+    ) -> Result<Alone, Unusable> {
         let Journals { mut settled, commands, ends, losses } =
             self.apply_journals(files, source, progress)?;
         let catalog_group = settled.get_mut(&CATALOG_GROUP);
-        let catalog_group = catalog_group.ok_or("group 0, which has the catalog, isn't here")?;
+        let catalog_group =
+            catalog_group.ok_or_else(|| "group 0, which has the catalog, isn't here".to_owned())?;
         let found = catalog_group.catalog.take();
         let mut catalog =
             found.unwrap_or_else(|| Catalog::new(self.groups, self.formed, self.formed_level));

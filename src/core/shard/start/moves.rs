@@ -9,10 +9,22 @@ use crate::partition::Partition;
 use crate::shard::log::checkpoint::Checkpoint;
 use crate::shard::peers::cut::Indexes;
 use hutong_protocol::model::ids::RaftGroupId;
-use hutong_protocol::model::position::Offset;
 
-/// The end of the refusal of a backup that another cut may avoid.
-pub const MOVED_AT_CUT: &str = "moved just as the journals were cut: try again";
+/// Why a cluster can't begin anew from the journals of a backup or of a node.
+#[derive(Debug, thiserror::Error)]
+pub enum Unusable {
+    /// Another cut may avoid this.
+    #[error("partition {number} of topic {topic} moved just as the journals were cut: try again")]
+    MovedAtCut { topic: String, number: usize },
+    #[error("{0}")]
+    Other(String),
+}
+
+impl From<String> for Unusable {
+    fn from(why: String) -> Unusable {
+        Unusable::Other(why)
+    }
+}
 
 type Groups = BTreeMap<RaftGroupId, Checkpoint>;
 
@@ -20,19 +32,19 @@ type Groups = BTreeMap<RaftGroupId, Checkpoint>;
 /// backup keeps the consumers' progress, and is empty for the files of a node.
 ///
 /// # Errors
-/// A sentence, if a partition has arrived after that entry. The backup may then lack its records,
-/// or have its queues from too late a moment.
+/// If a partition has arrived after that entry. The backup may then lack its records, or have its
+/// queues from too late a moment.
 pub(super) fn end_moves(
     groups: &mut Groups,
     catalog: &mut Catalog,
     until: &Indexes,
-) -> Result<(), String> {
+) -> Result<(), Unusable> {
     for topic in catalog.topics() {
         let mut late = topic.partitions.iter();
         if let Some(number) =
             late.position(|place| until.get(&place.group).is_some_and(|end| *end < place.arrived))
         {
-            return Err(format!("partition {number} of topic {} {MOVED_AT_CUT}", topic.name));
+            return Err(Unusable::MovedAtCut { topic: topic.name.to_string(), number });
         }
     }
     if until.is_empty() {
@@ -53,12 +65,12 @@ pub(super) fn end_moves(
 fn finish(moving: &Move, groups: &Groups, catalog: &Catalog) -> Option<Command> {
     let Move { from, copy, target, attempt, .. } = *moving;
     let (source, target) = (groups.get(&catalog.placement(from)?.group)?, groups.get(&target)?);
-    let &Arrival::Adopted { attempt: adopted, term: target_term, ref epochs, inherited } =
+    let &Arrival::Adopted { attempt: adopted, term: target_term, ref epochs, .. } =
         target.stores.moves.arrivals().get(&copy)?
     else {
         return None;
     };
-    let image_end = Offset(epochs.end.0 - i64::from(inherited));
+    let image_end = epochs.end;
     let end_in = |group: &Checkpoint, key| group.partitions.by_key(key).map(Partition::log_end);
     // Behind the end of the image, a partition that is still sealed only has markers.
     let is_sealed =

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::metadata::layout::loads::{Loads, PartitionLoad};
-use crate::metadata::layout::overload::{LeaderPlan, Overload};
+use crate::metadata::layout::overload::{LeaderPlan, Overload, rate_in_words};
 use crate::metadata::relief::{Measured, Relief};
 use crate::metadata::{Applied, BalanceMode, CatalogError, Command, MoveChange, Target};
 use crate::shard::boundary::output::{LogLevel, Output};
@@ -205,7 +205,7 @@ impl Shard {
                 at: now.wallclock,
                 what: format!("partition {partition} of topic {}", topic.name),
                 way: format!("from group {from} to group {to}"),
-                why: format!("it got {:.1} MB/s, {cause}", bytes_per_second as f64 / 1e6),
+                why: format!("it got {}, {cause}", rate_in_words(bytes_per_second)),
             };
             let (id, target) = (topic.id, Target::Group(to));
             (Command::Move(MoveChange::Begin { id, partition, target, pins: false }), vec![made])

@@ -55,7 +55,7 @@ use hutong_core::shard::peers::backup_wire::GroupCut;
 use hutong_core::shard::peers::cut::Indexes;
 use hutong_core::shard::peers::hello::Hello;
 use hutong_core::shard::start::last_node::LastNode;
-use hutong_core::shard::start::moves::MOVED_AT_CUT;
+use hutong_core::shard::start::moves::Unusable;
 use hutong_core::shard::start::progress::Progress;
 use hutong_protocol::model::ids::{CATALOG_GROUP, DenseId, RaftGroupId, SegmentId};
 use hutong_protocol::model::release::FeatureLevel;
@@ -146,7 +146,9 @@ pub fn back_up(order: &Order<'_>, progress: &mut dyn FnMut(u64)) -> Result<Made>
         let (may_pass, error) = match backup.round(&found, order) {
             Ok((progress, made_at_ms)) => match backup.finish(&hello, &progress, made_at_ms) {
                 Ok(finished) => break finished,
-                Err(error) => (error.to_string().contains(MOVED_AT_CUT), error),
+                Err(error) => {
+                    (matches!(error.downcast_ref(), Some(Unusable::MovedAtCut { .. })), error)
+                }
             },
             Err(error) => (!error.is::<Final>(), error),
         };
@@ -290,9 +292,12 @@ impl Backup<'_> {
         let files = self.copies.keys().map(|group| self.target.files(*group));
         let files = files.collect::<Result<Vec<GroupFiles>>>()?;
         let mut source = UpToCut { dir: DirSource::new(path), groups: &groups, segment_bytes };
-        let alone = last_node(hello)
-            .of_cluster(&files, &mut source, kept_progress)
-            .map_err(|why| anyhow!("the backup can't be used: {why}"))?;
+        let alone = last_node(hello).of_cluster(&files, &mut source, kept_progress).map_err(
+            |why| match why {
+                Unusable::MovedAtCut { .. } => why.into(),
+                Unusable::Other(why) => anyhow!("the backup can't be used: {why}"),
+            },
+        )?;
         ensure!(
             alone.emptied.is_empty(),
             "groups without a leader have just got partitions of {}: try again",

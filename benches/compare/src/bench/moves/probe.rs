@@ -30,7 +30,7 @@ struct Ack {
 /// Its thread ends when this is dropped.
 pub struct Probe(Receiver<Result<Ack>>);
 
-/// What the probe saw of a change of leader.
+/// A change of leader, as the probe saw it.
 pub struct Change {
     /// The longest time between two acknowledgements, in seconds.
     pub longest_pause: f64,
