@@ -225,10 +225,9 @@ impl Catalog {
         self.loads.get(group.0 as usize).copied().unwrap_or(0)
     }
 
-    /// The topics that have partitions in a group, or are moving one there.
+    /// The topics that have partitions in a group. The copy of a moving partition doesn't count.
     pub fn topics_in(&self, group: RaftGroupId) -> impl Iterator<Item = &Topic> {
-        let is_there =
-            move |it: &PartitionPlacement| [it.group, self.destination(it)].contains(&group);
+        let is_there = move |placement: &PartitionPlacement| placement.group == group;
         self.topics().filter(move |topic| topic.partitions.iter().any(is_there))
     }
 

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::catalog::{Catalog, Topic};
 use super::epochs::Terms;
 use super::error::CatalogError;
+use super::layout::Layout;
 use super::move_target::Target;
 use super::placement::PartitionPlacement;
 use hutong_protocol::limits::{MOVES_MAX, PARTITIONS_MAX};
@@ -128,6 +129,21 @@ impl Catalog {
     /// The group in which a partition is once its unfinished move has finished.
     pub(crate) fn destination(&self, placement: &PartitionPlacement) -> RaftGroupId {
         self.move_from(placement.key).map_or(placement.group, |moving| moving.target)
+    }
+
+    /// Checks that a layout gives up no group to which a partition is moving.
+    ///
+    /// # Errors
+    /// A sentence with the cure.
+    pub(crate) fn check_targets_stay(&self, next: &Layout) -> Result<(), String> {
+        let stranded = self.moves().find(|moving| next.is_given_up(moving.target));
+        let Some(Move { from, target, .. }) = stranded else { return Ok(()) };
+        let name = &self.partition(*from).expect("a move has a partition").0.name;
+        Err(format!(
+            "topic {name} is moving to group {target}, of whose nodes too few can be reached: \
+             that is no majority. The topic still has its records, so run \
+             'hutong topic move {name} --cancel', and try again"
+        ))
     }
 
     /// The key that a partition has now.

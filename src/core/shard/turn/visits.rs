@@ -107,6 +107,7 @@ impl Shard {
                 };
                 let loads = self.loads();
                 let made = allowed.and_then(|()| change.made_to(layout, is_up, topics_in, &loads));
+                let made = made.and_then(|next| catalog.check_targets_stay(&next).map(|()| next));
                 match made.and_then(|next| self.all_led(layout, next)) {
                     Ok(layout) => {
                         self.holding().propose_layout(layout, CommandWaiter::Visitor(reply));
