@@ -22,17 +22,23 @@ const REPORT_PAUSE: Duration = Duration::from_secs(5);
 const DELETED: &str = "its topic was deleted";
 const REPLACED: &str = "another move has taken its place, or its topic was created anew";
 
-/// The moves that a command has begun and that aren't over, each with its target group.
-pub struct Watch(BTreeMap<Partition, RaftGroupId>);
+/// The moves that a command has begun.
+pub struct Watch<Goal> {
+    /// The target group of each move that isn't over.
+    targets: BTreeMap<Partition, RaftGroupId>,
+    /// Whether a partition is where the command wants it. Its target group may get other nodes
+    /// during the move.
+    is_in_place: Goal,
+}
 
-impl Watch {
+impl<Goal: Fn(&Partition, &Place) -> bool> Watch<Goal> {
     /// Begins to watch partitions whose moves the controller has just confirmed. A move may be over
     /// by now, or another one may have taken its place.
     pub fn begin(
         cluster: &mut Cluster,
         partitions: &BTreeSet<Partition>,
-        is_in_place: impl Fn(&Partition, &Place) -> bool,
-    ) -> Result<Watch> {
+        is_in_place: Goal,
+    ) -> Result<Self> {
         let listed = moves::list(cluster, Listing::WithCancelled)?;
         let (mut targets, mut over) = (BTreeMap::new(), Vec::new());
         for partition in partitions {
@@ -48,29 +54,30 @@ impl Watch {
                 places.get(partition).ok_or_else(|| anyhow!(cancelled(partition, DELETED)))?;
             ensure!(is_in_place(partition, place), cancelled(partition, REPLACED));
         }
-        Ok(Watch(targets))
+        Ok(Watch { targets, is_in_place })
     }
 
     /// How many of the moves aren't over.
     pub fn count(&self) -> usize {
-        self.0.len()
+        self.targets.len()
     }
 
     /// Waits until each partition is in its target group, for `seconds` at most.
     pub fn wait(mut self, cluster: &mut Cluster, seconds: u64) -> Result<()> {
         let began = Instant::now();
         let (mut report_at, mut failures) = (began + REPORT_PAUSE, Vec::new());
-        while !self.0.is_empty() {
+        while !self.targets.is_empty() {
             let is_late = began.elapsed().as_secs() >= seconds;
-            let left = self.check(cluster, &mut failures, is_late || report_at <= Instant::now());
+            let reports = report_at <= Instant::now();
+            let left = self.check(cluster, &mut failures, is_late || reports);
             match left {
-                Ok(_) if self.0.is_empty() => break,
+                Ok(_) if self.targets.is_empty() => break,
                 Ok(left) if is_late => bail!(
                     "timed out after {seconds} s: {}. The moves continue, and 'hutong topic moves' \
                      shows them",
                     summary(&left)
                 ),
-                Ok(left) if report_at <= Instant::now() => {
+                Ok(left) if reports => {
                     report_at = Instant::now() + REPORT_PAUSE;
                     print(&format!("{}\n", summary(&left)))?;
                 }
@@ -108,19 +115,24 @@ impl Watch {
             Some(Listed::Moving { to, .. }) => to == target,
             _ => false,
         };
-        let over = self.0.iter().filter(|(partition, target)| !is_moving(partition, target));
+        let over = self.targets.iter().filter(|(partition, target)| !is_moving(partition, target));
         let places = moves::places(cluster, over.map(|(partition, _)| partition))?;
         for (partition, target) in
-            self.0.extract_if(.., |partition, target| !is_moving(partition, target))
+            self.targets.extract_if(.., |partition, target| !is_moving(partition, target))
         {
             failures.push(match (places.get(&partition), listed.get(&partition)) {
-                (Some(place), _) if place.group == target => continue,
+                (Some(place), _) if place.group == target => {
+                    if (self.is_in_place)(&partition, place) {
+                        continue;
+                    }
+                    misplaced(&partition, place)
+                }
                 (None, _) => cancelled(&partition, DELETED),
                 (_, Some(Listed::Cancelled(why))) => cancelled(&partition, why),
                 _ => cancelled(&partition, REPLACED),
             });
         }
-        listed.retain(|partition, _| self.0.contains_key(partition));
+        listed.retain(|partition, _| self.targets.contains_key(partition));
         if with_progress {
             moves::add_progress(cluster, &mut listed)?;
         }
@@ -139,6 +151,15 @@ pub fn all_accepted(topic: &str, outcomes: Vec<(i32, Result<()>)>) -> Result<()>
         0 => outcome,
         _ => outcome.with_context(|| format!("only {accepted} of {all} partitions were accepted")),
     }
+}
+
+fn misplaced(partition: &Partition, Place { group, replicas }: &Place) -> String {
+    format!(
+        "{} has moved to group {group}, whose nodes have changed meanwhile: it has {} on the \
+         brokers {replicas:?}, so move it again",
+        name(partition),
+        plural(replicas.len(), "replica")
+    )
 }
 
 fn cancelled(partition: &Partition, why: impl Display) -> String {
@@ -164,5 +185,13 @@ fn summary(left: &Moves) -> String {
         Some(format!("; {} waits, because {obstacle}", name(partition)))
     });
     let count = plural(left.len(), "partition");
-    format!("{count} still moving, with about {bytes} to copy{}", waits.unwrap_or_default())
+    let silent =
+        left.iter().find(|(_, listed)| matches!(listed, Listed::Moving { progress: None, .. }));
+    let progress = match silent {
+        Some((partition, _)) => {
+            format!("and the leader of {} hasn't reported on it", name(partition))
+        }
+        None => format!("with about {bytes} to copy"),
+    };
+    format!("{count} still moving, {progress}{}", waits.unwrap_or_default())
 }

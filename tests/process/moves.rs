@@ -1,7 +1,10 @@
 //! Tests that partitions move between Raft groups while clients go on.
 
+use std::io::Read;
+use std::process::{Command, Stdio};
+
 use crate::nodes::Nodes;
-use crate::program::ask;
+use crate::program::{HUTONG, ask};
 use crate::progress::{PERSISTENT, finish_whole, start_load, wait_for_records};
 use crate::waiting::{LONG_PATIENCE, wait_until};
 
@@ -24,10 +27,49 @@ fn partitions_move_under_load_and_through_a_kill_and_no_record_is_lost_or_double
     ask(&all, "cluster balance --dry-run").expect(0, "other shards lead less of the topic");
 
     ask(&all, "topic move verify -p 0 --to-nodes 3,1").expect(0, "done: 1 partition of");
+    let shows = |command: &str, words: &str| ask(&all, command).out.contains(words);
+    wait_until("the topic shows both numbers of replicas", LONG_PATIENCE, || {
+        shows("topic list", " 2-3 ") && shows("topic describe verify", "of 2 to 3 replicas")
+    });
     wait_for_records(&load, 300);
     ask(&all, "topic move verify --replication-factor 3").expect(0, "done: 3 partitions of");
     ask(&all, "topic move verify --cancel").expect(1, "none of its partitions is moving");
     ask(&all, "topic move verify --to-group 99").expect(1, "There is no Raft group 99");
     wait_for_records(&load, 300);
+    finish_whole(load);
+}
+
+#[test]
+fn a_move_to_a_lost_node_costs_no_topic_and_is_no_success() {
+    let mut nodes = Nodes::start(3, &["--groups", "4"]);
+    let all = nodes.bootstrap();
+    let says = |command: &str, words: &str| {
+        wait_until(words, LONG_PATIENCE, || ask(&all, command).said().contains(words));
+    };
+    for (topic, node) in [("verify", 1), ("lost", 3)] {
+        ask(&all, &format!("topic create {topic} --partitions 1 --replication-factor 1")).ok();
+        ask(&all, &format!("topic move {topic} --to-nodes {node}")).ok();
+    }
+    let load = start_load(&all, &format!("{PERSISTENT} --partitions 1 --rate 200"));
+    wait_for_records(&load, 100);
+    nodes.all[2].kill();
+    says("topic move lost --to-nodes 1 --wait 1", "the leader of lost-0 hasn't reported");
+    says("topic moves", "unknown, because its leader hasn't reported");
+    ask(&all, "topic move verify --to-nodes 3 --wait 0").ok();
+    says("cluster remove 3", "delete these (lost)");
+    ask(&all, "topic delete lost").ok();
+    says("cluster remove 3", "run 'hutong topic move verify --cancel'");
+    ask(&all, "topic move verify --cancel").ok();
+
+    let mut command = Command::new(HUTONG);
+    command.args(["topic", "move", "verify", "--replication-factor", "3", "--bootstrap", &all]);
+    let mut mover = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    // Its first output shows that it watches the move.
+    mover.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+    let removed = ask(&all, "cluster remove 3");
+    let ended = mover.wait_with_output().unwrap();
+    removed.ok();
+    let said = String::from_utf8_lossy(&ended.stderr);
+    assert!(!ended.status.success() && said.contains("it has 2 replicas"), "{said}");
     finish_whole(load);
 }

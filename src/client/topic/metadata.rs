@@ -13,3 +13,9 @@ pub fn name(topic: &MetadataResponseTopic) -> String {
 pub fn replicas(topic: &MetadataResponseTopic) -> usize {
     topic.partitions.iter().map(|partition| partition.replica_nodes.len()).max().unwrap_or(0)
 }
+
+/// The smallest number of replicas that a partition has, if other partitions have more.
+pub fn fewer_replicas(topic: &MetadataResponseTopic) -> Option<usize> {
+    let fewest = topic.partitions.iter().map(|partition| partition.replica_nodes.len()).min();
+    fewest.filter(|fewest| *fewest < replicas(topic))
+}

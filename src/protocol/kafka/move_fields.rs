@@ -110,7 +110,11 @@ impl Listed {
     /// The state in one word, and the reason for it.
     pub fn in_words(&self) -> (&'static str, Option<String>) {
         match self {
-            Listed::Moving { progress, .. } => match progress.and_then(|told| told.obstacle) {
+            Listed::Moving { progress: None, .. } => {
+                let why = "its leader hasn't reported on it: see 'hutong cluster status'";
+                ("unknown", Some(why.to_owned()))
+            }
+            Listed::Moving { progress: Some(progress), .. } => match progress.obstacle {
                 Some(obstacle) => ("waits", Some(obstacle.to_string())),
                 None => ("moving", None),
             },

@@ -59,7 +59,8 @@ reasons! {
     Obstacle {
         Turn = 1: "other moves come first",
         NoAnswer = 2: "the target group doesn't answer: see 'hutong cluster status'",
-        Replicas = 3: "a replica of the target is down or behind: see 'hutong cluster status'",
+        Replicas = 3: "a replica of the target is down, behind or cut off from its leader: see \
+                       'hutong cluster status'",
         Transactions = 4: "an open transaction can't move along: end it",
         Outrun = 5: "producers write faster than the partition is copied: slow them down",
         Unreadable = 6: "records can't be read: see the log of the partition's leader",

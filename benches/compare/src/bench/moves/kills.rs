@@ -141,5 +141,5 @@ fn round(nodes: &mut Nodes, verify: &mut Process, delay: f64) -> Result<(Vec<usi
 
 fn unfinished(nodes: &Nodes) -> Result<Vec<Listed>> {
     let all: Vec<Listed> = nodes.ask("topic moves")?;
-    Ok(all.into_iter().filter(|it| ["moving", "waits"].contains(&it.state.as_str())).collect())
+    Ok(all.into_iter().filter(|listed| listed.state != "cancelled").collect())
 }
