@@ -75,7 +75,8 @@ impl History {
             }
             Role::Marker { commit } => {
                 let offsets = self.open.remove(&record.producer.id).unwrap_or_default();
-                self.ended.extend(offsets.first().map(|first| (*first, record.offset)));
+                let first = offsets.first().map(|first| self.batch_offset(*first));
+                self.ended.extend(first.map(|first| (first, record.offset)));
                 for offset in offsets {
                     self.outcomes.insert(offset, commit);
                     if commit {
@@ -84,6 +85,12 @@ impl History {
                 }
             }
         }
+    }
+
+    /// A transaction begins with its first batch, also in a copy that lacks that batch's first
+    /// records.
+    fn batch_offset(&self, offset: i64) -> i64 {
+        self.records[offset as usize].batch_offset
     }
 
     fn note_key(&mut self, Record { key, offset, .. }: Record) {
@@ -107,7 +114,7 @@ impl History {
     /// The last stable offset at the time of this high watermark.
     pub fn stable_offset(&self, high_watermark: i64) -> i64 {
         let later = self.ended.iter().rev().take_while(|(_, marker)| *marker >= high_watermark);
-        let open = self.open.values().map(|offsets| offsets[0]);
+        let open = self.open.values().map(|offsets| self.batch_offset(offsets[0]));
         later.map(|(first, _)| *first).chain(open).fold(high_watermark, i64::min)
     }
 
@@ -291,7 +298,10 @@ impl Ledger {
                     {
                         history.push(record.gap_at(offset), entry.position);
                     }
-                    if record.role != Role::Plain && record.is_first && !has_gaps {
+                    if record.role != Role::Plain
+                        && record.offset == record.batch_offset
+                        && !has_gaps
+                    {
                         self.transactional.push((group, partition, record));
                     }
                     history.push(record, entry.position);

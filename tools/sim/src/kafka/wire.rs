@@ -83,8 +83,8 @@ pub struct Record {
     /// delivered.
     pub due: Option<i64>,
     pub role: Role,
-    /// Whether it had the first offset of its batch.
-    pub is_first: bool,
+    /// The first offset of its batch. Compaction may have removed the record there.
+    pub batch_offset: i64,
     /// The producer and the leader epoch of its batch.
     pub producer: Producer,
     leader_epoch: i32,
@@ -282,7 +282,7 @@ fn next_stored(rest: &mut &[u8], header: &BatchHeader) -> Option<Record> {
         due: due_in(record),
         timestamp: if header.append_time() { header.max_timestamp } else { created },
         role,
-        is_first: offset == header.base_offset,
+        batch_offset: header.base_offset,
         producer: Producer { id, epoch, base_sequence },
         leader_epoch: header.leader_epoch,
     })
