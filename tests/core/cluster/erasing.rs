@@ -108,6 +108,22 @@ fn a_member_that_restarts_keeps_no_spares_from_its_first_seconds_on() {
 }
 
 #[test]
+fn a_journal_that_a_snapshot_begins_again_reuses_none_of_its_files() {
+    let mut cluster = Cluster::with_topic(3);
+    cluster.fill(cluster.leader(), -1, 0..3);
+    cluster.stop(2);
+    cluster.give_up_journal(2);
+    cluster.hang(2, |output| matches!(output, Output::SetErasing { .. }));
+    cluster.restart(2);
+    cluster.run_until(|cluster| !cluster.is_marked(2));
+    cluster.run_coarsely_ms(15_000);
+    let outputs = cluster.take_hanging(2);
+    let switches =
+        outputs.iter().map(|output| matches!(output, Output::SetErasing { is_on: true, .. }));
+    assert_eq!(Vec::from_iter(switches), [true, false]);
+}
+
+#[test]
 fn a_member_without_a_catalog_makes_no_spare_of_a_segment_that_it_trims() {
     const GROUP: RaftGroupId = RaftGroupId(1);
     let mut cluster = Cluster::start_with(3, |_, config| {

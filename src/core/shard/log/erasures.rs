@@ -21,8 +21,8 @@ pub(crate) enum Trust {
     /// The shard starts, so its catalog may be outdated.
     #[default]
     Starting,
-    /// The shard still starts, and has removed a segment that may have values which must be erased
-    /// by a deadline.
+    /// The shard has removed a segment that may have values which must be erased by a deadline, and
+    /// hasn't read a current catalog since.
     InDoubt,
     Current,
 }
@@ -41,6 +41,9 @@ pub(crate) struct Erasures {
     /// old values.
     pub forbids_spares: bool,
     pub trust: Trust,
+    /// Whether the journal was just given up, and begins with segment 0 again. Such a journal
+    /// counts as one without reused files, so the files that it removes now must not become spares.
+    pub begins_again: bool,
     /// The keys whose values a move has left in this node's journal.
     left: Vec<PartitionKey>,
     /// The catalog's version when it was last read.
@@ -62,6 +65,11 @@ impl Erasures {
     ) -> Option<bool> {
         let is_unchanged = self.seen_version == catalog.version && self.seen_trust == self.trust;
         if is_unchanged { None } else { self.read(catalog, group, moves, journal) }
+    }
+
+    /// Forbids spares until the catalog is current, and has been read again.
+    pub fn doubt(&mut self) {
+        (self.trust, self.forbids_spares, self.seen_version) = (Trust::InDoubt, true, u64::MAX);
     }
 
     /// Has the catalog read again if moves have left other keys in the journal than it was read
