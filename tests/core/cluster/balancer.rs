@@ -81,7 +81,7 @@ fn leaders_leave_an_overloaded_shard_after_a_minute_and_stay_for_ten_more() {
     assert_eq!((led_partitions(cluster), moves(cluster)), ([1, 1, 1], 2));
     let decider = cluster.shard(controller(cluster)).unwrap();
     assert_eq!((decider.numbers().leader_moves, decider.pulse().balancer_moves.len()), (2, 2));
-    let why = "shard 0 of node 0 wrote 0.2 MB/s as a leader, and the average shard 0.1 MB/s";
+    let why = "shard 0 of node 0 wrote 173.3 kB/s as a leader, and the average shard 57.8 kB/s";
     assert_eq!(decider.pulse().balancer_moves[0].why, why);
     // Now each topic is busy enough by itself, and one has twice the traffic of the others.
     cluster.set(None, BUSY, "1").expect("it is set");
