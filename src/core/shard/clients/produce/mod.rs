@@ -2,6 +2,11 @@
 //!
 //! The steps of a request are `#[inline(always)]`. Otherwise their large results would be passed
 //! through memory.
+//!
+//! - `checks`: whether a batch may be queued, and where
+//! - `transactional`, `mirror`: the requests of transactions and of mirrors
+//! - `deleted_topics`: producers that go on in a topic that has replaced a deleted one
+//! - `answers`: encodes the responses
 
 use std::ops::Range;
 use std::rc::Rc;
@@ -9,40 +14,35 @@ use std::rc::Rc;
 use bytes::Bytes;
 use slab::Slab;
 
-use crate::metadata::{Catalog, PartitionPlacement, Topic, TopicConfig};
-use crate::partition::Partition;
+use crate::metadata::{Catalog, Topic};
 use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::access::Sessions;
 use crate::shard::clients::connections::Connections;
 use crate::shard::clients::produce::answers::{
     LastTemplate, Leaders, encode_appended, encode_multi, encode_outcome, encode_refusal, error_of,
 };
+use crate::shard::clients::produce::checks::Checked;
 use crate::shard::clients::produce::deleted_topics::DeletedTopics;
 use crate::shard::clients::transactions::Refusals;
 use crate::shard::cluster::Cluster;
 use crate::shard::log::outcome::{Appended, ProduceOutcome};
-use crate::shard::log::partitions::PartitionSlot;
 use crate::shard::log::refused_batches::RefusedBatches;
 use crate::shard::log::request_queue::{Backlog, ProduceAnswer, QueuedBatch, SingleProduce};
-use crate::shard::replication::groups::{GroupIndex, RaftGroups};
-use crate::transactions::Pass;
+use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::kafka::api::PRODUCE_INDEX;
 use hutong_protocol::kafka::decode_error::DecodeError;
-use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::kafka::mirror::MIRROR_ACKS;
 use hutong_protocol::kafka::produce::{
-    PRODUCE_TOPIC_IDS_FROM, PRODUCE_VERSION_MIN, ProducePartition, ProduceRequest,
-    set_throttle_time,
+    PRODUCE_TOPIC_IDS_FROM, PRODUCE_VERSION_MIN, ProduceRequest, set_throttle_time,
 };
-use hutong_protocol::kafka::queue_headers;
-use hutong_protocol::kafka::record_batch::{self, BatchError, BatchHeader, CODEC_NONE, Timestamps};
+use hutong_protocol::kafka::record_batch;
 use hutong_protocol::limits::PRODUCE_DECOMPRESSED_BYTES_MAX;
 use hutong_protocol::model::ack_level::AckLevel;
-use hutong_protocol::model::ids::PartitionKey;
-use hutong_protocol::model::time::{Now, Time, Wallclock};
+use hutong_protocol::model::time::{Now, Time};
 
 pub mod answers;
+pub(crate) mod checks;
 pub mod deleted_topics;
 mod mirror;
 mod transactional;
@@ -101,46 +101,6 @@ struct Wanted {
     acks: i16,
     wait_ms: u32,
 }
-
-/// A valid batch, and where it belongs.
-struct Checked {
-    group: GroupIndex,
-    partition: PartitionSlot,
-    key: PartitionKey,
-    epoch_base: i32,
-    ack_level: AckLevel,
-    append_time: bool,
-    /// The largest timestamp of the batch's records, if its header has a different one.
-    max_timestamp: Option<i64>,
-    goes_on: bool,
-    pass: Option<Pass>,
-    is_mirrored: bool,
-}
-
-impl Checked {
-    /// A plain batch for this partition that waits until it is durable.
-    #[inline(always)]
-    fn at(group: GroupIndex, partition: PartitionSlot, placement: &PartitionPlacement) -> Self {
-        Checked {
-            group,
-            partition,
-            key: placement.key,
-            epoch_base: placement.epoch_base,
-            ack_level: AckLevel::Durable,
-            append_time: false,
-            max_timestamp: None,
-            goes_on: false,
-            pass: None,
-            is_mirrored: false,
-        }
-    }
-}
-
-/// The first version of Produce whose clients know zstd (KIP-110).
-const ZSTD_FROM: i16 = 7;
-
-const UNKNOWN_ID: ProduceOutcome =
-    ProduceOutcome::Refused(ErrorCode::UNKNOWN_TOPIC_ID, "no topic has this id");
 
 impl<'a> Produce<'a> {
     /// Handles a request. Valid batches are queued, and errors are answered at once.
@@ -363,112 +323,6 @@ impl<'a> Produce<'a> {
     }
 
     #[inline(always)]
-    fn check<const TRANSACTIONAL: bool, const BY_ID: bool, const MIRROR: bool>(
-        &mut self,
-        clock: Wallclock,
-        header: &RequestHeader,
-        request: &ProduceRequest<'_>,
-        frame: &[u8],
-        partition: &ProducePartition<'_>,
-        bytes_left: &mut u64,
-    ) -> Result<(&'a Topic, Checked), ProduceOutcome> {
-        let catalog = self.catalog;
-        let refused = |code, why| ProduceOutcome::Refused(code, why);
-        let topic = find_topic(catalog, BY_ID, partition, &mut self.state.last_topic);
-        if self.sessions.checks_writes {
-            let allowed = self.may_write::<TRANSACTIONAL, BY_ID>(request, partition, topic);
-            allowed.map_err(|code| refused(code, "no ACL allows this client to write here"))?;
-        }
-        let topic =
-            topic.ok_or(if BY_ID { UNKNOWN_ID } else { ProduceOutcome::UnknownPartition })?;
-        let number = usize::try_from(partition.partition);
-        let placement = number.ok().and_then(|number| topic.partitions.get(number));
-        let placement = placement.ok_or(ProduceOutcome::UnknownPartition)?;
-        let Some(group) = self.groups.index(placement.group) else {
-            self.note_misdirected(placement, frame, partition.records.clone());
-            return Err(ProduceOutcome::Elsewhere);
-        };
-        let leads = self.groups.at(group).log.is_serving();
-        let slot = self.groups.at(group).log.partitions.slot(placement.key);
-        let Some(slot) = slot.filter(|_| leads) else {
-            self.note_misdirected(placement, frame, partition.records.clone());
-            return Err(ProduceOutcome::Elsewhere);
-        };
-        let config = &topic.config;
-        if config.is_mirror != MIRROR {
-            return Err(if MIRROR { mirror::IS_OPEN } else { mirror::IS_MIRROR });
-        }
-        if MIRROR {
-            let excerpt = &frame[partition.records.clone().unwrap_or_default()];
-            self.check_mirrored(topic, excerpt)?;
-            let place = Checked::at(group, slot, placement);
-            return Ok((topic, Checked { is_mirrored: true, ..place }));
-        }
-        let ack_level = AckLevel::from_acks(request.acks, config.acks_one, config.acks_all);
-        let ack_level = ack_level
-            .ok_or_else(|| refused(ErrorCode::INVALID_REQUIRED_ACKS, "acks must be -1 to 5"))?;
-        let records = partition.records.clone().ok_or_else(|| {
-            refused(ErrorCode::INVALID_RECORD, "a partition came without records")
-        })?;
-        let zstd_allowed = header.api_version >= ZSTD_FROM;
-        let records = &frame[records];
-        let batch = record_batch::check(records, config.max_message_bytes, zstd_allowed)
-            .map_err(ProduceOutcome::BadBatch)?;
-        record_batch::check_as_sent(&batch, records).map_err(ProduceOutcome::BadBatch)?;
-        let max_timestamp = check_records(config, clock, &batch, records, bytes_left)
-            .map_err(ProduceOutcome::BadBatch)?;
-        let append_time = config.append_time;
-        let (ack_level, pass) = match TRANSACTIONAL {
-            // A transaction's records are always made durable, since its commit must never stand
-            // for records that can still be lost.
-            true => {
-                (AckLevel::Durable, Some(self.pass_for(header, request, &batch, group, placement)?))
-            }
-            false if batch.is_transactional() => return Err(transactional::MISMATCH),
-            false => (ack_level, None),
-        };
-        let goes_on = batch.base_sequence > 0
-            && !self.state.deleted_topics.is_empty()
-            && self.groups.at(group).log.partitions.get(slot).is_some_and(Partition::is_new)
-            && self.state.deleted_topics.has(&topic.name);
-        let place = Checked::at(group, slot, placement);
-        Ok((topic, Checked { ack_level, append_time, max_timestamp, goes_on, pass, ..place }))
-    }
-
-    /// Remembers a batch for a partition that this shard doesn't lead. An election or a move may
-    /// bring the partition here before the producer's next batch.
-    #[cold]
-    #[inline(never)]
-    fn note_misdirected(
-        &mut self,
-        placement: &PartitionPlacement,
-        frame: &[u8],
-        records: Option<Range<usize>>,
-    ) {
-        if let Some(batch) = records.and_then(|at| BatchHeader::read(&frame[at])) {
-            self.state.refused.note(placement.first_key, &batch, ErrorCode::NOT_LEADER_OR_FOLLOWER);
-        }
-    }
-
-    #[inline(always)]
-    fn may_write<const TRANSACTIONAL: bool, const BY_ID: bool>(
-        &mut self,
-        request: &ProduceRequest<'_>,
-        partition: &ProducePartition<'_>,
-        topic: Option<&Topic>,
-    ) -> Result<(), ErrorCode> {
-        let slot = topic.map(|_| self.state.last_topic);
-        if !TRANSACTIONAL && slot.is_some_and(|slot| self.sessions.is_writable(slot)) {
-            return Ok(());
-        }
-        let name = match BY_ID {
-            true => topic.map(|topic| topic.name.as_bytes()),
-            false => Some(partition.topic),
-        };
-        self.sessions.may_write(self.catalog, request.transactional_id, name, slot)
-    }
-
-    #[inline(always)]
     fn enqueue(
         &mut self,
         now: Time,
@@ -579,49 +433,4 @@ impl<'a> Produce<'a> {
             }
         });
     }
-}
-
-/// The topic of a request's partition. `last` is as for [`Catalog::topic_again`].
-#[inline(always)]
-pub(crate) fn find_topic<'c>(
-    catalog: &'c Catalog,
-    by_id: bool,
-    partition: &ProducePartition<'_>,
-    last: &mut u32,
-) -> Option<&'c Topic> {
-    match by_id {
-        true => catalog.topic_by_id_again(partition.topic, last),
-        false => catalog.topic_again(partition.topic, last),
-    }
-}
-
-/// Counts a batch's records, and checks whether the topic accepts their headers, keys and
-/// timestamps.
-/// Returns the largest timestamp if the header has a different one. The header must then be
-/// corrected, because everything else reads the timestamp from there.
-#[inline(always)]
-fn check_records(
-    config: &TopicConfig,
-    clock: Wallclock,
-    batch: &BatchHeader,
-    records: &[u8],
-    bytes_left: &mut u64,
-) -> Result<Option<i64>, BatchError> {
-    if config.has_queue_headers {
-        let has_priorities = config.priorities > 1;
-        queue_headers::check(records, clock.0, config.delay_max_ms, has_priorities, bytes_left)?;
-    }
-    let timestamps = if config.compaction.is_some() {
-        record_batch::check_keyed_records(*batch, records, bytes_left)?
-    } else if config.check_compressed || batch.codec() == CODEC_NONE {
-        record_batch::check_records(batch, records, bytes_left)?
-    } else {
-        Timestamps::of_header(batch)
-    };
-    if config.append_time {
-        return Ok(None);
-    }
-    timestamps.check(clock.0, config.timestamp_before_max_ms, config.timestamp_after_max_ms)?;
-    let is_right = batch.max_timestamp == timestamps.largest && !batch.append_time();
-    Ok((!is_right).then_some(timestamps.largest))
 }

@@ -8,7 +8,7 @@ use kafka_protocol::messages::TxnOffsetCommitRequest;
 use super::Transacting;
 use super::codes::{code_of, protocol_of};
 use super::waiting::{Attempt, Refusals, Reply, Waiting};
-use crate::shard::clients::produce::find_topic;
+use crate::shard::clients::produce::checks::find_topic;
 use crate::shard::log::Log;
 use crate::transactions::{Enrolment, Fault, Part, Pass, Producer};
 use hutong_protocol::kafka::error_code::ErrorCode;
