@@ -108,19 +108,31 @@ fn a_member_that_restarts_keeps_no_spares_from_its_first_seconds_on() {
 }
 
 #[test]
-fn a_journal_that_a_snapshot_begins_again_reuses_none_of_its_files() {
-    let mut cluster = Cluster::with_topic(3);
-    cluster.fill(cluster.leader(), -1, 0..3);
-    cluster.stop(2);
-    cluster.give_up_journal(2);
-    cluster.hang(2, |output| matches!(output, Output::SetErasing { .. }));
-    cluster.restart(2);
-    cluster.run_until(|cluster| !cluster.is_marked(2));
-    cluster.run_coarsely_ms(15_000);
-    let outputs = cluster.take_hanging(2);
-    let switches =
-        outputs.iter().map(|output| matches!(output, Output::SetErasing { is_on: true, .. }));
-    assert_eq!(Vec::from_iter(switches), [true, false]);
+fn a_journal_that_is_given_up_for_a_snapshot_reuses_none_of_its_files() {
+    for is_trimmed in [false, true] {
+        let mut cluster = Cluster::with_topic_and(3, |_, config| config.segment_bytes = 1 << 20);
+        let leader = cluster.leader();
+        (0..12).for_each(|_| _ = cluster.produce_value(leader, "t", -1, &vec![7; 200_000]));
+        if is_trimmed {
+            cluster.delete_records(leader, "t", 11);
+            // A clean stop writes a checkpoint, after which segments can be removed.
+            cluster.run_ms(200);
+            (0..3).for_each(|node| cluster.stop(node));
+            (0..3).for_each(|node| cluster.restart(node));
+            cluster.run_ms(15_000);
+        }
+        assert_eq!(cluster.first_segment(leader) > 0, is_trimmed);
+        cluster.stop(2);
+        cluster.give_up_journal(2);
+        cluster.hang(2, |output| matches!(output, Output::SetErasing { .. }));
+        cluster.restart(2);
+        cluster.run_until(|cluster| !cluster.is_marked(2));
+        cluster.run_coarsely_ms(15_000);
+        let outputs = cluster.take_hanging(2);
+        let switches =
+            outputs.iter().map(|output| matches!(output, Output::SetErasing { is_on: true, .. }));
+        assert_eq!(Vec::from_iter(switches), [true, false], "trimmed: {is_trimmed}");
+    }
 }
 
 #[test]

@@ -41,9 +41,9 @@ pub(crate) struct Erasures {
     /// old values.
     pub forbids_spares: bool,
     pub trust: Trust,
-    /// Whether the journal was just given up, and begins with segment 0 again. Such a journal
-    /// counts as one without reused files, so the files that it removes now must not become spares.
-    pub begins_again: bool,
+    /// Whether the journal was just given up for a snapshot. Nothing says any more which values its
+    /// files have, so they must not become spares.
+    pub is_given_up: bool,
     /// The keys whose values a move has left in this node's journal.
     left: Vec<PartitionKey>,
     /// The catalog's version when it was last read.

@@ -416,12 +416,12 @@ impl Log {
 
     /// Called before a segment is removed. While the shard starts, the segment's file must not be
     /// reused if it may have old values of a compacted topic: the catalog may not know yet of a
-    /// deadline for erasing them. Nor may the files of a journal that begins again be reused.
+    /// deadline for erasing them. Nor may the files of a journal that was given up be reused.
     #[cold]
     pub(super) fn doubt_spares(&mut self, outputs: &mut VecDeque<Output>) {
         let erasures = &mut self.settled.erasures;
         let files = self.settled.manifest.files();
-        if std::mem::take(&mut erasures.begins_again)
+        if std::mem::take(&mut erasures.is_given_up)
             || erasures.trust == Trust::Starting
                 && files.values().any(|file| file.class == Class::Compacted)
         {

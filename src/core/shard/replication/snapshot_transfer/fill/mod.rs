@@ -430,7 +430,7 @@ impl RaftGroup {
         let first = SegmentId(start.0 / segment_bytes);
         self.log.journal.restart(first, until.crc, &leftovers);
         self.log.forget_all();
-        self.log.settled.erasures.begins_again = first == SegmentId(0);
+        self.log.settled.erasures.is_given_up = true;
         work.push(FillWork::Cleared);
     }
 
