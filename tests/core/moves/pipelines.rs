@@ -6,6 +6,8 @@ use hutong_core::metadata::{Command, MoveChange};
 use hutong_core::shard::message::ShardMessage;
 use hutong_core::shard::output::Output;
 use hutong_protocol::model::ids::ShardId;
+use hutong_testkit::Call;
+use kafka_protocol::messages::ProduceRequest;
 
 const ELSEWHERE: Result<i64, ErrorCode> = Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
 
@@ -95,4 +97,76 @@ fn no_batch_overtakes_one_that_a_source_on_the_shard_of_the_target_has_refused()
 #[test]
 fn no_batch_overtakes_one_that_has_reached_a_leader_before_its_election() {
     assert_order_is_kept(Layout::Nodes, |_| 0, |cluster| cluster.hand_over(MOVED, 0));
+}
+
+/// Starts one shard on which the moved partition has a record. Returns another partition of its
+/// group.
+fn start_with_neighbour() -> (Cluster, Partition) {
+    let mut cluster = Layout::OneShard.start_with(|config| config.segment_bytes = 1 << 20);
+    append(&mut cluster, MOVED, &["earlier"]);
+    cluster.create_topic_at(0, "u", 3);
+    let neighbour =
+        (0..3).map(|number| ("u", number)).find(|other| cluster.group_of(*other) == SOURCE);
+    (cluster, neighbour.unwrap())
+}
+
+/// Sends a new producer's first batch while the write of a neighbour's batch hangs.
+fn queue_first(
+    cluster: &mut Cluster,
+    neighbour: Partition,
+    timeout_ms: i32,
+) -> Call<ProduceRequest> {
+    let request = |(topic, number): Partition, producer| {
+        produce_batch(topic, number, build_batch(&[(None, b"0")], 0, producer))
+    };
+    cluster.stall_disk(0, true);
+    cluster.send(0, 11, &request(neighbour, Producer::NONE));
+    cluster.run_ms(1);
+    let first = request(MOVED, Producer { id: 7, epoch: 0, base_sequence: 0 });
+    let call = cluster.send(0, 11, &first.with_timeout_ms(timeout_ms));
+    cluster.run_ms(1);
+    cluster.stall_group(0, Some(SOURCE));
+    cluster.stall_disk(0, false);
+    call
+}
+
+/// The second batch gets the error of the first one. When they come again, both are appended.
+#[track_caller]
+fn assert_second_waits(cluster: &mut Cluster, code: ErrorCode) {
+    assert_eq!(send_numbered(cluster, 0, 1), Err(code));
+    assert_eq!([0, 1].map(|sequence| send_numbered(cluster, 0, sequence)), [Ok(1), Ok(2)]);
+}
+
+#[test]
+fn no_batch_overtakes_one_that_waits_for_the_disk_of_a_source() {
+    let (mut cluster, neighbour) = start_with_neighbour();
+    begin(&mut cluster, MOVED, TARGET);
+    cluster.stall_group(0, Some(RaftGroupId(0)));
+    cluster.until(1000, |cluster| is_sealed(cluster));
+    let first = queue_first(&mut cluster, neighbour, 60_000);
+    cluster.until(1000, |cluster| cluster.group_of(MOVED) == TARGET);
+    assert_second_waits(&mut cluster, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+    assert_eq!(produced(&first.answer(&mut cluster)), ELSEWHERE);
+}
+
+#[test]
+fn no_batch_overtakes_one_that_has_timed_out_in_the_queue() {
+    let (mut cluster, neighbour) = start_with_neighbour();
+    let first = queue_first(&mut cluster, neighbour, 100);
+    assert_eq!(produced(&first.answer(&mut cluster)), Err(ErrorCode::REQUEST_TIMED_OUT));
+    cluster.stall_group(0, None);
+    assert_second_waits(&mut cluster, ErrorCode::REQUEST_TIMED_OUT);
+}
+
+#[test]
+fn no_batch_overtakes_one_that_has_met_a_full_disk() {
+    let (mut cluster, neighbour) = start_with_neighbour();
+    cluster.fill_disk(0, true);
+    for value in ["x".repeat(50_000), "x".into()] {
+        while send(&mut cluster, 0, neighbour, Producer::NONE, &value).is_ok() {}
+    }
+    assert_eq!(send_numbered(&mut cluster, 0, 0), Err(ErrorCode::KAFKA_STORAGE_ERROR));
+    cluster.fill_disk(0, false);
+    cluster.run_ms(6000);
+    assert_second_waits(&mut cluster, ErrorCode::KAFKA_STORAGE_ERROR);
 }

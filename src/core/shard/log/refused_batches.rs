@@ -1,5 +1,5 @@
 //! Remembers the batches of idempotent producers that a shard has refused for the moment, for
-//! example because their partition was about to arrive.
+//! example because their partition was about to arrive, or because the disk was full.
 //!
 //! A producer has several batches under way, so the next ones may come when the cause is gone.
 //! They get the same error, and the producer sends them all again in their order. If they were
@@ -10,7 +10,9 @@ use std::collections::VecDeque;
 
 use rustc_hash::FxHashMap;
 
+use crate::metadata::Catalog;
 use crate::partition::producers::Sequence;
+use crate::shard::log::request_queue::{QueuedBatch, RequestQueue};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::BatchHeader;
 use hutong_protocol::limits::{PRODUCER_BATCHES_REMEMBERED, REFUSED_BATCHES_MAX};
@@ -54,6 +56,24 @@ impl RefusedBatches {
         {
             self.all.remove(&oldest);
         }
+    }
+
+    /// Takes the batches that `is_refused` chooses out of a queue, and notes their error.
+    pub(crate) fn take_from(
+        &mut self,
+        queue: &mut RequestQueue,
+        catalog: &Catalog,
+        code: ErrorCode,
+        mut is_refused: impl FnMut(&QueuedBatch, Option<&BatchHeader>) -> bool,
+    ) -> Vec<QueuedBatch> {
+        queue.take_if(|batch, bytes| {
+            let header = BatchHeader::read(bytes).filter(|_| !batch.is_mirrored);
+            let leaves = is_refused(batch, header.as_ref());
+            if leaves && let Some((placement, header)) = catalog.placement(batch.key).zip(header) {
+                self.note(placement.first_key, &header, code);
+            }
+            leaves
+        })
     }
 
     /// The error for a batch that doesn't follow a stored one, if it may follow a refused one.

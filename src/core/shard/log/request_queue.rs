@@ -180,23 +180,27 @@ impl RequestQueue {
         }
     }
 
-    /// Removes and returns the batches whose deadlines have passed. There are few, because the
-    /// queue moves in every turn unless the disk hangs.
-    pub(crate) fn take_expired(&mut self, now: Time) -> Vec<QueuedBatch> {
-        if self.earliest_deadline > now {
-            return Vec::new();
-        }
-        let (expired, kept): (Vec<_>, Vec<_>) =
-            std::mem::take(&mut self.batches).into_iter().partition(|batch| batch.deadline <= now);
-        self.batches = kept.into();
+    /// Removes and returns the batches that `leaves` chooses. It gets each one with its bytes.
+    #[cold]
+    pub(crate) fn take_if(
+        &mut self,
+        mut leaves: impl FnMut(&QueuedBatch, &[u8]) -> bool,
+    ) -> Vec<QueuedBatch> {
+        let (mut batches, mut taken) = (std::mem::take(&mut self.batches), Vec::new());
+        batches.retain(|batch| {
+            let is_taken = leaves(batch, self.bytes_of(batch));
+            taken.extend(is_taken.then(|| batch.clone()));
+            !is_taken
+        });
+        self.batches = batches;
         self.bytes = self.sizes().sum();
         self.let_go();
         let deadlines = self.batches.iter().map(|batch| batch.deadline);
         self.earliest_deadline = deadlines.min().unwrap_or(Time::NEVER);
-        expired
+        taken
     }
 
-    /// When `take_expired` must be called next. It may be a little early, but never late.
+    /// When the next batch expires. It may be a little early, but never late.
     pub fn next_deadline(&self) -> Option<Time> {
         (self.earliest_deadline < Time::NEVER).then_some(self.earliest_deadline)
     }
@@ -270,12 +274,12 @@ mod tests {
                 answer: ProduceAnswer::None,
             });
         }
-        assert_eq!(queue.take_expired(Time(1)).len(), 3);
+        assert_eq!(queue.take_if(|batch, _| batch.deadline <= Time(1)).len(), 3);
         assert_eq!((queue.bytes(), queue.bytes_of(queue.get(0))), (3, &b"b"[..]));
         queue.pop();
         assert_eq!(queue.bytes_of(queue.get(0)), b"e");
         assert_eq!(reads.each_ref().map(Bytes::is_unique), [true, true, false]);
-        assert_eq!(queue.take_expired(Time(9)).len(), 2);
+        assert_eq!(queue.take_if(|_, _| true).len(), 2);
         assert!(reads[2].is_unique() && !queue.hurries());
         assert_eq!((queue.bytes(), queue.next_deadline()), (0, None));
     }

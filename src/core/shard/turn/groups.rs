@@ -9,6 +9,7 @@ use crate::shard::log::entry::{ControlItem, Undecodable};
 use crate::shard::log::outcome::ProduceOutcome;
 use crate::shard::replication::groups::GroupIndex;
 use crate::shard::turn::serving::EARLY_CLIENTS_MAX;
+use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::time::{Now, Time};
 
 impl Shard {
@@ -81,9 +82,10 @@ impl Shard {
         // again.
         let mut failed = Vec::new();
         group.log.pending.fail_all(|response| failed.push(response.answer));
-        while let Some(batch) = group.log.queue.pop() {
-            failed.push(batch.answer);
-        }
+        let (catalog, code) = (&self.control.catalog, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        let queued =
+            self.produce.refused.take_from(&mut group.log.queue, catalog, code, |_, _| true);
+        failed.extend(queued.into_iter().map(|batch| batch.answer));
         let control = std::mem::take(&mut group.log.control);
         let mut produce = self.produce();
         for answer in failed {

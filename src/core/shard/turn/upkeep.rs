@@ -11,6 +11,7 @@ use crate::shard::replication::RaftGroup;
 use crate::shard::replication::groups::GroupIndex;
 use crate::shard::turn::steps::RetentionCursor;
 use crate::shard::{Shard, State};
+use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::Now;
@@ -38,8 +39,16 @@ impl Shard {
             let group = self.groups.at_mut(index);
             let mut expired = Vec::new();
             group.log.pending.expire(now.time, |response| expired.push(response.answer));
-            let queued = group.log.queue.take_expired(now.time);
-            expired.extend(queued.into_iter().map(|batch| batch.answer));
+            // Few batches expire in the queue, which moves in every turn unless the disk hangs.
+            if group.log.queue.next_deadline().is_some_and(|due| due <= now.time) {
+                let queued = self.produce.refused.take_from(
+                    &mut group.log.queue,
+                    &self.control.catalog,
+                    ErrorCode::REQUEST_TIMED_OUT,
+                    |batch, _| batch.deadline <= now.time,
+                );
+                expired.extend(queued.into_iter().map(|batch| batch.answer));
+            }
             group.log.metrics.expired += expired.len() as u64;
             let mut produce = self.produce();
             for answer in expired {

@@ -21,6 +21,7 @@ use crate::shard::log::refused_batches::RefusedBatches;
 use crate::shard::log::request_queue::{ProduceAnswer, QueuedBatch, RequestQueue};
 use crate::shard::log::transactions::Edge;
 use control::{control_bytes, control_run, take_control};
+use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::{
     BatchHeader, set_append_time, set_base_offset_and_epoch,
 };
@@ -104,6 +105,11 @@ pub fn append(
     mut answered: impl FnMut(QueuedBatch, ProduceOutcome),
 ) {
     log.waits_for_room = false;
+    if !log.queue.is_empty() && log.has_closed(catalog.version) {
+        for batch in moves::take_closed(log, refused, catalog) {
+            answered(batch, ProduceOutcome::Elsewhere);
+        }
+    }
     loop {
         // Offsets, commands and the ends of transactions never wait for the write throttle, nor for
         // memory. They may be needed for the next commit.
@@ -127,7 +133,8 @@ pub fn append(
             }
         }
         if log.refuses_records(bytes) {
-            while let Some(batch) = log.queue.pop() {
+            let code = ErrorCode::KAFKA_STORAGE_ERROR;
+            for batch in refused.take_from(&mut log.queue, catalog, code, |_, _| true) {
                 answered(batch, ProduceOutcome::NoSpace);
             }
             if log.control.is_empty()
@@ -225,12 +232,7 @@ fn decide(
     now: Now,
 ) {
     workspace.fates.clear();
-    let has_closed = log.has_closed(catalog.version);
     for number in 0..count {
-        if has_closed && let Some(refusal) = moves::refusal(log, refused, number, catalog) {
-            workspace.fates.push(refusal);
-            continue;
-        }
         let batch = log.queue.get(number);
         let fate = match log.partitions.get_live(batch.partition, batch.key) {
             Some(partition) if batch.pass.is_some() => {

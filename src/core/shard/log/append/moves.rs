@@ -1,15 +1,14 @@
 //! The excerpts of moving partitions in a new entry, and the batches that a move keeps out of it.
 
+use super::Workspace;
 use super::own::{self, OwnBatch};
-use super::{Fate, Workspace};
 use crate::metadata::Catalog;
 use crate::moves::Excerpt;
 use crate::shard::log::Log;
-use crate::shard::log::outcome::ProduceOutcome;
 use crate::shard::log::partitions::Partitions;
 use crate::shard::log::refused_batches::RefusedBatches;
+use crate::shard::log::request_queue::QueuedBatch;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::record_batch::BatchHeader;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::time::Now;
 
@@ -29,27 +28,27 @@ pub(super) fn place(
     workspace.own.push((run, OwnBatch::Moved(excerpt.batches.clone())));
 }
 
-/// The refusal of the batch at index `number` of the request queue, if its partition is closed.
+/// Takes the batches of closed partitions out of the request queue. They must not wait for the next
+/// entry: the move may end before it, and their producers' next batches would overtake them.
 #[cold]
-pub(super) fn refusal(
+pub(super) fn take_closed(
     log: &mut Log,
     refused: &mut RefusedBatches,
-    number: usize,
     catalog: &Catalog,
-) -> Option<Fate> {
-    let batch = log.queue.get(number);
-    if !log.is_closed(batch.key, catalog.version) {
-        return None;
-    }
-    let header = BatchHeader::read(log.queue.bytes_of(batch));
-    if let Some((placement, header)) = catalog.placement(batch.key).zip(header) {
-        refused.note(placement.first_key, &header, ErrorCode::NOT_LEADER_OR_FOLLOWER);
-    }
-    if let (Some(_), Some(leader)) = (batch.pass, &mut log.leaders.transactions.leader)
-        && let Some(header) = header
-        && header.base_sequence == 0
-    {
-        leader.expect_first_batch(header.producer_id, batch.key);
-    }
-    Some(Fate::Refused(ProduceOutcome::Elsewhere))
+) -> Vec<QueuedBatch> {
+    let (mut queue, code) = (std::mem::take(&mut log.queue), ErrorCode::NOT_LEADER_OR_FOLLOWER);
+    let closed = refused.take_from(&mut queue, catalog, code, |batch, header| {
+        if !log.is_closed(batch.key, catalog.version) {
+            return false;
+        }
+        if let (Some(_), Some(leader)) = (batch.pass, &mut log.leaders.transactions.leader)
+            && let Some(header) = header
+            && header.base_sequence == 0
+        {
+            leader.expect_first_batch(header.producer_id, batch.key);
+        }
+        true
+    });
+    log.queue = queue;
+    closed
 }
