@@ -274,7 +274,9 @@ impl Ledger {
                 let Ok(Some((key, image))) = journal.moves.apply(record) else { continue };
                 let history = self.partitions.entry(key).or_default();
                 history.log_start = history.log_start.max(image.log_start.0);
-                history.open.retain(|_, offsets| offsets[0] >= image.log_start.0);
+                let mut open = std::mem::take(&mut history.open);
+                open.retain(|_, offsets| history.batch_offset(offsets[0]) >= image.log_start.0);
+                history.open = open;
                 history.adopted_until = Some(history.records.len() as i64);
                 let firsts =
                     history.open.values().map(|offsets| history.records[offsets[0] as usize]);
