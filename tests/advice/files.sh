@@ -72,7 +72,8 @@ is_packed() { says 'in the bucket' topic list && is_trimmed && ! exists 'n1/grou
 part_lost_pack() {
     local packs last
     mkdir bucket
-    lone 1 --journal-bytes 32MiB --bucket "file://$PWD/bucket"
+    # A larger cache would still have the records of the lost pack.
+    lone 1 --journal-bytes 32MiB --journal-cache 16MiB --bucket "file://$PWD/bucket"
     hutong cluster config set hutong.bucket.pack.ms=1s hutong.backup.enable=false
     hutong topic create t --config remote.storage.enable=true --config local.retention.ms=1s
     overfill
