@@ -12,7 +12,8 @@ use clap::{Arg, Command};
 use hutong::kafka::api::APIS;
 use hutong::limits;
 use hutong::metadata::{
-    BrokerConfig, BrokerFacts, DescribedConfig, ForAllTopics, GroupConfigs, TopicConfig,
+    BalanceMode, BrokerConfig, BrokerFacts, DescribedConfig, ForAllTopics, GroupConfigs,
+    TopicConfig,
 };
 use hutong::model::release::FeatureLevel;
 use hutong::runtime::metrics::families::FAMILIES;
@@ -158,6 +159,7 @@ fn cluster_settings() -> Vec<DescribedConfig> {
         num_partitions: 1,
         initial_rebalance_delay_ms: 3000,
         auto_create_topics: true,
+        balance: BalanceMode::Leaders,
         ..BrokerFacts::default()
     };
     let mut all = BrokerConfig::default().describe(&facts, FeatureLevel::NEWEST);
