@@ -1,6 +1,7 @@
 //! Tests `hutong cluster backup`, `hutong cluster verify` and `hutong cluster restore`.
 
 mod damage;
+mod moves;
 mod order;
 mod troubles;
 
