@@ -664,8 +664,18 @@ fn calm_down(cluster: &mut Cluster) {
 
 #[test]
 fn whatever_happens_meanwhile_what_was_acknowledged_is_there() {
+    disturb_snapshots(3);
+}
+
+#[test]
+#[ignore = "takes long; tests/full runs it"]
+fn what_was_acknowledged_is_there_with_more_seeds() {
+    disturb_snapshots(10);
+}
+
+fn disturb_snapshots(seeds: u64) {
     let mut snapshots = 0;
-    for seed in 0..10 {
+    for seed in 0..seeds {
         let mut dice = Dice(seed);
         let mut cluster = cluster(3);
         let mut acknowledged = 0;
@@ -697,5 +707,5 @@ fn whatever_happens_meanwhile_what_was_acknowledged_is_there() {
         let goes_on = "goes on from the snapshot of";
         snapshots += (0..3).map(|node| cluster.said(node, goes_on)).sum::<usize>();
     }
-    assert!(snapshots >= 30, "{snapshots} snapshots");
+    assert!(snapshots as u64 >= 3 * seeds, "{snapshots} snapshots");
 }

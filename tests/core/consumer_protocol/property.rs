@@ -80,10 +80,17 @@ fn everybody_speaks(run: &mut Run, alive: &mut Vec<&str>) {
 
 #[test]
 fn on_one_node_that_is_started_again() {
-    (0..12).for_each(|seed| run(1, seed));
+    (0..4).for_each(|seed| run(1, seed));
 }
 
 #[test]
 fn on_three_nodes_of_which_one_is_killed() {
-    (100..108).for_each(|seed| run(3, seed));
+    (100..102).for_each(|seed| run(3, seed));
+}
+
+#[test]
+#[ignore = "takes long; tests/full runs it"]
+fn with_more_seeds() {
+    (4..12).for_each(|seed| run(1, seed));
+    (102..108).for_each(|seed| run(3, seed));
 }
