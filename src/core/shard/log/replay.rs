@@ -36,6 +36,7 @@ pub(crate) fn replay(
         crc: entry.crc,
         end: entry.end(),
         appended_at,
+        grown: Vec::with_capacity(header.run_count as usize),
         ..AppendedEntry::default()
     };
     appended.undecodable = runs(entry, partitions, is_deleted, &mut appended).err();
@@ -104,12 +105,12 @@ fn records(
     partitions: &mut Partitions,
     edges: &mut Vec<Edge>,
 ) -> Result<Grown, String> {
-    if partitions.slot(run.partition).is_none() {
+    let slot = partitions.slot(run.partition).unwrap_or_else(|| {
         // A missing partition is created, since the catalog is in another group's journal and may
         // lag behind this one.
         partitions.insert(Partition::new(run.partition));
-    }
-    let slot = partitions.slot(run.partition).expect("it was just ensured");
+        partitions.slot(run.partition).expect("it was just inserted")
+    });
     let partition = partitions.get_mut(slot).expect("it was just ensured");
     // A gap in a partition's offsets returns an error instead of a panic. It can happen after an
     // undecodable run, since the runs behind that one were never added to their partitions.

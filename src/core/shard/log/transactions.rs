@@ -58,7 +58,10 @@ impl Log {
         self.lead(|log, term| {
             let store = &log.stores.transactions;
             // The transactions in the copy of a moving partition end in its source.
-            let own = log.partitions.iter().filter(|it| !log.stores.moves.is_copying(it.key));
+            let own = log
+                .partitions
+                .iter()
+                .filter(|partition| !log.stores.moves.is_copying(partition.key));
             let written = own.flat_map(|partition| {
                 partition.open_transactions().map(|(producer_id, _)| (producer_id, partition.key))
             });
