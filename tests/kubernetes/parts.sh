@@ -3,9 +3,20 @@
 
 test_shell() { bash; }
 
-# block PAGE NUMBER: a block of commands in the manual.
-block() { awk -v wanted="$2" '/^```/ { inside = /sh$/ && ++count == wanted; next } inside' "$root/docs/$1"; }
-as_written() { block start/kubernetes.md "$1" | grep . >block.sh && says . bash -e block.sh && eventually has_names; }
+# block PAGE WORDS: the only block of commands on a page of the manual that has these words.
+block() {
+    awk -v words="$2" '
+        /^```/ { if (index(text, words)) { printf "%s", text; found++ }; text = ""; inside = /sh$/; next }
+        inside { text = text $0 "\n" }
+        END { exit found != 1 }' "$root/docs/$1" || fail "$1 must have exactly one block of commands with '$2'"
+}
+
+as_written() {
+    block start/kubernetes.md "$1" >block.sh
+    says . bash -e block.sh
+    eventually has_names
+}
+
 # roll_out PATTERN ARGUMENT...
 roll_out() { says "$1" helm "${@:2}" --wait --wait-for-jobs && eventually has_names; }
 deploy() { roll_out deployed upgrade --install "$name" packaging/chart --reuse-values -f values.yaml "$@"; }
@@ -79,12 +90,12 @@ evict() {
 test_page() {
     name=hutong
     step "page: three nodes"
-    as_written 1
+    as_written 'helm test'
     says 'hutong.authorizer +true' in_pod cluster config list
     begin_load
     step "page: topics, users and settings"
-    block operate/apply.md 1 | grep -v '^hutong ' | bash -e
-    as_written 2
+    block operate/apply.md 'cat >shop.toml' | grep -v '^hutong ' | bash -e
+    as_written apply.file=
     echo one | as_alice -P -t shop.orders
     prints one as_alice -C -t shop.orders -e -q
     refused 'authorization failed' as_alice -C -t verify -e
@@ -95,22 +106,25 @@ test_page() {
     says "/work/apply-" kubectl logs -l job-name --all-containers --prefix --ignore-errors
     in_pod topic describe shop.orders >/dev/null
     step "page: five nodes, and then four"
-    as_written 3
+    as_written replicas=5
     has_nodes 5
     refused 'hutong cluster remove 3' helm upgrade hutong packaging/chart --reuse-values --set replicas=3
     refused 'hutong cluster remove 3' helm rollback hutong 1
     roll_out success rollback hutong 3
     refused 'hutong-check' helm upgrade hutong packaging/chart --reuse-values --set open=true
-    as_written 4
+    as_written 'cluster remove 4'
     has_nodes 4
     step "page: a lost volume, and larger ones"
     lose_volume 2
-    as_written 5
+    as_written 'cluster remove 2'
     has_nodes 4
-    as_written 6
+    as_written storage.size=
     step "the budget refuses a second eviction"
     eventually evict 3
     refused 'disruption budget' evict 1
+    step "page: less memory"
+    as_written limits.memory=
+    has_nodes 4
     end_load
     step "an open node beside them, and the example"
     name=open-hutong
@@ -126,14 +140,14 @@ test_secrets() {
     name=hutong
     step "secrets: a new install on the old volumes, with another password that ends with a newline"
     kubectl delete pvc --selector app.kubernetes.io/instance=hutong
-    as_written 1
+    as_written 'helm test'
     echo kept | kubectl exec -i hutong-0 -- hutong produce kept
     uninstall
     kubectl delete secret hutong-admin
     kubectl create secret generic hutong-admin --from-literal=$'password=p@$$ "w\n'
     refused 'Job' helm install hutong packaging/chart -f values.yaml --wait --wait-for-jobs
     says 'login .* is refused' kubectl logs -l job-name --all-containers --prefix --ignore-errors
-    as_written 9
+    as_written rescue=true
     prints kept in_pod consume kept --until-end
     refused 'Connection refused' in_pod topic list --command-config /dev/null --bootstrap 127.0.0.1:19092
     step "secrets: certificates of other CAs"
@@ -192,8 +206,8 @@ test_bucket() {
     kubectl delete pvc --selector app.kubernetes.io/instance=hutong
     cp values.yaml usual.yaml
     sed -i 's/^{/{shards: 1, serve: {journal-bytes: 32Mi, segment-bytes: 32Mi}, /' values.yaml
-    as_written 1
-    as_written 7
+    as_written 'helm test'
+    as_written keys.env
     in_pod cluster config set hutong.bucket.pack.ms=1s
     in_pod topic create events --partitions 1 --config={remote.storage.enable=true,local.retention.ms=1s}
     seq -f %0999.0f 120000 >sent
@@ -211,7 +225,7 @@ test_bucket() {
     uninstall
     kubectl delete pvc --selector app.kubernetes.io/instance=hutong
     OWNER=$("$HUTONG_BIN" bucket status "$BUCKET" --json | jq -r '.owners[0].owner')
-    as_written 8
+    as_written bucket.restore=
     has_nodes 3
     has_all
     helm uninstall hutong
