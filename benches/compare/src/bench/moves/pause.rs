@@ -19,7 +19,7 @@ const LATENCIES_MIN: u64 = 500;
 const LOG: &str = "neighbours.hlog";
 
 /// Shows the pause of a moved partition beside that of `cluster transfer`, and the p99 of its
-/// neighbours. Takes two minutes
+/// neighbours. Takes three minutes
 ///
 /// On three nodes, a partition moves back and forth between two Raft groups, which have a neighbour
 /// each. Its pause is the longest time between two acknowledgements, for a producer that sends one
