@@ -13,6 +13,7 @@ mod compaction_lag;
 mod damage;
 mod damage_at_start;
 mod damaged_tails;
+mod disturbed_snapshots;
 mod erasing;
 mod evidence;
 mod failed_links;
