@@ -7,6 +7,7 @@ use hutong_core::shard::message::ShardMessage;
 use hutong_core::shard::output::Output;
 use hutong_protocol::model::ids::ShardId;
 use hutong_testkit::Call;
+use hutong_testkit::transactions::{Producer as Transactional, Protocol, record};
 use kafka_protocol::messages::ProduceRequest;
 
 const ELSEWHERE: Result<i64, ErrorCode> = Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
@@ -158,15 +159,55 @@ fn no_batch_overtakes_one_that_has_timed_out_in_the_queue() {
     assert_second_waits(&mut cluster, ErrorCode::REQUEST_TIMED_OUT);
 }
 
+/// Fills the disk, and then the room that the journal has left.
+fn fill_up(cluster: &mut Cluster, neighbour: Partition) {
+    cluster.fill_disk(0, true);
+    for value in ["x".repeat(50_000), "x".into()] {
+        while send(cluster, 0, neighbour, Producer::NONE, &value).is_ok() {}
+    }
+}
+
 #[test]
 fn no_batch_overtakes_one_that_has_met_a_full_disk() {
     let (mut cluster, neighbour) = start_with_neighbour();
-    cluster.fill_disk(0, true);
-    for value in ["x".repeat(50_000), "x".into()] {
-        while send(&mut cluster, 0, neighbour, Producer::NONE, &value).is_ok() {}
-    }
+    fill_up(&mut cluster, neighbour);
     assert_eq!(send_numbered(&mut cluster, 0, 0), Err(ErrorCode::KAFKA_STORAGE_ERROR));
     cluster.fill_disk(0, false);
     cluster.run_ms(6000);
     assert_second_waits(&mut cluster, ErrorCode::KAFKA_STORAGE_ERROR);
+}
+
+#[test]
+fn no_batch_overtakes_one_that_has_met_a_full_disk_before_its_transaction_began() {
+    for protocol in Protocol::BOTH {
+        let (mut cluster, neighbour) = start_with_neighbour();
+        let cluster = &mut cluster;
+        let mut producer = Transactional::start(cluster, protocol);
+        fill_up(cluster, neighbour);
+        let first = producer.begin_send(cluster, MOVED, &[record("0")]).answer(cluster);
+        let full = Err(ErrorCode::KAFKA_STORAGE_ERROR);
+        assert_eq!(produced(&first), full, "{protocol:?}");
+        cluster.fill_disk(0, false);
+        cluster.run_ms(6000);
+        producer.sequences.insert(MOVED, 1);
+        assert_eq!(producer.try_send(cluster, MOVED, "1"), full, "{protocol:?}");
+        producer.sequences.clear();
+        assert_eq!(["0", "1"].map(|value| producer.send(cluster, MOVED, value)), [1, 2]);
+    }
+}
+
+#[test]
+fn no_batch_overtakes_one_that_was_in_the_queue_of_a_deposed_leader() {
+    let cluster = &mut Layout::Nodes.start();
+    append(cluster, MOVED, &["earlier"]);
+    cluster.hand_over(MOVED, 0);
+    cluster.cut_off(0, true);
+    let first = queue_first(cluster, MOVED, 60_000);
+    assert_eq!(produced(&first.answer(cluster)), ELSEWHERE);
+    cluster.run_ms(5000);
+    cluster.stall_group(0, None);
+    cluster.cut_off(0, false);
+    cluster.run_ms(5000);
+    cluster.hand_over(MOVED, 0);
+    assert_second_waits(cluster, ErrorCode::NOT_LEADER_OR_FOLLOWER);
 }

@@ -23,6 +23,23 @@ pub enum ProduceOutcome {
     Refused(ErrorCode, &'static str),
 }
 
+impl ProduceOutcome {
+    /// Kafka's error code for the outcome.
+    pub(crate) fn code(&self) -> ErrorCode {
+        match self {
+            ProduceOutcome::Appended(_) => ErrorCode::NONE,
+            ProduceOutcome::TimedOut => ErrorCode::REQUEST_TIMED_OUT,
+            ProduceOutcome::NoSpace => ErrorCode::KAFKA_STORAGE_ERROR,
+            ProduceOutcome::UnknownPartition => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+            ProduceOutcome::OutOfOrder => ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,
+            ProduceOutcome::Fenced => ErrorCode::INVALID_PRODUCER_EPOCH,
+            ProduceOutcome::Elsewhere => ErrorCode::NOT_LEADER_OR_FOLLOWER,
+            ProduceOutcome::BadBatch(error) => error.code(),
+            ProduceOutcome::Refused(code, _) => *code,
+        }
+    }
+}
+
 /// Where a batch was appended.
 #[derive(Clone, Copy, Debug)]
 pub struct Appended {

@@ -12,6 +12,7 @@ use rustc_hash::FxHashMap;
 
 use crate::metadata::Catalog;
 use crate::partition::producers::Sequence;
+use crate::shard::log::outcome::ProduceOutcome;
 use crate::shard::log::request_queue::{QueuedBatch, RequestQueue};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::BatchHeader;
@@ -38,14 +39,18 @@ struct Refused {
 
 impl RefusedBatches {
     /// Notes that a batch has got an error after which its producer sends it again.
-    pub fn note(&mut self, key: FirstKey, batch: &BatchHeader, code: ErrorCode) {
+    pub fn note(&mut self, key: FirstKey, batch: &BatchHeader, outcome: ProduceOutcome) {
         if batch.producer_id < 0 {
             return;
         }
         let (id, epoch) = ((batch.producer_id, key), batch.producer_epoch);
-        let earlier = self.all.get(&id).filter(|earlier| earlier.epoch == epoch);
-        let sequence =
-            earlier.map_or(i32::MAX, |earlier| earlier.sequence).min(batch.base_sequence);
+        let sequence = match self.all.get(&id) {
+            // A fenced producer must not make the shard forget a batch of its successor.
+            Some(earlier) if earlier.epoch > epoch => return,
+            Some(earlier) if earlier.epoch == epoch => earlier.sequence.min(batch.base_sequence),
+            _ => batch.base_sequence,
+        };
+        let code = outcome.code();
         let refused =
             Refused { epoch, sequence, code, later_left: PRODUCER_BATCHES_REMEMBERED - 1 };
         if self.all.insert(id, refused).is_none() {
@@ -63,14 +68,17 @@ impl RefusedBatches {
         &mut self,
         queue: &mut RequestQueue,
         catalog: &Catalog,
-        code: ErrorCode,
-        mut is_refused: impl FnMut(&QueuedBatch, Option<&BatchHeader>) -> bool,
+        outcome: ProduceOutcome,
+        mut is_refused: impl FnMut(&QueuedBatch, &[u8]) -> bool,
     ) -> Vec<QueuedBatch> {
         queue.take_if(|batch, bytes| {
-            let header = BatchHeader::read(bytes).filter(|_| !batch.is_mirrored);
-            let leaves = is_refused(batch, header.as_ref());
-            if leaves && let Some((placement, header)) = catalog.placement(batch.key).zip(header) {
-                self.note(placement.first_key, &header, code);
+            let leaves = is_refused(batch, bytes);
+            if leaves
+                && !batch.is_mirrored
+                && let Some(placement) = catalog.placement(batch.key)
+                && let Some(header) = BatchHeader::read(bytes)
+            {
+                self.note(placement.first_key, &header, outcome);
             }
             leaves
         })
@@ -101,7 +109,7 @@ mod tests {
             for base_sequence in [3, 4] {
                 let batch =
                     build_batch(&[(None, b"")], 0, Producer { id, epoch: 0, base_sequence });
-                refused.note(key, &BatchHeader::read(&batch).unwrap(), code);
+                refused.note(key, &BatchHeader::read(&batch).unwrap(), ProduceOutcome::Elsewhere);
             }
         }
         let found =
@@ -109,5 +117,16 @@ mod tests {
                 refused.repeat_for(key, Sequence { producer_id, epoch, first, count: 1 })
             });
         assert_eq!(found, [None, None, None, Some(code)]);
+    }
+
+    #[test]
+    fn a_refusal_of_an_older_epoch_replaces_none_of_a_newer_one() {
+        let (mut refused, key) = (RefusedBatches::default(), FirstKey(1));
+        for epoch in [0, 1, 0] {
+            let batch = build_batch(&[(None, b"")], 0, Producer { id: 7, epoch, base_sequence: 0 });
+            refused.note(key, &BatchHeader::read(&batch).unwrap(), ProduceOutcome::NoSpace);
+        }
+        let second = Sequence { producer_id: 7, epoch: 1, first: 1, count: 1 };
+        assert_eq!(refused.repeat_for(key, second), Some(ErrorCode::KAFKA_STORAGE_ERROR));
     }
 }

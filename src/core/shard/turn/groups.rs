@@ -9,7 +9,6 @@ use crate::shard::log::entry::{ControlItem, Undecodable};
 use crate::shard::log::outcome::ProduceOutcome;
 use crate::shard::replication::groups::GroupIndex;
 use crate::shard::turn::serving::EARLY_CLIENTS_MAX;
-use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::time::{Now, Time};
 
 impl Shard {
@@ -82,14 +81,14 @@ impl Shard {
         // again.
         let mut failed = Vec::new();
         group.log.pending.fail_all(|response| failed.push(response.answer));
-        let (catalog, code) = (&self.control.catalog, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        let (catalog, outcome) = (&self.control.catalog, ProduceOutcome::Elsewhere);
         let queued =
-            self.produce.refused.take_from(&mut group.log.queue, catalog, code, |_, _| true);
+            self.produce.refused.take_from(&mut group.log.queue, catalog, outcome, |_, _| true);
         failed.extend(queued.into_iter().map(|batch| batch.answer));
         let control = std::mem::take(&mut group.log.control);
         let mut produce = self.produce();
         for answer in failed {
-            produce.answer(answer, ProduceOutcome::Elsewhere);
+            produce.answer(answer, outcome);
         }
         for item in control {
             self.lose(item);

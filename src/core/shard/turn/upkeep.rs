@@ -11,7 +11,6 @@ use crate::shard::replication::RaftGroup;
 use crate::shard::replication::groups::GroupIndex;
 use crate::shard::turn::steps::RetentionCursor;
 use crate::shard::{Shard, State};
-use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::Now;
@@ -44,7 +43,7 @@ impl Shard {
                 let queued = self.produce.refused.take_from(
                     &mut group.log.queue,
                     &self.control.catalog,
-                    ErrorCode::REQUEST_TIMED_OUT,
+                    ProduceOutcome::TimedOut,
                     |batch, _| batch.deadline <= now.time,
                 );
                 expired.extend(queued.into_iter().map(|batch| batch.answer));

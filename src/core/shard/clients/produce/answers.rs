@@ -209,24 +209,5 @@ fn wire_outcome<'m>(
         ProduceOutcome::Elsewhere => leader(),
         _ => None,
     };
-    PartitionOutcome {
-        error_message,
-        current_leader,
-        ..PartitionOutcome::failed(error_of(&outcome))
-    }
-}
-
-/// Kafka's error code for an outcome.
-pub(crate) fn error_of(outcome: &ProduceOutcome) -> ErrorCode {
-    match outcome {
-        ProduceOutcome::Appended(_) => ErrorCode::NONE,
-        ProduceOutcome::TimedOut => ErrorCode::REQUEST_TIMED_OUT,
-        ProduceOutcome::NoSpace => ErrorCode::KAFKA_STORAGE_ERROR,
-        ProduceOutcome::UnknownPartition => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
-        ProduceOutcome::OutOfOrder => ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,
-        ProduceOutcome::Fenced => ErrorCode::INVALID_PRODUCER_EPOCH,
-        ProduceOutcome::Elsewhere => ErrorCode::NOT_LEADER_OR_FOLLOWER,
-        ProduceOutcome::BadBatch(error) => error.code(),
-        ProduceOutcome::Refused(code, _) => *code,
-    }
+    PartitionOutcome { error_message, current_leader, ..PartitionOutcome::failed(outcome.code()) }
 }

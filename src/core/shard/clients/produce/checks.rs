@@ -145,7 +145,7 @@ impl<'a> Produce<'a> {
         records: Option<Range<usize>>,
     ) {
         if let Some(batch) = records.and_then(|at| BatchHeader::read(&frame[at])) {
-            self.state.refused.note(placement.first_key, &batch, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+            self.state.refused.note(placement.first_key, &batch, ProduceOutcome::Elsewhere);
         }
     }
 

@@ -19,7 +19,7 @@ use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::access::Sessions;
 use crate::shard::clients::connections::Connections;
 use crate::shard::clients::produce::answers::{
-    LastTemplate, Leaders, encode_appended, encode_multi, encode_outcome, encode_refusal, error_of,
+    LastTemplate, Leaders, encode_appended, encode_multi, encode_outcome, encode_refusal,
 };
 use crate::shard::clients::produce::checks::Checked;
 use crate::shard::clients::produce::deleted_topics::DeletedTopics;
@@ -403,7 +403,7 @@ impl<'a> Produce<'a> {
     }
 
     fn count_failure(&mut self, outcome: &ProduceOutcome) {
-        self.connections.traffic.error(PRODUCE_INDEX, error_of(outcome));
+        self.connections.traffic.error(PRODUCE_INDEX, outcome.code());
     }
 
     fn complete_part(&mut self, request: usize, part: usize, outcome: ProduceOutcome) {

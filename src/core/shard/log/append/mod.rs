@@ -21,7 +21,6 @@ use crate::shard::log::refused_batches::RefusedBatches;
 use crate::shard::log::request_queue::{ProduceAnswer, QueuedBatch, RequestQueue};
 use crate::shard::log::transactions::Edge;
 use control::{control_bytes, control_run, take_control};
-use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::{
     BatchHeader, set_append_time, set_base_offset_and_epoch,
 };
@@ -133,9 +132,9 @@ pub fn append(
             }
         }
         if log.refuses_records(bytes) {
-            let code = ErrorCode::KAFKA_STORAGE_ERROR;
-            for batch in refused.take_from(&mut log.queue, catalog, code, |_, _| true) {
-                answered(batch, ProduceOutcome::NoSpace);
+            let outcome = ProduceOutcome::NoSpace;
+            for batch in refused.take_from(&mut log.queue, catalog, outcome, |_, _| true) {
+                answered(batch, outcome);
             }
             if log.control.is_empty()
                 || log.room_for_requests(next_entry_size(log, is_held).bytes_max + padding).is_err()

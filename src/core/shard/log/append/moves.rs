@@ -5,10 +5,11 @@ use super::own::{self, OwnBatch};
 use crate::metadata::Catalog;
 use crate::moves::Excerpt;
 use crate::shard::log::Log;
+use crate::shard::log::outcome::ProduceOutcome;
 use crate::shard::log::partitions::Partitions;
 use crate::shard::log::refused_batches::RefusedBatches;
 use crate::shard::log::request_queue::QueuedBatch;
-use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::record_batch::BatchHeader;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::time::Now;
 
@@ -36,19 +37,20 @@ pub(super) fn take_closed(
     refused: &mut RefusedBatches,
     catalog: &Catalog,
 ) -> Vec<QueuedBatch> {
-    let (mut queue, code) = (std::mem::take(&mut log.queue), ErrorCode::NOT_LEADER_OR_FOLLOWER);
-    let closed = refused.take_from(&mut queue, catalog, code, |batch, header| {
-        if !log.is_closed(batch.key, catalog.version) {
-            return false;
-        }
-        if let (Some(_), Some(leader)) = (batch.pass, &mut log.leaders.transactions.leader)
-            && let Some(header) = header
-            && header.base_sequence == 0
-        {
-            leader.expect_first_batch(header.producer_id, batch.key);
-        }
-        true
-    });
+    let mut queue = std::mem::take(&mut log.queue);
+    let closed =
+        refused.take_from(&mut queue, catalog, ProduceOutcome::Elsewhere, |batch, bytes| {
+            if !log.is_closed(batch.key, catalog.version) {
+                return false;
+            }
+            if let (Some(_), Some(leader)) = (batch.pass, &mut log.leaders.transactions.leader)
+                && let Some(header) = BatchHeader::read(bytes)
+                && header.base_sequence == 0
+            {
+                leader.expect_first_batch(header.producer_id, batch.key);
+            }
+            true
+        });
     log.queue = queue;
     closed
 }
