@@ -2,11 +2,12 @@
 
 use super::contents::{end_of, leader_epoch};
 use super::*;
+use hutong_core::shard::log::Log;
 use hutong_core::shard::message::ShardMessage;
 use hutong_core::shard::output::Output;
-use hutong_protocol::model::ids::ShardId;
+use hutong_protocol::model::ids::{PartitionKey, ShardId};
 use hutong_testkit::transactions::{
-    Isolation, Producer as Transactional, Protocol, THIRD, in_each,
+    Isolation, NEAR, Producer as Transactional, Protocol, THIRD, in_each, record,
 };
 
 /// A producer with the record `value` in the moving partition. Its coordinator is in this group.
@@ -123,17 +124,23 @@ fn a_copy_that_has_a_marker_of_its_own_is_deleted_if_the_partition_is_reopened()
 
 #[test]
 fn a_move_says_that_it_waits_for_a_transaction_whose_first_records_are_deleted() {
-    let cluster = &mut Layout::Nodes.start();
-    let mut producer = open_at(cluster, SOURCE, Protocol::V2, "a");
-    producer.send(cluster, MOVED, "b");
-    cluster.call(2, 2, &hutong_testkit::requests::delete_before("t", MOVED.1, 1));
-    begin(cluster, MOVED, TARGET);
-    cluster.run_ms(3000);
-    assert_eq!((obstacle(cluster), is_sealed(cluster)), (Some(Obstacle::Transactions), false));
-    producer.commit(cluster);
-    wait_for_end(cluster);
-    assert_eq!(cluster.group_of(MOVED), TARGET);
-    assert_eq!(cluster.read(MOVED, 1, Isolation::Committed), ["b"]);
+    // The log starts behind the first batch, or in its middle.
+    for records_per_batch in [1, 2] {
+        let cluster = &mut Layout::Nodes.start();
+        let id = cluster.id_beside(MOVED, "a");
+        let mut producer = Transactional::start_as(cluster, &id, Protocol::V2);
+        for batch in [record("a"), record("b")].chunks(records_per_batch) {
+            producer.try_send_batch(cluster, MOVED, batch).unwrap();
+        }
+        cluster.call(2, 2, &hutong_testkit::requests::delete_before("t", MOVED.1, 1));
+        begin(cluster, MOVED, TARGET);
+        cluster.run_ms(3000);
+        assert_eq!((obstacle(cluster), is_sealed(cluster)), (Some(Obstacle::Transactions), false));
+        producer.commit(cluster);
+        wait_for_end(cluster);
+        assert_eq!(cluster.group_of(MOVED), TARGET);
+        assert_eq!(cluster.read(MOVED, 1, Isolation::Committed), ["b"]);
+    }
 }
 
 #[test]
@@ -148,6 +155,65 @@ fn the_last_node_of_a_cluster_keeps_a_transaction_that_commits_at_any_step() {
         cluster.until(3000, |cluster| cluster.is_stable());
         assert_eq!((cluster.ends(MOVED), cluster.committed(MOVED)), ((2, 2), vec!["a".into()]));
     });
+}
+
+/// Returns once the copy on node 0 ends in an aborted transaction, with the producer and the copy's
+/// key. If `has_another`, the producer's next transaction is open in the target.
+fn while_a_copy_ends_in_a_transaction(has_another: bool) -> (Cluster, Transactional, PartitionKey) {
+    let mut cluster = Layout::Nodes.start_with(|config| config.segment_bytes = 8 << 20);
+    append(&mut cluster, MOVED, &["earlier"]);
+    let mut producer = open_at(&mut cluster, SOURCE, Protocol::V2, "aborted");
+    (0..8).for_each(|_| _ = producer.send(&mut cluster, MOVED, &"x".repeat(200_000)));
+    producer.abort(&mut cluster);
+    if has_another {
+        producer.send(&mut cluster, NEAR, "committed");
+    }
+    cluster.hand_over(THIRD, 2);
+    begin(&mut cluster, MOVED, TARGET);
+    let key = cluster.shard(2).unwrap().catalog().moves().next().unwrap().copy;
+    cluster.run_until(|cluster| {
+        let copy = target_on_node_0(cluster).partitions.by_key(key);
+        copy.is_some_and(|copy| copy.open_transactions().count() > 0)
+    });
+    (cluster, producer, key)
+}
+
+fn target_on_node_0(cluster: &Cluster) -> &Log {
+    &cluster.shard(0).unwrap().groups().get(TARGET).unwrap().log
+}
+
+#[test]
+fn a_replica_that_has_not_heard_of_a_cancellation_owes_the_copy_no_marker() {
+    let (cluster, _, key) = &mut while_a_copy_ends_in_a_transaction(true);
+    // Node 0 still hears the target's leader, but not the catalog's.
+    cluster.cut_link(0, 2, true);
+    assert_eq!(cancel(cluster, MOVED), ErrorCode::NONE);
+    cluster.run_until(|cluster| !target_on_node_0(cluster).stores.moves.is_copying(*key));
+    let copy = target_on_node_0(cluster).partitions.by_key(*key).unwrap();
+    assert!(copy.log_end().0 < 11, "the copy has the marker");
+    assert_eq!(copy.open_transactions().next(), None);
+}
+
+#[test]
+fn a_recovery_aborts_the_transaction_in_which_the_rest_of_a_copy_ends() {
+    for commits_another in [false, true] {
+        let (cluster, producer, _) = &mut while_a_copy_ends_in_a_transaction(commits_another);
+        let older = cluster.copy_group(0, TARGET);
+        wait_for_end(cluster);
+        if commits_another {
+            producer.commit(cluster);
+        }
+        (0..3).for_each(|node| cluster.kill(node));
+        cluster.put_group_back(0, older);
+        cluster.leave_alone(0).unwrap();
+        cluster.restart(0);
+        cluster.elect();
+        cluster.until(3000, |cluster| cluster.is_stable());
+        assert!(append(cluster, MOVED, &["later"]) < 11, "the copy was whole");
+        assert_eq!(cluster.committed(MOVED), ["earlier", "later"]);
+        relocate(cluster, MOVED, SOURCE);
+        assert_eq!(cluster.committed(MOVED), ["earlier", "later"]);
+    }
 }
 
 #[test]

@@ -220,7 +220,16 @@ impl Stores {
         partitions: &mut Partitions,
     ) -> Result<(), DecodeError> {
         for record in Record::decode_all(records) {
-            let Some((key, image)) = self.moves.apply(record?)? else { continue };
+            let record = record?;
+            // A replica keeps a cancelled copy until its own catalog tells of that. If it leads
+            // before then, it must not take the copy's transactions for those of its group.
+            if let Record::Forgotten(key) = record
+                && self.moves.is_copying(key)
+                && let Some(copy) = partitions.by_key_mut(key)
+            {
+                copy.forget_open_before(copy.high_watermark());
+            }
+            let Some((key, image)) = self.moves.apply(record)? else { continue };
             self.queues.replace_all_of(key, &image.queues)?;
             let producers = Producers::decode(&image.producers)?;
             if let Some(partition) = partitions.by_key_mut(key) {

@@ -3,12 +3,15 @@
 
 use std::collections::BTreeMap;
 
+use crate::metadata::placement::coordinator_of;
 use crate::metadata::{Catalog, Command, Handover, Move, MoveChange};
 use crate::moves::{Arrival, Seal};
 use crate::partition::Partition;
 use crate::shard::log::checkpoint::Checkpoint;
 use crate::shard::peers::cut::Indexes;
+use crate::transactions::{Opened, Producer, Record};
 use hutong_protocol::model::ids::RaftGroupId;
+use hutong_protocol::model::time::Wallclock;
 
 /// Why a cluster can't begin anew from the journals of a backup or of a node.
 #[derive(Debug, thiserror::Error)]
@@ -55,9 +58,34 @@ pub(super) fn end_moves(
     }
     catalog.abandon_moves();
     for group in groups.values_mut() {
+        abort_in_partial_copies(group, catalog);
         group.stores.moves.abandon(|key| catalog.partition(key).is_some());
     }
     Ok(())
+}
+
+/// Has the transactions aborted that are open in a copy which is the partition, but isn't whole.
+/// That happens if the node has lost the end of the target's journal. Their markers were lost too,
+/// and the target takes no part in them, so nothing else would ever end them.
+fn abort_in_partial_copies(group: &mut Checkpoint, catalog: &Catalog) {
+    let Checkpoint { partitions, stores, .. } = group;
+    let is_partial = |key| stores.moves.is_copying(key) && catalog.partition(key).is_some();
+    let partial = partitions.iter().filter(|partition| is_partial(partition.key));
+    for (producer_id, _) in partial.flat_map(Partition::open_transactions) {
+        let id = format!("hutong-recovered-{producer_id}");
+        // This replaces the producer's open transaction in this group, if it has one. That may be a
+        // later transaction, whose commit would show the aborted records of the copy.
+        stores.transactions.apply(Record::Opened(Opened {
+            coordinator: coordinator_of(&id, catalog.layout().formed_groups),
+            id: id.into(),
+            producer: Producer { id: producer_id, epoch: i16::MAX },
+            // Transactions count from 1. So `fence` knows of no commit, and has this one aborted.
+            number: 0,
+            // The made-up id expires soon after that.
+            since: Wallclock(0),
+            timeout_ms: 0,
+        }));
+    }
 }
 
 /// The command that finishes a move whose adopted copy has more than its source has here. Then this
