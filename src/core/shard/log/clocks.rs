@@ -64,15 +64,12 @@ impl Clocks {
         let time_of =
             |other: i64| Wallclock(now.wallclock.0.saturating_add(other.saturating_sub(own)));
         let of_majority = self.origins.iter().nth_back(self.others_needed);
-        if let Some(&other) = of_majority.filter(|other| is_far_ahead(**other, own)) {
-            self.date = time_of(other);
-            return Now { wallclock: self.date, ..now };
-        }
-        let not_ahead = self.origins.iter().filter(|other| !is_far_ahead(**other, own));
-        if not_ahead.count() < self.others_needed {
-            self.date = time_of(latest);
-        }
-        now
+        let used = of_majority.copied().filter(|other| is_far_ahead(*other, own)).unwrap_or(own);
+        // A clock that is even further behind confirms nothing.
+        let all = self.origins.iter().chain([&own]);
+        let agreeing = all.filter(|other| other.abs_diff(used) <= CLOCKS_APART_MS_MAX).count();
+        self.date = time_of(if agreeing > self.others_needed { used } else { latest });
+        Now { wallclock: time_of(used), ..now }
     }
 
     /// The time by which records and offsets are dated. If no majority of the nodes agrees on a
@@ -193,7 +190,14 @@ mod tests {
 
     #[test]
     fn without_a_majority_the_latest_clock_gives_the_date() {
-        for (others, expected) in [(&[FAR][..], FAR), (&[0, FAR], 0), (&[-FAR], 0)] {
+        for (others, expected) in [
+            (&[FAR][..], FAR),
+            (&[0, FAR], 0),
+            (&[-FAR], 0),
+            (&[-FAR, FAR], FAR),
+            (&[FAR, 2 * FAR], 2 * FAR),
+            (&[FAR, FAR + 1000], FAR),
+        ] {
             let mut clocks = having_heard(others);
             let now = clocks.begin_turn(at(5, 0));
             assert_eq!(clocks.for_dates(now).wallclock, at(5, expected).wallclock, "{others:?}");
