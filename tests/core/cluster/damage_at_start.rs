@@ -46,6 +46,31 @@ fn the_first_entry_of_another_journal_is_replaced() {
     cluster.assert_journals_agree();
 }
 
+#[test]
+fn an_entry_of_a_journal_that_begins_alike_is_only_replaced_if_the_next_one_names_the_right_one() {
+    for has_next in [true, false] {
+        let [(mut cluster, leader, [away, _]), (mut twin, ..)] = [filled(0), filled(0)];
+        let at = Position(cluster.snapshot(leader).groups[0].append);
+        assert_eq!(twin.produce_value(leader, "t", -1, b"stray"), Outcome::At(RECORDS));
+        cluster.fill(leader, -1, RECORDS..2 * RECORDS);
+        cluster.kill(away);
+        cluster.put_block(away, at, &twin.block(leader, at));
+        if !has_next {
+            cluster.rot(away, Position(at.0 + ENTRY_ALIGN_BYTES as u64), 60);
+        }
+        assert!(!cluster.opens(away));
+        let repaired = cluster.repair_at_start(away, leader).expect("it is damaged");
+        if has_next {
+            assert_eq!(repaired, Ok(Repaired::Entries(1)));
+            cluster.restart(away);
+            cluster.run_ms(1500);
+            cluster.assert_journals_agree();
+        } else {
+            assert!(repaired.unwrap_err().contains("both are of term"));
+        }
+    }
+}
+
 /// There are so few entries that the last ones may have been in progress at the same time.
 #[test]
 fn what_has_rotted_among_the_last_entries_is_told_from_what_never_was_on_disk() {

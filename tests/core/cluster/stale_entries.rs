@@ -1,6 +1,7 @@
 //! Tests that entries which were cut off reach nobody when a disk returns them again.
 
 use crate::cluster::damage::{SCRUB, SCRUB_PAUSE_MS, repairs};
+use hutong_core::shard::repair::at_start::Repaired;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::position::Position;
 use hutong_testkit::requests::fetch_from;
@@ -108,6 +109,23 @@ fn a_consumer_gets_the_committed_records_whichever_writes_were_lost() {
             let (damaged, repaired) = repairs(&after.cluster, 0);
             assert_eq!(damaged, repaired, "{clue:?}, {lost:?}");
         }
+    }
+}
+
+#[test]
+fn a_start_replaces_stale_entries_without_a_leader() {
+    for (blocks, lost) in [(1, 1), (1, 3), (2, 6)] {
+        let mut after = AfterCut::new(3, Clue::RaftsTerms, blocks);
+        (0..3).for_each(|node| after.cluster.kill(node));
+        let cluster = after.lose_writes(0..lost);
+        cluster.disk(0).checkpoint = None;
+        assert!(!cluster.opens(0));
+        assert_eq!(cluster.repair_at_start(0, 1), Some(Ok(Repaired::Entries(lost as u64))));
+        (0..3).for_each(|node| cluster.restart(node));
+        cluster.run_until(|cluster| cluster.leads(0));
+        cluster.run_ms(100);
+        assert_eq!(consume(cluster), 0);
+        cluster.assert_tails_agree();
     }
 }
 

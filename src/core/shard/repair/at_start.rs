@@ -20,6 +20,8 @@
 //! for the entry, which it may not have until this node is open. The new entries overwrite the old
 //! ones. The vote file notes that cut first, so that a shorter journal doesn't look like a loss.
 //!
+//! The last believed entries may also be old ones that the disk has brought back (`stale`).
+//!
 //! Damage in the very last entries may have no intact entry behind it, and no copy (`doubt`).
 //!
 //! The other nodes may also have trimmed the entry. Then the group is opened without its journal
@@ -44,9 +46,11 @@ use hutong_protocol::model::position::{Position, Term};
 
 mod doubt;
 mod gather;
+mod stale;
 
 pub use doubt::Doubt;
 pub use gather::Gathered;
+use gather::Row;
 
 /// The parts of an intact entry that are needed to check the entry behind it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -167,7 +171,10 @@ impl DamageAtStart {
             Err(NotHeld::Trimmed) => return Ok(Repaired::Trimmed),
             Err(NotHeld::Nothing) => {
                 let Some(mut doubt) = self.doubt.take() else {
-                    return self.take_led(source, other, write);
+                    return match self.take_led(source, other, write)? {
+                        Repaired::Nothing => self.replace_stale(source, other, write),
+                        repaired => Ok(repaired),
+                    };
                 };
                 let before = *self.last();
                 let settled = self.settle(&mut doubt, source, other, write);
@@ -178,12 +185,17 @@ impl DamageAtStart {
                 return settled;
             }
         };
+        self.put_row(&run, write)
+    }
+
+    /// Writes the entries that once lay behind the last believed one.
+    fn put_row(&self, row: &Row, write: &mut Write<'_>) -> Result<Repaired, String> {
         let mut before = self.last().end;
-        for (position, bytes) in &run {
+        for (position, bytes) in row {
             self.put(before, *position, bytes, write)?;
             before = Position(position.0 + bytes.len() as u64);
         }
-        Ok(Repaired::Entries(run.len() as u64))
+        Ok(Repaired::Entries(row.len() as u64))
     }
 
     /// Writes an entry behind the last intact one, and adds it to the intact entries.
@@ -254,7 +266,9 @@ impl DamageAtStart {
         other: &mut dyn OtherNode,
         write: &mut Write<'_>,
     ) -> Result<Repaired, String> {
-        let Some((position, mut bytes)) = self.find(other)? else { return Ok(Repaired::Nothing) };
+        let Some((position, mut bytes)) = self.find(source, other)? else {
+            return Ok(Repaired::Nothing);
+        };
         let mut at = position;
         let mut written = 0;
         while self.has_segment(at) {
@@ -274,7 +288,11 @@ impl DamageAtStart {
     /// Finds the entry that belongs where the damage is. Otherwise finds the first entry that
     /// differs, behind the last one that both nodes have, and forgets the entries here from there
     /// on.
-    fn find(&mut self, other: &mut dyn OtherNode) -> Result<Option<(Position, Vec<u8>)>, String> {
+    fn find(
+        &mut self,
+        source: &mut dyn SegmentSource,
+        other: &mut dyn OtherNode,
+    ) -> Result<Option<(Position, Vec<u8>)>, String> {
         let last = self.believed.len() - 1;
         if let Some(found) = self.ask_behind(last, other)? {
             return Ok(Some(found));
@@ -301,7 +319,10 @@ impl DamageAtStart {
             }
             // A journal's first entry names no previous checksum. So the entry on this disk may be
             // the first entry of another group, written to the wrong place, and still look intact.
-            let may_be_stray = there.header.index.0 == 1 && at + 1 == last;
+            // So may a later one, if both groups were formed in the same millisecond and begin
+            // alike. Then the next entry on this disk shows which entry lay here.
+            let may_be_stray = at + 1 == last
+                && (there.header.index.0 == 1 || self.goes_on(&believed(&there), source));
             if there.header.term == here.term && !may_be_stray {
                 return Err(format!(
                     "its journal has another entry at position {position} than lies here, and \

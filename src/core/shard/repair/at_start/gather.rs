@@ -11,7 +11,7 @@ use crate::shard::peers::repair_wire::NotHeld;
 use hutong_protocol::model::position::Position;
 
 /// Consecutive entries with their positions.
-type Row = Vec<(Position, Vec<u8>)>;
+pub(super) type Row = Vec<(Position, Vec<u8>)>;
 
 /// The longest run of entries from the beginning of a damaged range that other nodes have given so
 /// far.
@@ -44,10 +44,10 @@ impl DamageAtStart {
         // from this one. So the node that is asked now first gets the chance to fill the damaged
         // range alone.
         let (mut row, known) = (Row::new(), self.gathered.row.len());
-        let mut found = self.extend(&mut row, source, other)?;
+        let mut found = self.extend(*self.last(), &mut row, source, other)?;
         if found.is_err() && row.len() < known {
             row = self.gathered.row.clone();
-            found = self.extend(&mut row, source, other)?.or(found);
+            found = self.extend(*self.last(), &mut row, source, other)?.or(found);
         }
         if found.is_err() && row.len() > known {
             self.gathered = Gathered { behind, row: std::mem::take(&mut row), has_grown: true };
@@ -56,15 +56,16 @@ impl DamageAtStart {
     }
 
     /// Appends to `row` the entries that another node has behind it. The inner result is `Ok` if
-    /// the row then leads up to an intact entry here.
-    fn extend(
+    /// the row then leads up to an intact entry here. The row begins behind `start`.
+    pub(super) fn extend(
         &self,
+        start: Believed,
         row: &mut Row,
         source: &mut dyn SegmentSource,
         other: &mut dyn OtherNode,
     ) -> Result<Result<(), NotHeld>, String> {
         let last = row.last().map(|(position, bytes)| believed(&Entry::of_page(bytes, *position)));
-        let mut last = last.unwrap_or(*self.last());
+        let mut last = last.unwrap_or(start);
         loop {
             let bytes = match other.held(self.place_behind(&last))? {
                 Ok(bytes) => bytes,
