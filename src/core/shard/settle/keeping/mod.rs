@@ -22,6 +22,7 @@ use crate::partition::Partition;
 use crate::partition::index::Landmark;
 use crate::shard::boundary::log_limiter::LogLimiter;
 use crate::shard::boundary::output::LogLevel;
+use crate::shard::peers::repair_wire::JournalPlace;
 use crate::shard::repair::FoundBy;
 use crate::shard::settle::context::Context;
 use crate::shard::settle::journal_claims::{first_needed, release};
@@ -46,6 +47,8 @@ pub(super) struct Keeper {
     early: early::EarlyPasses,
     holes: holes::Holes,
     last_pass: Option<LastPass>,
+    /// The damaged entry at which a pass has stopped, until it is repaired.
+    stopped_at: Option<JournalPlace>,
     /// The journal's last entry, if a pass has ended at it. A pass can't settle that entry.
     last_entry: Option<Range<Position>>,
     /// Whether the pass that has just ended lets at least one partition do without a part of the
@@ -291,7 +294,17 @@ impl Keeper {
         };
         let is_lost = at >= context.group.log.journal.start()
             && !context.repairs.damaged(context.group, at, crc, FoundBy::Settling, context.outputs);
-        is_lost.then(|| context.group.log.journal.entry_start(at))
+        let at = context.group.log.journal.entry_start(at);
+        self.stopped_at = Some(JournalPlace { group: context.group.log.id, at, previous_crc: crc });
+        is_lost.then_some(at)
+    }
+
+    /// An entry was repaired. If a pass has stopped at it, the rest of that pass is checked and
+    /// repaired in one go. A pass and a pause for each entry of a damaged row could take hours.
+    pub fn on_repaired(&mut self, context: &mut Context<'_>, at: Position) {
+        if let Some(place) = self.stopped_at.take_if(|place| place.at == at) {
+            context.repairs.trace(place, self.last_pass_until(), FoundBy::Settling);
+        }
     }
 
     /// The last pass couldn't keep its segment, so the next one copies it.

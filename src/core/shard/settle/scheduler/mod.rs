@@ -332,6 +332,9 @@ impl Scheduler {
         is_repaired: bool,
     ) {
         self.repairer.pull.on_journal_repair(context, at, is_repaired);
+        if is_repaired {
+            self.keeper.on_repaired(context, at);
+        }
     }
 
     /// The journal has got another segment, so the disk has room.
