@@ -69,6 +69,24 @@ fn a_pack_that_one_check_misses_is_not_lost_but_frees_no_disk() {
 }
 
 #[test]
+fn a_follower_whose_disk_hangs_reports_no_pack_as_missing() {
+    let cluster = &mut in_both(3);
+    cluster.stall_disk(1, true);
+    fill(cluster, T, 200..201);
+    cluster.run_coarsely_ms(12_000);
+    cluster.bucket.objects.clear();
+    for node in [1, 2] {
+        cluster.set_bucket(node, BucketState::Unproven);
+        cluster.set_bucket(node, BucketState::Ready { owner: OWNER });
+    }
+    cluster.run_coarsely_ms(20_000);
+    assert_eq!(
+        [1, 2].map(|node| cluster.said(node, "is missing in the bucket") > 0),
+        [false, true]
+    );
+}
+
+#[test]
 fn a_pack_that_only_a_thorough_check_finds_damaged_is_lost() {
     let cluster = &mut in_both(1);
     let rotten = *cluster.bucket.objects.keys().next().unwrap();

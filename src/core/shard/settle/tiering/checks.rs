@@ -144,7 +144,7 @@ impl Checks {
     }
 
     /// A check is over. Returns false if there is nothing to report: the check was sent to an
-    /// earlier bucket, or it is the first that misses its pack.
+    /// earlier bucket, it is the first that misses its pack, or the pack may have been dropped.
     pub fn on_checked(
         &mut self,
         context: &mut Context<'_>,
@@ -170,7 +170,13 @@ impl Checks {
                 context.group.log.settled.plan_by(now + PAUSE);
                 return false;
             }
-            Err(ObjectFailure::Missing) => _ = self.failed.insert(number, now + MISSING_PAUSE),
+            Err(ObjectFailure::Missing) => {
+                self.failed.insert(number, now + MISSING_PAUSE);
+                // A follower that lags may not have heard that the pack was dropped.
+                let group = &context.group;
+                let keeps_up = group.is_current() && !group.fitness.has_trouble();
+                return keeps_up || group.log.replica.is_leader();
+            }
             Err(ObjectFailure::Away(_)) => _ = self.failed.insert(number, now + PAUSE),
         }
         true
