@@ -4,6 +4,7 @@ use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{ElectLeadersRequest, FetchRequest, MetadataRequest, TopicName};
 
+use hutong_core::shard::output::Output;
 use hutong_core::shard::peers::visit::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::text;
@@ -65,6 +66,29 @@ fn a_consumer_is_sent_to_its_rack_at_any_moment() {
         assert_eq!(fetch(&mut cluster, 0, &from("c", 0)), (ErrorCode::NONE, 2000, false));
         cluster.run_ms(1);
     }
+}
+
+#[test]
+fn a_follower_that_is_elected_during_a_fetch_calls_no_offset_out_of_range_that_it_has_by_then() {
+    let mut cluster = Cluster::with_topic_and(3, |node, config| {
+        (config.rack, config.journal_cache_bytes) = (RACKS[node].into(), 16 << 10);
+    });
+    cluster.create_topic("old", 1);
+    (0..20).for_each(|_| _ = cluster.produce_value(0, "old", -1, &[0; 8000]));
+    cluster.run_ms(100);
+    cluster.cut_off(1, true);
+    cluster.fill(0, -1, 0..3);
+    cluster.hang(1, |output| matches!(output, Output::ReadJournal { .. }));
+    let mut request = from("b", 2);
+    request.topics.extend(fetch_from("old", &[(0, 0)]).topics);
+    let call = cluster.send(1, 12, &request);
+    cluster.run_ms(5);
+    cluster.cut_off(1, false);
+    cluster.run_ms(500);
+    cluster.hand_over(("t", 0), 1);
+    cluster.hang(1, |_| false);
+    let answer = call.answer(&mut cluster);
+    assert_eq!(seen(&answer.responses[0].partitions[0]), (ErrorCode::NONE, -1, false));
 }
 
 #[test]

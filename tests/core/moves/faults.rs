@@ -3,7 +3,9 @@
 use super::*;
 use hutong_core::shard::input::DiskSpace;
 use hutong_core::shard::log::marker::marker;
-use hutong_testkit::transactions::{Isolation, fetch_request, values_in};
+use hutong_core::shard::output::Output;
+use hutong_testkit::requests::{delete_before, fetch_from};
+use hutong_testkit::transactions::{Isolation, THIRD, fetch_request, values_in};
 
 const VALUES: [&str; 3] = ["a", "b", "c"];
 
@@ -204,6 +206,28 @@ fn a_fetch_at_any_node_and_step_gets_records_or_is_sent_to_the_leader() {
             }
         }
     });
+}
+
+/// Starts a cluster in which node 0 must read the first record of `THIRD` from its disk.
+fn with_a_record_on_disk() -> Cluster {
+    let mut cluster = Layout::Nodes.start_with(|config| config.journal_cache_bytes = 16 << 10);
+    (0..20).for_each(|_| _ = append(&mut cluster, THIRD, &[&"x".repeat(8000)]));
+    append(&mut cluster, MOVED, &VALUES);
+    cluster.hand_over(THIRD, 0);
+    cluster.hand_over(MOVED, 0);
+    cluster
+}
+
+#[test]
+fn a_fetch_from_before_the_log_start_follows_a_move_that_ends_while_the_disk_is_read() {
+    let cluster = &mut with_a_record_on_disk();
+    cluster.call(0, 2, &delete_before("t", MOVED.1, 2));
+    cluster.hang(0, |output| matches!(output, Output::ReadJournal { group: RaftGroupId(0), .. }));
+    let call = cluster.send(0, 12, &fetch_from("t", &[(MOVED.1, 1), (THIRD.1, 0)]));
+    relocate(cluster, MOVED, TARGET);
+    cluster.hang(0, |_| false);
+    let answer = call.answer(cluster).responses.remove(0).partitions.remove(0);
+    assert_eq!(ErrorCode(answer.error_code), ErrorCode::NOT_LEADER_OR_FOLLOWER);
 }
 
 #[test]

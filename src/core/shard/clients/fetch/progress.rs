@@ -224,6 +224,11 @@ impl FetchPartition {
         self.asked.offset
     }
 
+    /// Whether the first offset to read lies in the partition, or at its end.
+    pub(super) fn is_in_range_of(&self, partition: &Partition) -> bool {
+        (partition.log_start()..=partition.log_end()).contains(&self.from())
+    }
+
     /// Creates the reader if there is none and there is something to read. Returns the offset
     /// before which the reader must stop, if there is a reader.
     pub(super) fn begin(&mut self, partition: &Partition, cursors: &mut Cursors) -> Option<Offset> {
@@ -234,7 +239,7 @@ impl FetchPartition {
         if self.reader.is_some() {
             return Some(end);
         }
-        if offset < partition.log_start() || offset > partition.log_end() {
+        if !self.is_in_range_of(partition) {
             self.error = ErrorCode::OFFSET_OUT_OF_RANGE;
             return None;
         }

@@ -106,12 +106,14 @@ pub(crate) fn partition_header(
     context: &FetchContext<'_>,
 ) -> FetchPartitionHeader {
     let mut header = FetchPartitionHeader::failed(part.partition, part.error);
-    if let Some(partition) = part.partition_in(context.groups) {
+    let partition = part.partition_in(context.groups);
+    if let Some(partition) = partition {
         header.high_watermark = partition.high_watermark().0;
         header.last_stable_offset = partition.stable_offset().0;
         header.log_start_offset = partition.log_start().0;
     } else if context.catalog.was_deleted(part.asked.key)
-        && (part.error.is_none() || part.preferred_replica >= 0)
+        && (matches!(part.error, ErrorCode::NONE | ErrorCode::OFFSET_OUT_OF_RANGE)
+            || part.preferred_replica >= 0)
     {
         // The partition has moved or was deleted, while the disk was read for another one.
         header.error = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
@@ -119,6 +121,7 @@ pub(crate) fn partition_header(
     }
     let group = || part.group_id.and_then(|id| context.groups.get(id));
     let is_led_here = || group().is_some_and(|group| group.log.is_serving());
+    let is_in_range = || partition.is_some_and(|partition| part.is_in_range_of(partition));
     let placement = || context.catalog.placement(part.asked.key);
     match part.error {
         ErrorCode::NONE => {
@@ -127,6 +130,11 @@ pub(crate) fn partition_header(
         _ if part.preferred_replica >= 0 => {
             header.error = ErrorCode::NONE;
             header.preferred_replica = part.preferred_replica;
+        }
+        // This replica may have caught up and been elected while the disk was read for another
+        // partition. Then the consumer gets no records, and asks again.
+        ErrorCode::OFFSET_OUT_OF_RANGE if is_led_here() && is_in_range() => {
+            header.error = ErrorCode::NONE;
         }
         ErrorCode::OFFSET_OUT_OF_RANGE if is_led_here() => {}
         // A follower never says that an offset is out of range. It may lack offsets that exist, and
