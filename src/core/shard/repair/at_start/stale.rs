@@ -3,11 +3,11 @@
 //!
 //! An entry is *stale* if it was cut off, and the disk has lost the write that replaced it. It
 //! continues the chain of checksums, so it is believed, and the chain only breaks behind it. If the
-//! entries of another node branch off before it and lead up to an intact entry here, then they are
-//! what this node had last.
+//! entries of another node branch off before it and lead up to an entry here that was never cut
+//! off, then they are what this node had last.
 
 use super::gather::Row;
-use super::{DamageAtStart, OtherNode, Repaired, Write};
+use super::{Believed, DamageAtStart, OtherNode, Repaired, Write, believed, held};
 use crate::journal::format::Entry;
 use crate::journal::source::SegmentSource;
 use crate::shard::peers::repair_wire::NotHeld;
@@ -31,12 +31,26 @@ impl DamageAtStart {
         let mut row = Row::new();
         let leads_up = self.extend(self.believed[shared - 1], &mut row, source, other)?.is_ok();
         // With an earlier term, the other node's entries may be the ones that were cut off.
-        let term = row.last().map(|(position, bytes)| Entry::of_page(bytes, *position).header.term);
-        if !leads_up || term <= Some(stale_term) {
+        let last = row.last().map(|(position, bytes)| believed(&Entry::of_page(bytes, *position)));
+        let last = last.filter(|last| leads_up && last.term > stale_term);
+        if !last.is_some_and(|last| self.reaches_term_of_last_cut(last, source)) {
             return Ok(Repaired::Nothing);
         }
         self.believed.truncate(shared);
         self.put_row(&row, write)
+    }
+
+    /// Whether the chain on this disk leads from `last` to an entry that no leader can have had cut
+    /// off. A later term alone doesn't show that, since a leader also replaces entries with older
+    /// ones. And the vote file only has the position of the last cut.
+    fn reaches_term_of_last_cut(&self, mut last: Believed, source: &mut dyn SegmentSource) -> bool {
+        while self.vote_file.truncation.is_some_and(|cut| last.term < cut.term) {
+            match held(source, self.segment_bytes, self.place_behind(&last)) {
+                Some((position, bytes)) => last = believed(&Entry::of_page(&bytes, position)),
+                None => return false,
+            }
+        }
+        true
     }
 
     /// How many of the believed entries have a successor on another node, or had one that is
@@ -51,5 +65,127 @@ impl DamageAtStart {
             }
         }
         Ok(among.start)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::journal::recovery::{Chain, JournalFiles, Later, RecoverError, Truncation, recover};
+    use crate::journal::tests::rig::{Disk, GROUP, NODE, Rig, START};
+    use crate::replica::vote::VoteFile;
+    use crate::shard::peers::repair_wire::JournalPlace;
+    use crate::shard::repair::at_start::Target;
+    use hutong_protocol::model::ids::{NodeId, RaftGroupId, SegmentId};
+    use hutong_protocol::model::position::{Position, Term};
+
+    const SEGMENT_BYTES: u64 = 64 << 10;
+
+    /// A journal with entries of these terms. Each fills the disk block that has its index.
+    fn journal(terms: &[u64]) -> Disk {
+        let mut rig = Rig::with_segments_of(SEGMENT_BYTES);
+        for term in terms {
+            rig.term = Term(*term);
+            rig.append_flushed(100);
+        }
+        rig.disk
+    }
+
+    /// The disk after it has lost the writes that replaced these entries of an older journal.
+    fn with_lost_writes(mut disk: Disk, older: &Disk, indexes: &[u64]) -> Disk {
+        for index in indexes {
+            disk.write(SegmentId(0), index * 4096, &older.files[&0][index]);
+        }
+        disk
+    }
+
+    /// A node that isn't open, and so knows of no commit.
+    struct Waiting(Disk);
+
+    impl OtherNode for Waiting {
+        fn node(&self) -> NodeId {
+            NodeId(1)
+        }
+
+        fn journal_start(&mut self, _: RaftGroupId) -> Result<Position, String> {
+            Ok(START)
+        }
+
+        fn led(&mut self, _: JournalPlace, _: Term) -> Result<Option<Vec<u8>>, String> {
+            Ok(None)
+        }
+
+        fn held(&mut self, place: JournalPlace) -> Result<Result<Vec<u8>, NotHeld>, String> {
+            let found = held(&mut self.0, SEGMENT_BYTES, place);
+            Ok(found.map(|(_, bytes)| bytes).ok_or(NotHeld::Nothing))
+        }
+    }
+
+    /// Examines a damaged journal that the leader of term 5 has last had cut off, at entry 6.
+    fn examine(disk: &mut Disk) -> DamageAtStart {
+        let mut vote_file = VoteFile::default();
+        vote_file.truncation = Some(Truncation { position: Position(6 * 4096), term: Term(5) });
+        let (group, segment_bytes, segments) = (GROUP, SEGMENT_BYTES, disk.segments());
+        let VoteFile { truncation, flushed, .. } = vote_file;
+        let files = JournalFiles {
+            group,
+            node: NODE,
+            segment_bytes,
+            segments: &segments,
+            truncation,
+            flushed,
+        };
+        let mut intact = vec![Believed { end: START, term: Term(0), crc: 0 }];
+        let visit = |entry: &Entry<'_>| intact.push(believed(entry));
+        let Err(RecoverError::Damaged { later, later_index, later_term, .. }) =
+            recover(&files, START, Some(Chain::default()), disk, visit)
+        else {
+            panic!("the journal isn't damaged");
+        };
+        DamageAtStart {
+            group,
+            segments,
+            segment_bytes,
+            believed: intact,
+            later: Some(Later { position: later, index: later_index, term: later_term }),
+            doubt: None,
+            term: Term(5),
+            vote_file,
+            gathered: Default::default(),
+        }
+    }
+
+    /// Repairs a journal from another one. The node crashes after this many writes.
+    fn repair(disk: &mut Disk, other: &Disk, mut writes: u32) -> Result<Repaired, String> {
+        let mut source = disk.clone();
+        examine(disk).repair(&mut source, &mut Waiting(other.clone()), &mut |target, at, bytes| {
+            assert_eq!(target, Target::Segment(SegmentId(0)));
+            writes = writes.checked_sub(1).ok_or("crashed")?;
+            disk.write(SegmentId(0), at, bytes);
+            Ok(())
+        })
+    }
+
+    #[test]
+    fn a_crash_between_two_replaced_entries_leaves_the_rest_to_the_next_start() {
+        let (genuine, cut_off) = (journal(&[1, 3, 3, 3, 3, 5, 5]), journal(&[1, 2, 2, 2]));
+        for writes in 0..3 {
+            let disk = &mut with_lost_writes(genuine.clone(), &cut_off, &[2, 3, 4]);
+            assert_eq!(repair(disk, &genuine, writes), Err("crashed".into()));
+            assert_eq!(repair(disk, &genuine, 9), Ok(Repaired::Entries(3 - u64::from(writes))));
+            assert!(disk.files == genuine.files);
+        }
+    }
+
+    #[test]
+    fn a_node_that_has_missed_a_cut_replaces_no_genuine_entry() {
+        // The entries that were cut off are older than their replacements, or younger.
+        for (term, cut_term) in [(3, 2), (2, 3)] {
+            let genuine = journal(&[1, term, 4, 4, 4, 5, 5]);
+            let cut_off = journal(&[1, cut_term, cut_term, cut_term]);
+            let disk = &mut with_lost_writes(genuine.clone(), &cut_off, &[3, 4]);
+            assert_eq!(repair(disk, &cut_off, 9), Ok(Repaired::Nothing), "term {term}");
+            assert!(disk.files[&0][&2] == genuine.files[&0][&2]);
+        }
     }
 }
