@@ -61,6 +61,13 @@ pub fn run(args: &RecoverArgs) -> anyhow::Result<()> {
             alone.emptied_in_words()
         ))?;
     }
+    for (topic, number) in &alone.partly_moved {
+        print(&format!(
+            "{owners} alone had the end of the move of partition {number} of topic {topic}: it \
+             keeps the records that were copied until then. Transactions that are open in these \
+             are aborted, with those that their producers have open in the same group\n"
+        ))?;
+    }
     if !alone.emptied_coordinators.is_empty() {
         print(&format!(
             "{owners} alone had {} of the {} journals that store consumer groups and \

@@ -67,8 +67,8 @@ impl Partition {
         }
     }
 
-    /// Forgets the open transactions that begin before an offset. A moved partition's source has
-    /// ended them, and has deleted their markers before they were copied.
+    /// Forgets the open transactions that begin before an offset. It is for the copy of a move that
+    /// will never get their markers: the source has deleted these, or the move was cancelled.
     pub(crate) fn forget_open_before(&mut self, offset: Offset) {
         if let Some(all) = &mut self.transactions {
             all.open.retain(|_, first| *first >= offset);

@@ -205,10 +205,11 @@ fn a_recovery_aborts_the_transaction_in_which_the_rest_of_a_copy_ends() {
         }
         (0..3).for_each(|node| cluster.kill(node));
         cluster.put_group_back(0, older);
-        cluster.leave_alone(0).unwrap();
+        assert_eq!(cluster.leave_alone(0).unwrap().partly_moved, [("t".into(), MOVED.1 as usize)]);
         cluster.restart(0);
         cluster.elect();
         cluster.until(3000, |cluster| cluster.is_stable());
+        assert_eq!(cluster.committed(NEAR), [""; 0], "the producer's next one is aborted too");
         assert!(append(cluster, MOVED, &["later"]) < 11, "the copy was whole");
         assert_eq!(cluster.committed(MOVED), ["earlier", "later"]);
         relocate(cluster, MOVED, SOURCE);

@@ -23,7 +23,7 @@ use crate::shard::log::states::StateKind;
 use crate::shard::log::transactions::apply_edges;
 use crate::shard::start::fence::fence;
 use crate::shard::start::loss::{Loss, loss_of, vote_of};
-use crate::shard::start::moves::{Unusable, end_moves};
+use crate::shard::start::moves::{Unusable, arrived_too_late, end_moves};
 use crate::shard::start::open::{Replayed, replay_group};
 use crate::shard::start::progress::Progress;
 use crate::shard::start::unmarked::Unmarked;
@@ -64,6 +64,8 @@ pub struct Alone {
     /// The numbers of the emptied partitions, for each topic that also has partitions which weren't
     /// lost.
     pub emptied_in_part: BTreeMap<String, Vec<i32>>,
+    /// The topics and numbers of moved partitions whose copy may not have reached this node whole.
+    pub partly_moved: Vec<(String, usize)>,
     /// How many groups are the coordinators of consumer groups and transactional ids, and those of
     /// them that this node had no copy of.
     pub coordinators: u32,
@@ -207,13 +209,14 @@ impl LastNode<'_> {
             all.filter(|group| !catalog.layout().is_given_up(*group)).collect();
         let new: Vec<RaftGroupId> =
             all.iter().copied().filter(|group| !settled.contains_key(group)).collect();
+        let partly_moved = arrived_too_late(&settled, &catalog);
         for group in &new {
             settled.insert(*group, Checkpoint::before_all(Members::formed(vec![self.node])));
         }
         end_moves(&mut settled, &mut catalog, &progress.until)?;
         hold_offsets(&mut settled, &catalog);
         fence(&mut settled, &mut catalog, &ends)?;
-        let mut alone = Alone::without(&new, gone, &catalog);
+        let mut alone = Alone { partly_moved, ..Alone::without(&new, gone, &catalog) };
         for (group, mut checkpoint) in settled.into_iter().filter(|(group, _)| all.contains(group))
         {
             forget_unknown(&mut checkpoint, &catalog);

@@ -31,6 +31,20 @@ impl From<String> for Unusable {
 
 type Groups = BTreeMap<RaftGroupId, Checkpoint>;
 
+/// The topics and numbers of the partitions that have arrived in a group behind the last entry that
+/// this node has of it.
+pub(super) fn arrived_too_late(groups: &Groups, catalog: &Catalog) -> Vec<(String, usize)> {
+    let mut late = Vec::new();
+    for topic in catalog.topics() {
+        for (number, place) in topic.partitions.iter().enumerate() {
+            if groups.get(&place.group).is_some_and(|group| group.applied.index < place.arrived) {
+                late.push((topic.name.to_string(), number));
+            }
+        }
+    }
+    late
+}
+
 /// Leaves each partition in one group, and lifts all seals. `until` has the entries up to which a
 /// backup keeps the consumers' progress, and is empty for the files of a node.
 ///
