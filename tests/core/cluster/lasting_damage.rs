@@ -277,8 +277,8 @@ fn a_bad_sector_is_repaired_for_settling() {
 }
 
 /// Checks that node 0 settles a segment with 160 damaged entries in a row within 20 s. The other
-/// nodes keep `journal_bytes`.
-fn settle_damaged_row(journal_bytes: u64) -> Cluster {
+/// nodes keep `journal_bytes`. `run_ms` lets the time pass.
+fn settle_damaged_row(journal_bytes: u64, run_ms: fn(&mut Cluster, u64)) -> Cluster {
     let mut cluster = Cluster::with_topic_and(3, |_, config| {
         (config.segment_bytes, config.journal_cache_bytes) = (1 << 20, 16 << 10);
         (config.journal_bytes, config.scrub_bytes_per_second) = (journal_bytes, 0);
@@ -288,8 +288,7 @@ fn settle_damaged_row(journal_bytes: u64) -> Cluster {
     let places = Vec::from_iter((20..180).map(|offset| cluster.position_of(0, offset)));
     places.into_iter().for_each(|place| cluster.rot(0, place, 4096));
     cluster.fill_with(0, -1, &[b'x'; 3000], 200..1100);
-    // Each repair takes several steps, so these must be short.
-    cluster.run_ms(20_000);
+    run_ms(&mut cluster, 20_000);
     assert!(cluster.first_segment(0) > 0, "{:#?}", cluster.log_of(0));
     assert_serves_all(&mut cluster, 0, 1100);
     cluster
@@ -297,13 +296,14 @@ fn settle_damaged_row(journal_bytes: u64) -> Cluster {
 
 #[test]
 fn a_long_row_of_damaged_entries_that_the_others_have_settled_is_passed_without_pauses() {
-    let cluster = settle_damaged_row(0);
+    let cluster = settle_damaged_row(0, Cluster::run_coarsely_ms);
     cluster.assert_said(0, "no other node that can be reached has the damaged entry");
 }
 
 #[test]
 fn a_long_row_of_damaged_entries_that_the_others_still_have_is_repaired_without_pauses() {
-    assert_eq!(settle_damaged_row(u64::MAX).said(0, "is whole again"), 160);
+    // Each repair takes several steps, so these must be short.
+    assert_eq!(settle_damaged_row(u64::MAX, Cluster::run_ms).said(0, "is whole again"), 160);
 }
 
 /// Lets a backup's read of a file on node 0 fail.
