@@ -15,7 +15,9 @@ impl World {
     pub fn stall(&mut self) {
         let node = self.random_node();
         if self.random.chance(60) {
-            self.hosts[node].stalled_until = self.now + self.random.around(2 * SECOND);
+            // A short stall doesn't end a long one, whose operations still wait.
+            let until = self.now + self.random.around(2 * SECOND);
+            self.hosts[node].stalled_until = self.hosts[node].stalled_until.max(until);
         } else {
             self.hosts[node].slow_until = self.now + self.random.around(4 * SECOND);
         }
