@@ -483,9 +483,8 @@ impl Consensus {
     /// # Errors
     /// If a disk has something else.
     pub fn at_rest(&self, hosts: &mut [Host]) -> Result<(), String> {
-        let is_alone = hosts.len() == 1;
         for (number, host) in hosts.iter_mut().enumerate() {
-            let Host { node, disk, rotten, ever_rotten, .. } = host;
+            let Host { node, disk, rotten, .. } = host;
             let groups = node.iter().flat_map(|node| &node.shards);
             for group in groups.flat_map(|running| running.shard.groups().iter()) {
                 let start = group.log.journal.start();
@@ -506,10 +505,7 @@ impl Consensus {
                         &mut bytes,
                     );
                     let found = read.ok().and(Entry::read(&bytes, Position(entry.position)));
-                    let place = (group.log.id, Position(entry.position));
-                    // A lone node repairs nothing, and a crash may bring a removed segment back.
-                    let is_rotten =
-                        rotten.contains(&place) || is_alone && ever_rotten.contains(&place);
+                    let is_rotten = rotten.contains(&(group.log.id, Position(entry.position)));
                     if found.is_none_or(|found| found.crc != entry.crc) && !is_rotten {
                         return Err(format!(
                             "consensus: the disk of node {number} doesn't hold {entry:?} of group \

@@ -184,6 +184,12 @@ impl Disk {
         self.groups.get(&group.0)?.segments.get(&segment)?.entry(at, position)
     }
 
+    /// Whether the segment exists in which a position lies.
+    pub fn has_segment_of(&self, group: RaftGroupId, position: Position) -> bool {
+        let segment = position.0 / self.segment_bytes;
+        self.groups.get(&group.0).is_some_and(|files| files.segments.contains_key(&segment))
+    }
+
     /// The position from which a start reads a group's journal.
     pub fn read_from(&self, group: RaftGroupId) -> Position {
         let checkpoint = self.groups.get(&group.0).and_then(|files| files.checkpoint.as_ref());

@@ -55,6 +55,8 @@ pub struct Host {
     pub failed_at: Option<u64>,
     /// Entries that were damaged by a flipped bit, long after they were written.
     pub rotten: Vec<(RaftGroupId, Position)>,
+    /// The damaged entries of the segments whose removal has begun since the node's start.
+    pub rotten_in_removed: Vec<(RaftGroupId, Position)>,
     /// Every journal entry that was ever damaged on this node, including those repaired or trimmed
     /// since.
     pub ever_rotten: BTreeSet<(RaftGroupId, Position)>,
@@ -99,6 +101,12 @@ impl Host {
     /// A machine whose process hasn't started yet.
     pub fn new(disk: Disk, shards: u16, clock_start: u64, clock_rate: u64) -> Host {
         Host { disk, shards, clock_start, clock_rate, ..Host::default() }
+    }
+
+    /// Counts the damage in a segment again if a crash has prevented the segment's removal.
+    pub fn recall_damage(&mut self) {
+        let places = self.rotten_in_removed.drain(..);
+        self.rotten.extend(places.filter(|(group, at)| self.disk.has_segment_of(*group, *at)));
     }
 
     /// Both of its clocks.

@@ -99,6 +99,7 @@ impl Run {
         // After a clean stop, only reads and the creation of future segments can still be in
         // progress.
         host.disk.crash(&mut world.random);
+        host.recall_damage();
         host.repairing.clear();
         world.end_work(node)?;
         self.network.hang_up(world, node);

@@ -151,6 +151,7 @@ impl World {
         self.checks.let_go(node, group);
         let host = &mut self.hosts[node];
         host.rotten.retain(|(of, _)| *of != group);
+        host.rotten_in_removed.retain(|(of, _)| *of != group);
         host.repairing.retain(|(of, _), _| *of != group);
         Ok(())
     }
@@ -166,7 +167,8 @@ impl World {
         let host = &mut self.hosts[node];
         host.unchecked.insert(group);
         let before = host.rotten.len();
-        host.rotten.retain(|(of, position)| *of != group || !gone.contains(&position.0));
+        let removed = host.rotten.extract_if(.., |(of, at)| *of == group && gone.contains(&at.0));
+        host.rotten_in_removed.extend(removed);
         if host.rotten.len() < before {
             // Requests that wait for the damaged data will soon be answered.
             host.repaired_at = self.now;
