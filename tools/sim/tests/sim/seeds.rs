@@ -87,7 +87,7 @@ fn fixed_seeds_of_three_nodes_pass_and_run_the_same_each_time() {
 #[test]
 #[ignore = "rare events take many seeds; tests/full runs it"]
 fn seeds_do_everything_to_dense_files() {
-    pass_and_count(nodes(3), &[2, 3, 9, 103, 158, 616], 60, |report| {
+    pass_and_count(nodes(3), &[2, 3, 9, 26, 103, 149, 158, 616], 300, |report| {
         report.dense.named().chain([(report.counts.reliefs, "offers to full disks")])
     });
 }
