@@ -15,9 +15,7 @@ impl World {
     pub fn stall(&mut self) {
         let node = self.random_node();
         if self.random.chance(60) {
-            // A short stall doesn't end a long one, whose operations still wait.
-            let until = self.now + self.random.around(2 * SECOND);
-            self.hosts[node].stalled_until = self.hosts[node].stalled_until.max(until);
+            self.hosts[node].stalled_until = self.now + self.random.around(2 * SECOND);
         } else {
             self.hosts[node].slow_until = self.now + self.random.around(4 * SECOND);
         }

@@ -42,6 +42,9 @@ pub struct Host {
     pub stopping_since: Option<u64>,
     pub starting_since: Option<u64>,
     pub stalled_until: u64,
+    /// The latest time to which a stall has put off a disk operation. That operation still waits if
+    /// the stall ends early for new operations.
+    pub put_off_until: u64,
     pub full_until: u64,
     /// The last time at which the disk was full. 0 if it never was.
     pub full_last: u64,
@@ -142,6 +145,11 @@ impl Host {
     pub fn troubled_until(&self) -> u64 {
         let disk = [self.stalled_until, self.slow_until, self.failing_until, self.full_last];
         disk.into_iter().fold(self.paused_until, u64::max)
+    }
+
+    /// The time until which the node may wait for a segment that a full disk has refused.
+    pub fn awaits_space_until(&self) -> u64 {
+        self.full_last.max(self.stalled_until).max(self.put_off_until).max(self.slow_until)
     }
 
     /// The version of the newest catalog among the node's shards.

@@ -184,6 +184,7 @@ impl World {
     pub fn disk_done(&mut self, place: ShardAddress, operation: u64) {
         let host = &mut self.hosts[place.node];
         if self.now < host.stalled_until || host.disk.is_behind(operation) {
+            host.put_off_until = host.put_off_until.max(host.stalled_until);
             let from = self.now.max(host.stalled_until);
             let at = from + self.random.between(1, MS);
             return self.events.push(at, Event::Disk { place, operation });

@@ -172,10 +172,8 @@ impl World {
 
     fn lacks_space(&self, node: usize) -> bool {
         let host = &self.hosts[node];
-        // The node may still wait for a segment that it has asked for again.
-        let until = host.full_last.max(host.stalled_until).max(host.slow_until);
         let has_report = self.hosts.iter().any(|other| other.disk.has_refused);
-        host.full_since_start && self.now < until + FULL_AFTERMATH
+        host.full_since_start && self.now < host.awaits_space_until() + FULL_AFTERMATH
             || self.may_seem_full()
             || has_report
                 && host.reads_reports_at.is_some_and(|at| self.now < at + REPORT_AFTERMATH)
@@ -185,7 +183,7 @@ impl World {
     pub(super) fn may_seem_full(&self) -> bool {
         let elsewhere = self.hosts.iter().map(|host| match host.full_last {
             0 => 0,
-            last => last.max(host.stalled_until).max(host.slow_until) + FULL_AFTERMATH_ELSEWHERE,
+            _ => host.awaits_space_until() + FULL_AFTERMATH_ELSEWHERE,
         });
         self.is_cluster() && elsewhere.max().is_some_and(|until| self.now < until)
     }
