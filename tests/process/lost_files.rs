@@ -7,7 +7,7 @@ use std::path::Path;
 use crate::broker::{Broker, Scratch};
 use crate::disk::{copy, paths_below, remove};
 use crate::nodes::Nodes;
-use crate::program::{Ran, hutong};
+use crate::program::{Ran, ask, hutong};
 use crate::raw::now_ms;
 use crate::records::{create_topic, read_partition};
 use crate::released::unpack;
@@ -19,6 +19,23 @@ enum Fault {
     Missing,
     Empty,
     Older,
+}
+
+impl Fault {
+    fn plant(self, path: &Path, older: &Path) {
+        let is_folder = path.is_dir();
+        remove(path);
+        match self {
+            Fault::Missing => {}
+            Fault::Empty if is_folder => fs::create_dir(path).unwrap(),
+            Fault::Empty => fs::write(path, b"").unwrap(),
+            Fault::Older => copy(older, path),
+        }
+    }
+}
+
+fn back_up(dir: &Path, to: &Path) -> Ran {
+    on(to, &["backup", dir.to_str().unwrap()])
 }
 
 fn on(dir: &Path, args: &[&str]) -> Ran {
@@ -61,15 +78,7 @@ fn a_lone_node_has_all_records_or_says_so_whatever_file_is_lost() {
         let path = path.strip_prefix(&whole).unwrap();
         for fault in [Fault::Missing, Fault::Empty, Fault::Older] {
             copy(&whole, &dir);
-            remove(&dir.join(path));
-            match fault {
-                Fault::Missing => {}
-                Fault::Empty if whole.join(path).is_dir() => {
-                    fs::create_dir(dir.join(path)).unwrap()
-                }
-                Fault::Empty => fs::write(dir.join(path), b"").unwrap(),
-                Fault::Older => copy(&old.join(path), &dir.join(path)),
-            }
+            fault.plant(&dir.join(path), &old.join(path));
             let what = format!("{} {fault:?}", path.display());
             let said_before = broker.said().len();
             if let Err(said) = broker.try_start() {
@@ -127,6 +136,54 @@ fn a_lone_node_goes_on_without_a_folder_once_its_records_are_given_up() {
     on(&dir, &recover).ok();
     broker.restart();
     assert_eq!(produce(&broker).iter().sum::<i64>(), 1 + 2);
+}
+
+#[test]
+fn a_backup_of_a_lone_node_hides_no_lost_records() {
+    let scratch = Scratch::new();
+    let [old, whole, backup] = ["old", "whole", "backup"].map(|name| scratch.path.join(name));
+    let mut broker = filled(&[], &old, &whole);
+    let dir = broker.data_dir();
+    let back_up_with = |fault: Fault, path: &str| {
+        copy(&whole, &dir);
+        fault.plant(&dir.join(path), &old.join(path));
+        back_up(&dir, &backup)
+    };
+    let segment = "group-1/segment-00000000000000000000.journal";
+    back_up_with(Fault::Older, segment).expect(1, "group-1 can't be copied: its journal ends");
+    back_up_with(Fault::Empty, "group-0").expect(1, "group-0 can't be copied: its files are");
+    for fault in [Fault::Missing, Fault::Empty, Fault::Older] {
+        back_up_with(fault, "group-1").expect(1, "'hutong cluster recover'");
+        assert!(!backup.exists(), "{fault:?}");
+        on(&dir, &["cluster", "recover", "--give-up-lost-records"]).ok();
+        back_up(&dir, &backup).ok();
+        remove(&backup);
+
+        back_up_with(fault, "group-1/vote").ok();
+        copy(&backup, &dir);
+        remove(&backup);
+        broker.restart();
+        assert_eq!(produce(&broker), [2, 2], "a lost vote costs no record: {fault:?}");
+        broker.kill();
+    }
+}
+
+#[test]
+fn a_recovery_names_the_partition_that_had_moved_into_lost_files() {
+    let scratch = Scratch::new();
+    let (old, whole) = (scratch.path.join("old"), scratch.path.join("whole"));
+    let mut broker = filled(&[], &old, &whole);
+    broker.restart();
+    ask(&broker.address(), "topic move t --to-group 1").ok();
+    broker.stop_cleanly();
+    let dir = broker.data_dir();
+    copy(&whole.join("group-1"), &dir.join("group-1"));
+    let said = on(&dir, &["cluster", "recover", "--give-up-lost-records"]).ok();
+    assert_eq!(said.matches("had the end of the move of partition").count(), 1, "{said}");
+    broker.restart();
+    let mut offsets = produce(&broker);
+    offsets.sort_unstable();
+    assert_eq!(offsets, [0, 2]);
 }
 
 #[test]

@@ -13,7 +13,8 @@
 //! further, so that it has the results of that progress (`shard/peers/cut` explains why).
 //!
 //! The copy then gets checkpoints that make it a cluster with one node (`shard/start/last_node`).
-//! `hutong.json` is written after them, because no node starts without it.
+//! `hutong.json` is written after them, because no node starts without it. `lost_folders` and
+//! `whole` refuse a copy that would hide a loss of the node's files.
 //!
 //! `cluster/` copies all groups of a cluster over the network, with the same code for journals and
 //! dense files. `stored` opens a complete backup of either kind, `checksums` lists its files, and
@@ -32,6 +33,7 @@ pub mod first_start;
 pub mod in_bucket;
 mod journal_copy;
 mod live_source;
+mod lost_folders;
 mod parts;
 pub mod restore;
 mod scratch;
@@ -70,6 +72,7 @@ use hutong_protocol::model::release::FeatureLevel;
 use journal_copy::JournalCopy;
 pub use live_source::Limits;
 use live_source::Pace;
+use lost_folders::LostVote;
 use source::Directory;
 use target::Target;
 
@@ -163,6 +166,7 @@ impl Backup {
         let node = NodeId(self.facts.node_id);
         let segment_bytes = self.facts.segment_bytes;
         let from = Directory::of(&self.from, node);
+        let lost_votes = if self.is_alone { LostVote::all_in(&self.from)? } else { Vec::new() };
         for group in self.groups()? {
             let journal = JournalCopy::new(from.clone(), node, segment_bytes, group, &self.target)?;
             let dense = DenseCopy::new(from.clone(), group, self.target.room());
@@ -171,6 +175,10 @@ impl Backup {
         // The journal of group 0 must end last, so that its catalog knows all copied topics.
         copies.rotate_left(1);
         self.copy_most(&mut copies, committed, &mut pace)?;
+        for lost in lost_votes {
+            let copy = copies.iter().find(|copy| copy.journal.group() == lost.group);
+            lost.check(copy.map(|copy| copy.journal.tail()), segment_bytes)?;
+        }
         pace.begin_catching_up(limits.catch_up);
         let kept_progress = self.cut(&mut copies, committed, &mut pace)?;
         // The set of dense files is fixed now, so the rest of the copy needs no time limit.
@@ -357,6 +365,9 @@ impl Backup {
                 .last(group, until)?
                 .map(|last| covered.map_or(last, |covered| covered.max(last)));
             if !copy.journal.go_on(last, pace)? {
+                if let Some(checkpoint) = &checkpoint {
+                    self.check_length(&copy.journal, checkpoint)?;
+                }
                 return self.check_term(&copy.journal, until);
             }
             // The node has deleted segments during the copy. The entries that moved the partitions'
@@ -364,6 +375,24 @@ impl Backup {
             // its newest entries.
             must_ask = true;
         }
+    }
+
+    /// Checks that the copied journal has all entries that the group's checkpoint covers.
+    fn check_length(&self, copy: &JournalCopy, checkpoint: &Checkpoint) -> Result<()> {
+        let (tail, covered) = (copy.tail(), checkpoint.applied);
+        // Only a checkpoint that ends with a segment lets the node delete all of its segments.
+        let is_trimmed =
+            tail.at.is_none() && covered.end.0.is_multiple_of(self.facts.segment_bytes);
+        if tail.index < covered.index.0 && !is_trimmed {
+            bail!(
+                "{} can't be copied: its journal ends at entry {}, and was on disk up to entry {}. \
+                 Put its last segment back as it was, or restore an earlier backup",
+                group_dir(&self.from, copy.group()).display(),
+                tail.index,
+                covered.index
+            );
+        }
+        Ok(())
     }
 
     /// Checks that the copied entries are the committed ones. A former leader that is down may
