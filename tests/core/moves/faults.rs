@@ -4,7 +4,9 @@ use super::*;
 use hutong_core::shard::input::DiskSpace;
 use hutong_core::shard::log::marker::marker;
 use hutong_core::shard::output::Output;
-use hutong_testkit::requests::{delete_before, fetch_from};
+use hutong_testkit::admin::{On, set};
+use hutong_testkit::requests::{delete_before, fetch_from, list_offsets_at};
+use hutong_testkit::shares::Worker;
 use hutong_testkit::transactions::{Isolation, THIRD, fetch_request, values_in};
 
 const VALUES: [&str; 3] = ["a", "b", "c"];
@@ -228,6 +230,36 @@ fn a_fetch_from_before_the_log_start_follows_a_move_that_ends_while_the_disk_is_
     cluster.hang(0, |_| false);
     let answer = call.answer(cluster).responses.remove(0).partitions.remove(0);
     assert_eq!(ErrorCode(answer.error_code), ErrorCode::NOT_LEADER_OR_FOLLOWER);
+}
+
+#[test]
+fn a_search_by_time_and_a_worker_follow_a_move_that_ends_while_the_disk_is_read() {
+    let cluster = &mut Layout::Nodes.start_with(|config| config.journal_cache_bytes = 128 << 10);
+    cluster.hand_over(THIRD, 0);
+    cluster.hand_over(MOVED, 0);
+    append(cluster, MOVED, &VALUES);
+    cluster.call(0, 1, &set(On::Group("workers"), "share.auto.offset.reset", "earliest"));
+    let mut worker = Worker::join(cluster, "workers", MOVED);
+    // The move takes the first records from the cache, and then waits for a replica.
+    cluster.hand_over(("t", 1), 1);
+    cluster.kill(2);
+    begin(cluster, MOVED, TARGET);
+    cluster.run_ms(3000);
+    (0..40).for_each(|_| _ = append(cluster, MOVED, &[&"x".repeat(8000)]));
+    cluster.run_ms(3000);
+    cluster.hang(0, |output| matches!(output, Output::ReadJournal { group: SOURCE, .. }));
+    let mut request = list_offsets_at(&["t"], 0);
+    request.topics[0].partitions[0].partition_index = MOVED.1;
+    let search = cluster.send(0, 7, &request);
+    worker.begin(cluster, 1, 20_000, &[]);
+    assert!(search.within(cluster, 50).is_none());
+    assert!(worker.result(cluster, 1).is_none());
+    cluster.restart(2);
+    wait_for_end(cluster);
+    cluster.hang(0, |_| false);
+    let not_leader = ErrorCode::NOT_LEADER_OR_FOLLOWER.code();
+    assert_eq!(search.answer(cluster).topics[0].partitions[0].error_code, not_leader);
+    assert_eq!(worker.result(cluster, 100).unwrap().errors, [not_leader]);
 }
 
 #[test]

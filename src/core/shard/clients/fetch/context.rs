@@ -13,7 +13,7 @@ use crate::shard::replication::RaftGroup;
 use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::{FETCH_RESPONSE_BYTES_SHORT, MemorySizes};
-use hutong_protocol::model::ids::ConnectionId;
+use hutong_protocol::model::ids::{ConnectionId, PartitionKey};
 
 /// The parts of the shard that fetches need.
 pub(crate) struct FetchContext<'a> {
@@ -63,6 +63,15 @@ impl FetchContext<'_> {
 /// The group and key of a topic's partition.
 pub fn place(topic: &Topic, partition: i32) -> Option<PartitionPlacement> {
     topic.partitions.get(usize::try_from(partition).ok()?).copied()
+}
+
+/// The new place of a partition, if it has moved since a request found it under the key `asked`.
+pub(super) fn moved_place(
+    topic: &Topic,
+    partition: i32,
+    asked: PartitionKey,
+) -> Option<PartitionPlacement> {
+    place(topic, partition).filter(|place| place.has_moved() && place.key != asked)
 }
 
 /// Checks that this shard leads a partition, and in the epoch that the client expects. -1 means

@@ -3,7 +3,9 @@
 use kafka_protocol::messages::ListOffsetsResponse;
 use kafka_protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;
 
-use crate::metadata::PartitionPlacement;
+use crate::metadata::{Catalog, PartitionPlacement};
+use crate::shard::clients::fetch::context::moved_place;
+use crate::shard::clients::fetch::progress::FetchPartition;
 use crate::shard::clients::fetch::reader::{Goal, Piece};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch;
@@ -77,10 +79,22 @@ impl Lookups {
         }
     }
 
-    /// The response, with the error of each lookup.
-    pub(super) fn finish(mut self, errors: impl Iterator<Item = ErrorCode>) -> ListOffsetsResponse {
-        for (lookup, error) in self.lookups.iter().zip(errors) {
-            let answer = &mut self.response.topics[lookup.topic].partitions[lookup.partition];
+    /// The response, with the error of each lookup. A client is sent to the new leader if its
+    /// partition has moved while the disk was read.
+    pub(super) fn finish(
+        mut self,
+        parts: &[FetchPartition],
+        catalog: &Catalog,
+    ) -> ListOffsetsResponse {
+        for (lookup, part) in self.lookups.iter().zip(parts) {
+            let answers = &mut self.response.topics[lookup.topic];
+            let answer = &mut answers.partitions[lookup.partition];
+            let moved = || {
+                let topic = catalog.topic(answers.name.as_bytes())?;
+                moved_place(topic, answer.partition_index, part.asked.key)
+            };
+            let has_moved = !part.error.is_none() && moved().is_some();
+            let error = if has_moved { ErrorCode::NOT_LEADER_OR_FOLLOWER } else { part.error };
             answer.error_code = error.code();
         }
         self.response

@@ -389,7 +389,7 @@ impl Fetches {
             }
             Purpose::ListOffsets(ticket) => {
                 let lookups = job.progress.lookups.expect("it has begun with them");
-                let response = lookups.finish(job.progress.parts.iter().map(|part| part.error));
+                let response = lookups.finish(&job.progress.parts, context.catalog);
                 context.connections.respond(ticket, &response);
             }
             Purpose::Broker(reader) => {

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::shard::boundary::output::ResponseSlice;
 use crate::shard::boundary::request_ids::Ticket;
-use crate::shard::clients::fetch::context::{FetchContext, place};
+use crate::shard::clients::fetch::context::{FetchContext, moved_place};
 use crate::shard::clients::fetch::job::{Fetch, Job, Named};
 use crate::shard::clients::fetch::progress::FetchPartition;
 use crate::shard::clients::fetch::racks::send_to_leader;
@@ -93,8 +93,8 @@ fn follow_move(
         Named::Name(name) => context.catalog.topic(name.as_bytes()),
         Named::Id(id) => context.catalog.topic_by_id(id),
     };
-    let placement = topic.and_then(|topic| place(topic, part.partition));
-    if let Some(moved) = placement.filter(|it| it.has_moved() && it.key != part.asked.key) {
+    if let Some(moved) = topic.and_then(|topic| moved_place(topic, part.partition, part.asked.key))
+    {
         header.error = ErrorCode::NOT_LEADER_OR_FOLLOWER;
         header.current_leader = context.cluster.leader_of(moved);
     }

@@ -265,7 +265,9 @@ impl Sharing<'_> {
         call.disk_waits += u32::from(call.has_records);
         // Other requests may have taken the records during the read. So this request checks the
         // same queue again, whatever the read has brought.
-        self.take_found(&mut call, reading, found);
+        if !self.has_moved_during_read(&call) {
+            self.take_found(&mut call, reading, found);
+        }
         self.go_on(caller, call);
     }
 

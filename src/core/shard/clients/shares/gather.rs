@@ -217,6 +217,13 @@ impl Sharing<'_> {
         self.take_batches(call, step, covered, batches.iter().cloned().map(Batch::Opened))
     }
 
+    /// Whether the partition that a request has read is in another Raft group by now.
+    pub(super) fn has_moved_during_read(&self, call: &Call) -> bool {
+        let part = &call.parts[call.at()];
+        let spot = Spot::find(self.catalog, &call.group, part.named);
+        spot.is_some_and(|spot| part.raft_group != Some(spot.place.group))
+    }
+
     /// Handles the result of a read for a request. Returns how many bytes were examined, or `None`
     /// if the request should leave this queue.
     pub(super) fn take_found(
