@@ -23,7 +23,7 @@ use crate::shard::log::states::StateKind;
 use crate::shard::log::transactions::apply_edges;
 use crate::shard::start::fence::fence;
 use crate::shard::start::loss::{Loss, loss_of, vote_of};
-use crate::shard::start::moves::{Unusable, arrived_too_late, end_moves};
+use crate::shard::start::moves::{Unusable, arrived_behind, end_moves};
 use crate::shard::start::open::{Replayed, replay_group};
 use crate::shard::start::progress::Progress;
 use crate::shard::start::unmarked::Unmarked;
@@ -209,7 +209,8 @@ impl LastNode<'_> {
             all.filter(|group| !catalog.layout().is_given_up(*group)).collect();
         let new: Vec<RaftGroupId> =
             all.iter().copied().filter(|group| !settled.contains_key(group)).collect();
-        let partly_moved = arrived_too_late(&settled, &catalog);
+        let partly_moved =
+            arrived_behind(&catalog, |group| Some(settled.get(&group)?.applied.index));
         for group in &new {
             settled.insert(*group, Checkpoint::before_all(Members::formed(vec![self.node])));
         }

@@ -11,6 +11,7 @@ use crate::shard::log::checkpoint::Checkpoint;
 use crate::shard::peers::cut::Indexes;
 use crate::transactions::{Opened, Producer, Record};
 use hutong_protocol::model::ids::RaftGroupId;
+use hutong_protocol::model::position::LogIndex;
 use hutong_protocol::model::time::Wallclock;
 
 /// Why a cluster can't begin anew from the journals of a backup or of a node.
@@ -31,13 +32,16 @@ impl From<String> for Unusable {
 
 type Groups = BTreeMap<RaftGroupId, Checkpoint>;
 
-/// The topics and numbers of the partitions that have arrived in a group behind the last entry that
-/// this node has of it.
-pub(super) fn arrived_too_late(groups: &Groups, catalog: &Catalog) -> Vec<(String, usize)> {
+/// The topics and numbers of the partitions that have arrived in a group behind the entry that
+/// `last_of` names for it.
+pub(super) fn arrived_behind(
+    catalog: &Catalog,
+    last_of: impl Fn(RaftGroupId) -> Option<LogIndex>,
+) -> Vec<(String, usize)> {
     let mut late = Vec::new();
     for topic in catalog.topics() {
         for (number, place) in topic.partitions.iter().enumerate() {
-            if groups.get(&place.group).is_some_and(|group| group.applied.index < place.arrived) {
+            if last_of(place.group).is_some_and(|last| last < place.arrived) {
                 late.push((topic.name.to_string(), number));
             }
         }
@@ -56,13 +60,9 @@ pub(super) fn end_moves(
     catalog: &mut Catalog,
     until: &Indexes,
 ) -> Result<(), Unusable> {
-    for topic in catalog.topics() {
-        let mut late = topic.partitions.iter();
-        if let Some(number) =
-            late.position(|place| until.get(&place.group).is_some_and(|end| *end < place.arrived))
-        {
-            return Err(Unusable::MovedAtCut { topic: topic.name.to_string(), number });
-        }
+    let late = arrived_behind(catalog, |group| until.get(&group).copied());
+    if let Some((topic, number)) = late.into_iter().next() {
+        return Err(Unusable::MovedAtCut { topic, number });
     }
     if until.is_empty() {
         let finished = catalog.moves().filter_map(|moving| finish(moving, groups, catalog));
