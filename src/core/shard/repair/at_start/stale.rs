@@ -178,6 +178,13 @@ mod tests {
     }
 
     #[test]
+    fn no_entry_is_replaced_if_more_damage_hides_the_term_of_the_last_cut() {
+        let (genuine, cut_off) = (journal(&[1, 3, 3, 3, 3, 5, 5]), journal(&[1, 2, 2, 2, 2]));
+        let disk = &mut with_lost_writes(genuine.clone(), &cut_off, &[2, 5]);
+        assert_eq!(repair(disk, &genuine, 0), Ok(Repaired::Nothing));
+    }
+
+    #[test]
     fn a_node_that_has_missed_a_cut_replaces_no_genuine_entry() {
         // The entries that were cut off are older than their replacements, or younger.
         for (term, cut_term) in [(3, 2), (2, 3)] {
