@@ -276,6 +276,7 @@ mod tests {
             term: Default::default(),
             segment_bytes: 1 << 20,
             memory_bytes: 0,
+            may_use_reserve: true,
         };
         let task = Task::Settle(Settle::new(stretch, Vec::new(), [DenseId(0); 3]));
         let job = Box::new(Job::new(group, task, is_urgent, 0));

@@ -213,6 +213,24 @@ fn compaction_on_the_other_nodes_brings_a_full_follower_back() {
 }
 
 #[test]
+fn a_quiet_journal_gives_segments_back_before_early_settling_takes_the_reserve() {
+    let mut cluster = cluster(FeatureLevel::NEWEST, 1, 1 << 30);
+    for _ in 0..6 {
+        put(&mut cluster, "t", 0);
+        (0..20).for_each(|_| _ = cluster.produce_value(0, "other", -1, b"small"));
+    }
+    let segments = cluster.segment_count(SMALL);
+    cluster.size_disk(SMALL, (segments + 1) * SEGMENT_BYTES);
+    cluster.configure(Some("t"), "segment.ms", "1");
+    cluster.configure(Some("t"), "min.cleanable.dirty.ratio", "0");
+    cluster.configure(Some("t"), "cleanup.policy", "compact");
+    wait(&mut cluster, 60);
+    assert_eq!(cluster.segment_count(0), segments, "a disk with room keeps its journal");
+    assert!(cluster.segment_count(SMALL) + 3 < segments, "{:#?}", cluster.log_of(SMALL));
+    assert_eq!(offsets_of_small(&mut cluster), [5]);
+}
+
+#[test]
 fn more_room_brings_a_follower_back_without_another_snapshot() {
     for is_in_snapshot in [false, true] {
         let mut cluster = cluster(FeatureLevel::NEWEST, 1, 0);

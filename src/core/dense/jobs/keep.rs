@@ -216,7 +216,8 @@ impl Keep {
         };
         let bytes = bytes_of(blocks.iter().map(|leaving| &leaving.block));
         self.leaving = blocks.into_iter();
-        job_files.create(storage, NewFile { file, class: Class::Compacted }, bytes, true)
+        let output = NewFile { file, class: Class::Compacted };
+        job_files.create(storage, output, bytes, self.stretch.may_use_reserve)
     }
 
     fn read_entry(

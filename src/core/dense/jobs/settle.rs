@@ -33,6 +33,8 @@ pub struct Stretch {
     pub segment_bytes: u64,
     /// The job also ends once the records that it has read take this much memory.
     pub memory_bytes: usize,
+    /// Whether the job's files may use the reserve of a full disk.
+    pub may_use_reserve: bool,
 }
 
 /// How far a job has come.
@@ -133,7 +135,7 @@ impl Settle {
             let runs = self.runs.iter().filter(|run| run.class == class);
             let bytes = runs.map(|run| run.data.len() as u64).sum();
             let output = NewFile { file: self.files[class as usize - 1], class };
-            return job_files.create(storage, output, bytes, true);
+            return job_files.create(storage, output, bytes, self.stretch.may_use_reserve);
         };
         let batches = &self.data[run.data.start as usize..run.data.end as usize];
         writer.add(storage, run.key, run.offsets.clone(), batches, run.timestamp)?;

@@ -63,11 +63,9 @@ impl Choice {
         stretch: Stretch,
         must_go: MustGo,
     ) -> Option<Keeping> {
-        // On a full disk, a copy gives back the padding and all deleted records. In a kept segment,
-        // a damaged entry would spoil the whole blocks to which it belongs.
+        // In a kept segment, a damaged entry would spoil the whole blocks to which it belongs.
         let start = Position(stretch.until.0 - stretch.segment_bytes);
         if context.catalog.level() < FeatureLevel::KEPT_SEGMENTS
-            || context.is_disk_full()
             || context.repairs.knows_damage(context.group.log.id, start..stretch.until)
             || stretch.until == self.refused_until
         {

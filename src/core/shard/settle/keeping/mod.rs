@@ -47,6 +47,9 @@ pub(super) struct Keeper {
     early: early::EarlyPasses,
     holes: holes::Holes,
     last_pass: Option<LastPass>,
+    /// The segments that end before this position are settled as on a full disk, because an early
+    /// pass over them has found no room.
+    no_room_until: Position,
     /// The damaged entry at which a pass has stopped, until it is repaired.
     stopped_at: Option<JournalPlace>,
     /// The journal's last entry, if a pass has ended at it. A pass can't settle that entry.
@@ -149,7 +152,8 @@ impl Keeper {
         let segment_end = Position((oldest.0 + 1).next_multiple_of(segment_bytes));
         // The length of the journal without its oldest segment.
         let later_bytes = limit.0.saturating_sub(segment_end.0);
-        let size = if context.is_disk_full() { 0 } else { context.journal_size() };
+        let lacks_room = context.is_disk_full() || segment_end < self.no_room_until;
+        let size = if lacks_room { 0 } else { context.journal_size() };
         let is_far_behind = later_bytes / URGENT_TIMES > size;
         if is_far_behind {
             self.choice.on_far_behind(context.now.time);
@@ -175,11 +179,16 @@ impl Keeper {
             (None, false) => all_settlers(context, context.slots()),
         };
         let until = if is_early { limit } else { segment_end };
-        let (stretch, settlers) = self.stretch(context, settlers, until, limit)?;
+        // An early pass frees no segment, and other Raft groups need the reserve to free theirs. So
+        // it only gets the reserve once this journal has given back all segments that it can.
+        let may_use_reserve = !is_early || later_bytes == 0;
+        let (stretch, settlers) = self.stretch(context, settlers, until, limit, may_use_reserve)?;
         context.group.log.settled.reading = Some(stretch.from);
         let is_urgent = is_urgent(context);
 
-        let must_copy = oldest < must_go.damaged_until
+        // On a full disk, a copy gives back the padding and all deleted records.
+        let must_copy = lacks_room
+            || oldest < must_go.damaged_until
             || (segment_must_go && context.catalog.level() < FeatureLevel::ERASING_IN_PLACE);
         let is_whole_segment = later_bytes > 0 && stretch.until == segment_end;
         let keeping = if is_early {
@@ -213,6 +222,7 @@ impl Keeper {
         mut settlers: Vec<Settler>,
         until: Position,
         limit: Position,
+        may_use_reserve: bool,
     ) -> Option<(Stretch, Vec<Settler>)> {
         let last_entry = self.last_entry.as_ref().filter(|entry| entry.end == limit);
         let until = last_entry.map_or(until, |entry| entry.start.min(until)).min(limit);
@@ -224,6 +234,7 @@ impl Keeper {
             term: context.group.log.applied().term,
             segment_bytes: context.config.segment_bytes,
             memory_bytes: context.config.memory.settle,
+            may_use_reserve,
         };
         Some((stretch, settlers))
     }
@@ -305,6 +316,16 @@ impl Keeper {
         if let Some(place) = self.stopped_at.take_if(|place| place.at == at) {
             context.repairs.trace(place, self.last_pass_until(), FoundBy::Settling);
         }
+    }
+
+    /// The disk had no room for the files of the last pass. Returns whether passes over whole
+    /// segments can take its place, since these may use the reserve.
+    pub fn on_no_room(&mut self) -> bool {
+        let early = self.last_pass.filter(|pass| !pass.stretch.may_use_reserve);
+        if let Some(pass) = early {
+            self.no_room_until = pass.stretch.limit;
+        }
+        early.is_some()
     }
 
     /// The last pass couldn't keep its segment, so the next one copies it.

@@ -114,6 +114,9 @@ impl Scheduler {
     fn on_failure(&mut self, context: &mut Context<'_>, lane: Lane, failure: &IoFailure) {
         let now = context.now.time;
         if lane == Lane::Settle {
+            if *failure == IoFailure::NoSpace && self.keeper.on_no_room() {
+                return;
+            }
             self.keeper.wait_until(now + PAUSE);
         } else if lane == Lane::Rewrite && self.repairer.pull.is_storing() {
             self.repairer.on_stored(context, Some(failure));
