@@ -109,7 +109,9 @@ fn encode_index(index: &Stored<'_>, out: &mut Vec<u8>) {
         let mut line = [0; LANDMARK_BYTES];
         line[0..8].copy_from_slice(&landmark.offset.0.to_le_bytes());
         line[8..16].copy_from_slice(&landmark.entry.0.to_le_bytes());
-        line[16..24].copy_from_slice(&landmark.bytes_before.to_le_bytes());
+        // An estimate may have counted uncommitted runs, which a checkpoint leaves out.
+        let bytes_before = landmark.bytes_before.min(index.bytes_appended);
+        line[16..24].copy_from_slice(&bytes_before.to_le_bytes());
         line[24..32].copy_from_slice(&landmark.max_timestamp_before.to_le_bytes());
         out.extend_from_slice(&line);
     }

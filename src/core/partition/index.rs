@@ -52,7 +52,8 @@ pub struct Landmark {
     /// The first offset of the run at this place.
     pub offset: Offset,
     pub entry: Position,
-    /// How many bytes were appended to the partition before `offset`.
+    /// How many bytes were appended to the partition before `offset`. Behind a lost entry, this is
+    /// an estimate that may include later runs.
     pub bytes_before: u64,
     /// The largest timestamp of the partition's records before `offset`, or `i64::MIN` if there is
     /// none.
@@ -149,6 +150,10 @@ impl Index {
         }
         while self.landmarks.back().is_some_and(|landmark| landmark.entry >= cut) {
             self.landmarks.pop_back();
+        }
+        // An estimate may have counted the runs that are cut off.
+        if let Some(last) = self.landmarks.back_mut() {
+            last.bytes_before = last.bytes_before.min(self.bytes_appended - self.recent_bytes);
         }
     }
 
@@ -467,6 +472,19 @@ mod tests {
             let real = 1024 * (100 - offset as u64);
             assert!((counted..counted + LANDMARK_BYTES).contains(&real), "{counted} from {offset}");
         }
+    }
+
+    #[test]
+    fn an_estimate_of_bytes_counts_no_runs_that_were_cut_off() {
+        let mut index = of_runs(5, 100);
+        index.evict_before(Position(5));
+        let (offset, entry) = (Offset(2), Position(1));
+        let next = Landmark { offset, entry, bytes_before: u64::MAX, max_timestamp_before: 0 };
+        index.release(next, Offset(10), Position(5));
+        index.truncate(Position(3), 400);
+        assert!(index.bytes_from(offset) <= 400);
+        let retention = Retention { timestamp: None, bytes: Some(1000) };
+        assert_eq!(index.retained_from(&retention, Offset(6)), None);
     }
 
     #[test]
