@@ -36,6 +36,8 @@ pub struct Progress {
     pub reads: Reads,
     /// How many parts wait for a damaged entry to be repaired.
     pub lacking: usize,
+    /// The parts that have failed at a damaged entry of the journal, with that entry's position.
+    damaged: Vec<(usize, Position)>,
     /// The response in which the partitions of a ListOffsets request leave their results.
     pub lookups: Option<Box<Lookups>>,
 }
@@ -72,6 +74,7 @@ impl Progress {
             behind: Behind::default(),
             reads: Reads::default(),
             lacking: 0,
+            damaged: Vec::new(),
             lookups: None,
         }
     }
@@ -81,6 +84,7 @@ impl Progress {
         self.at = 0;
         self.taken = 0;
         self.lacking = 0;
+        self.damaged.clear();
         self.first = usize::MAX;
         self.behind = Behind::default();
         self.reads = Reads::default();
@@ -131,9 +135,36 @@ impl Progress {
         let reads = self.behind.reading().is_some();
         match repaired {
             true => self.behind.put(at, group_id, position, !reads),
-            false => part.error = ErrorCode::KAFKA_STORAGE_ERROR,
+            false => self.fail_at(at, position),
         }
         !reads
+    }
+
+    /// Notes that a part can't get past the damaged entry at this position.
+    pub(super) fn fail_at(&mut self, at: usize, position: Position) {
+        self.parts[at].error = ErrorCode::KAFKA_STORAGE_ERROR;
+        if !self.parts[at].has_resumed {
+            self.damaged.push((at, position));
+        }
+    }
+
+    /// Lets the failed parts read on whose partitions no longer need the damaged entry. Other nodes
+    /// may send its records while the other parts are still being read.
+    #[inline]
+    pub(super) fn resume_behind_damage(&mut self, groups: &RaftGroups) {
+        self.damaged.retain(|&(at, position)| {
+            let part = &mut self.parts[at];
+            let Some(group) = part.group_id.and_then(|id| groups.get(id)) else { return false };
+            let Some(partition) = group.log.partitions.by_key(part.asked.key) else { return false };
+            let is_needed = partition.oldest_position().is_some_and(|oldest| oldest <= position);
+            if !is_needed && let Some(reader) = &mut part.reader {
+                reader.forget_place();
+                part.error = ErrorCode::NONE;
+                part.has_resumed = true;
+                self.behind.put(at, group.log.id, position, self.behind.reading().is_none());
+            }
+            is_needed
+        });
     }
 
     /// Notes that the bytes of the journal for which the fetch waits couldn't be read.
@@ -160,6 +191,8 @@ pub struct FetchPartition {
     pub lacks: Option<Position>,
     /// The position of the last damaged journal entry for whose repair the partition has waited.
     pub lacked: Option<Position>,
+    /// Whether the part has read on after it had failed. It does so once, so that the job ends.
+    pub has_resumed: bool,
     /// Whether a block is being read from the disk for this partition.
     pub needs_block: bool,
     /// Whether the partition's next block must come from the bucket.
@@ -185,6 +218,7 @@ impl FetchPartition {
             preferred_replica: -1,
             lacks: None,
             lacked: None,
+            has_resumed: false,
             needs_block: false,
             is_cold: false,
             held_at: None,
@@ -207,6 +241,7 @@ impl FetchPartition {
             preferred_replica: -1,
             lacks: None,
             lacked: None,
+            has_resumed: false,
             needs_block: false,
             is_cold: false,
             held_at: None,

@@ -445,7 +445,7 @@ impl PartitionReader {
 
     /// Forgets the reader's position in the journal. It looks that up again in the partition's
     /// index when it needs the journal's files.
-    fn forget_place(&mut self) {
+    pub(super) fn forget_place(&mut self) {
         self.scan = None;
         self.previous_crc = None;
         self.crc_before_damage = None;

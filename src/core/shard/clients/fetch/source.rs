@@ -90,6 +90,7 @@ impl RecordSource {
         is_crowded: bool,
         context: &mut ReadContext<'_>,
     ) -> bool {
+        progress.resume_behind_damage(context.groups);
         while progress.reads.waiting == 0
             && let Some(part) = progress.behind.furthest()
         {
@@ -228,7 +229,7 @@ impl RecordSource {
                     let place = (group.log.id, group.log.journal.entry_start(position));
                     self.lacking.entry(place).or_default().push(id);
                 } else {
-                    part.error = ErrorCode::KAFKA_STORAGE_ERROR;
+                    progress.fail_at(id.part, position);
                 }
             }
         }
