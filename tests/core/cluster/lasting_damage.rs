@@ -334,15 +334,19 @@ fn a_bad_sector_is_repaired_for_a_backup() {
     assert_serves_all(&mut cluster, 0, 60);
 }
 
-/// Flips a bit in the batch with this offset, in a node's first dense file.
+/// Flips a bit in the batch with this offset, in a node's dense files.
 fn rot_batch(cluster: &mut Cluster, node: usize, offset: i64, byte: usize) {
-    let file = cluster.dense_files(node).values_mut().next().expect("a file");
-    let is_it = |at: &usize| {
-        record_batch::batches(&file[*at..]).next().is_some_and(|(range, batch)| {
-            batch.base_offset == offset && batch.has_crc_of(&file[*at..][range])
+    let begins_with_it = |bytes: &[u8]| {
+        let first = record_batch::batches(bytes).next();
+        first.is_some_and(|(range, batch)| {
+            batch.base_offset == offset && batch.has_crc_of(&bytes[range])
         })
     };
-    let at = (0..file.len()).find(is_it).expect("it has the batch");
+    let found = cluster
+        .dense_files(node)
+        .values_mut()
+        .find_map(|file| Some(((0..file.len()).find(|at| begins_with_it(&file[*at..]))?, file)));
+    let (at, file) = found.expect("a file has the batch");
     file[at + byte] ^= 0x40;
 }
 
@@ -374,6 +378,51 @@ fn a_block_that_is_damaged_in_different_batches_on_two_nodes_is_put_together() {
             assert_serves_all(&mut cluster, 0, 60);
         }
     }
+}
+
+#[test]
+fn a_record_behind_a_lost_entry_is_settled_though_the_other_node_has_lost_it() {
+    // The record is in the same segment as the lost entry, or in a later one.
+    for behind in [5, 40] {
+        let mut cluster = cluster(3, 0);
+        restart_keeping(&mut cluster, u64::MAX);
+        cluster.kill(2);
+        cluster.fill_with(0, -1, &[b'x'; 100], 0..80);
+        cluster.run_ms(1000);
+        let position = cluster.position_of(0, 2);
+        cluster.lose(0, position);
+        rot_batch(&mut cluster, 1, behind, 80);
+        cluster.send(0, 12, &fetch_from("t", &[(0, 2)]));
+        cluster.run_coarsely_ms(60_000);
+        cluster.assert_said(1, "no settled records are missing any more");
+        assert!(cluster.first_segment(0) > 0 && cluster.said(0, GIVEN_UP) == 0);
+        assert_serves_all(&mut cluster, 0, 80);
+    }
+}
+
+#[test]
+fn a_slow_fetch_gets_the_records_of_a_lost_entry_that_have_come_meanwhile() {
+    let mut cluster = cluster(3, 0);
+    restart_keeping(&mut cluster, u64::MAX);
+    cluster.create_topic("slow", 1);
+    cluster.fill(0, -1, 0..80);
+    put_into(&mut cluster, "slow", "key", Some(b"value"));
+    cluster.fill(0, -1, 80..100);
+    cluster.run_ms(1000);
+    let position = cluster.position_of(0, 2);
+    cluster.rot(0, Position(position.0 + 150), 1);
+    cluster.hang(0, |output| matches!(output, Output::ReadJournal { segment: SegmentId(5), .. }));
+    let mut request = fetch_from("t", &[(0, 2)]);
+    request.topics.extend(fetch_from("slow", &[(0, 0)]).topics);
+    let fetch = cluster.send(0, 12, &request);
+    assert!(fetch.within(&mut cluster, 3000).is_none());
+    cluster.assert_said(0, "consumers get KAFKA_STORAGE_ERROR");
+    cluster.hang(0, |_| false);
+    let answer = fetch.answer(&mut cluster);
+    let part = &answer.responses[0].partitions[0];
+    let records = part.records.clone().unwrap_or_default();
+    let first = record_batch::batches(&records).next().map(|(_, batch)| batch.base_offset);
+    assert_eq!((part.error_code, first), (0, Some(2)));
 }
 
 #[test]

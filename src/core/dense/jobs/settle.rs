@@ -61,6 +61,8 @@ pub struct Settle {
     /// The damaged parts of the journal whose records are given up as lost. `None` if no records
     /// may be given up.
     pub lasting_holes: Option<Vec<Range<Position>>>,
+    /// Whether the job finds out where its partitions go on behind damage that ends the pass.
+    pub looks_behind_damage: bool,
     /// The file for each class.
     files: [DenseId; 3],
     walk: Option<Walk>,
@@ -86,6 +88,9 @@ enum Stage {
     /// run of each affected partition, whose offset tells which records were lost. The set has the
     /// indexes in `settlers` of the partitions that are still awaited.
     Counting(FxHashSet<usize>),
+    /// Damage has ended the pass. The job reads on to the first run of each affected partition that
+    /// no dense file has. The set has the indexes of the partitions that are still awaited.
+    LookingBehind(FxHashSet<usize>),
     Writing,
 }
 
@@ -106,6 +111,7 @@ impl Settle {
             settlers,
             files,
             lasting_holes: None,
+            looks_behind_damage: false,
             walk: None,
             stage: Stage::Gathering,
             hole: None,
@@ -162,7 +168,8 @@ impl Settle {
             Met::Nothing => {
                 self.hole.get_or_insert(walk.cursor);
                 walk.skip();
-                (self.lasting_holes.is_some() && self.pass.holes.len() < DAMAGED_PLACES_MAX, 0)
+                let searches = self.lasting_holes.is_some() || self.looks_behind_damage;
+                (searches && self.pass.holes.len() < DAMAGED_PLACES_MAX, 0)
             }
         };
         if goes_on && walk.cursor.position < limit {
@@ -193,7 +200,9 @@ impl Settle {
     /// Handles the next journal entry. Returns whether the job reads on behind it.
     fn visit(&mut self, visited: &Visited<'_>) -> bool {
         let (position, end) = (visited.entry.header.position, visited.entry.end());
-        if let Some(damage) = self.hole.take() {
+        if let Some(damage) = self.hole.take_if(|_| self.looks_behind_damage) {
+            self.look_behind(damage);
+        } else if let Some(damage) = self.hole.take() {
             let start = damage.position;
             let is_lasting =
                 self.lasting_holes.iter().flatten().any(|hole| *hole == (start..position));
@@ -239,7 +248,28 @@ impl Settle {
                 }
                 !unseen.is_empty()
             }
+            Stage::LookingBehind(unseen) => {
+                for (run, _) in Run::all_of(&visited.entry, 0) {
+                    if let Some(&at) = visited.by_key.get(&run.key)
+                        && run.offsets.end > self.settlers[at].copy_from
+                        && unseen.remove(&at)
+                    {
+                        self.settlers[at].behind_damage = Some((run.offsets.start, position));
+                    }
+                }
+                !unseen.is_empty()
+            }
             Stage::Scouting | Stage::Writing => true,
+        }
+    }
+
+    /// Ends the pass at its first damage, and begins to look for the partitions behind it.
+    fn look_behind(&mut self, damage: Cursor) {
+        if matches!(self.stage, Stage::Gathering) {
+            let all = 0..self.settlers.len();
+            let unseen = all.filter(|at| self.settlers[*at].has_more_to_copy());
+            self.stage = Stage::LookingBehind(unseen.collect());
+            self.pass.damage = Some(damage.into_pair());
         }
     }
 

@@ -25,6 +25,9 @@ pub struct Settler {
     pub copy_from: Offset,
     /// The offsets before `next` that the journal has turned out to lack.
     pub lost: Vec<Range<Offset>>,
+    /// The offset and the entry of the first run that must be copied behind the damage at which the
+    /// job has stopped, if the job has looked for it.
+    pub behind_damage: Option<(Offset, Position)>,
     /// The offsets of the partition's committed records in the journal, at the time when the
     /// journal was applied up to `as_of`.
     offsets: Range<Offset>,
@@ -54,6 +57,7 @@ impl Settler {
             max_timestamp: i64::MIN,
             copy_from,
             lost: Vec::new(),
+            behind_damage: None,
             offsets: next..partition.high_watermark(),
             as_of: entries.end,
             term: partition.epoch_at(next),
@@ -85,6 +89,11 @@ impl Settler {
     /// Whether the partition has committed records from `next` on.
     pub(super) fn has_more(&self) -> bool {
         self.next < self.offsets.end
+    }
+
+    /// Whether the partition has committed records from `next` on that must be copied.
+    pub(super) fn has_more_to_copy(&self) -> bool {
+        self.next.max(self.copy_from) < self.offsets.end
     }
 
     /// Notes that the partition's next run in the journal begins at this offset. Any offsets that

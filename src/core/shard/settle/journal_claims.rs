@@ -58,3 +58,24 @@ pub(super) fn release(
     }
     true
 }
+
+/// Lets a partition go on at a run behind a damaged entry, if dense files have all earlier records.
+///
+/// The index may know no place until much later. The records up to there can't all be expected from
+/// other members, since these may be waiting for some of them from this node.
+pub(super) fn release_behind_damage(
+    context: &mut Context<'_>,
+    key: PartitionKey,
+    offset: Offset,
+    entry: Position,
+) -> bool {
+    let log = &context.group.log;
+    let Some(partition) = log.partitions.by_key(key) else { return false };
+    let blocks = log.settled.manifest.blocks_from(key, partition.journal_from()).iter();
+    let earlier = blocks.take_while(|block| block.first < offset);
+    let max_timestamp_before = earlier.map(|block| block.max_timestamp).fold(i64::MIN, i64::max);
+    // No record may count twice towards `retention.bytes`. The index lowers this value to the one
+    // that it knows.
+    let next = Landmark { offset, entry, bytes_before: u64::MAX, max_timestamp_before };
+    release(context, key, next, &[])
+}

@@ -25,7 +25,7 @@ use crate::shard::boundary::output::LogLevel;
 use crate::shard::peers::repair_wire::JournalPlace;
 use crate::shard::repair::FoundBy;
 use crate::shard::settle::context::Context;
-use crate::shard::settle::journal_claims::{first_needed, release};
+use crate::shard::settle::journal_claims::{first_needed, release, release_behind_damage};
 use crate::shard::settle::lanes::{Lanes, Proposal};
 use crate::shard::settle::pauses::{PAUSE, WARNING_PAUSE};
 use hutong_protocol::limits::JOURNAL_TIMES_MAX;
@@ -211,6 +211,7 @@ impl Keeper {
         let files = [(); 3].map(|()| context.group.log.settled.manifest.next_file());
         let mut copy = Settle::new(stretch, settlers, files);
         copy.lasting_holes = self.holes.lasting(context);
+        copy.looks_behind_damage = oldest < must_go.damaged_until && !context.is_only_member();
         Some(Proposal::start(Task::Settle(copy), is_urgent))
     }
 
@@ -273,6 +274,9 @@ impl Keeper {
                 max_timestamp_before: settler.max_timestamp,
             };
             self.has_released |= release(context, settler.key, next, &settler.lost);
+            if let Some((offset, entry)) = settler.behind_damage {
+                self.has_released |= release_behind_damage(context, settler.key, offset, entry);
+            }
         }
         true
     }
