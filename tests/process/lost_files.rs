@@ -166,6 +166,12 @@ fn a_backup_of_a_lone_node_hides_no_lost_records() {
         assert_eq!(produce(&broker), [2, 2], "a lost vote costs no record: {fault:?}");
         broker.kill();
     }
+    remove(&whole.join("votes"));
+    for fault in [Fault::Missing, Fault::Empty] {
+        back_up_with(fault, "group-1").expect(1, "group-1 can't be copied: its files are");
+        back_up_with(fault, "group-1/vote").ok();
+        remove(&backup);
+    }
 }
 
 #[test]

@@ -65,6 +65,12 @@ impl Tail {
         (self.index, self.term, self.crc) == (last.index.0, last.term.0, last.crc)
             && self.at.is_none_or(|at| at < self.end && self.end == last.end.0)
     }
+
+    /// Whether the copy has all entries before this position of the journal.
+    pub fn reaches(&self, position: Position, segment_bytes: u64) -> bool {
+        let header = if self.end.is_multiple_of(segment_bytes) { SEGMENT_HEADER_BYTES } else { 0 };
+        self.end + header >= position.0
+    }
 }
 
 /// Why a scan of a journal has found no further entry to copy.
@@ -168,9 +174,6 @@ impl JournalCopy {
             Some(_) => VoteFile::default(),
             None => self.from.vote(self.group),
         };
-        // The vote file says how far the journal was flushed. If the journal was cut off since,
-        // that position may lie in entries that were removed, so it is ignored.
-        let on_disk = vote.truncation.map_or(vote.flushed, |_| Position(0));
         while !self.has(until) {
             pace.check_time()?;
             let segments = self.segments()?;
@@ -188,14 +191,15 @@ impl JournalCopy {
                 continue;
             }
             let has_moved = self.end > before;
+            let has_all_flushed = self.tail().reaches(vote.flushed, self.segment_bytes);
             match (&walked, until) {
                 // If the entry before the oldest segment isn't known, the journal can't be empty.
                 // The scan is then repeated until it finds the first entry.
-                (Walked::End, None) if self.chain.is_some() && self.end >= on_disk => break,
+                (Walked::End, None) if self.chain.is_some() && has_all_flushed => break,
                 // The entry that the last scan of the journal missed is there now, so it was being
                 // written, and isn't damaged. All entries that were on the disk at the start come
                 // before it.
-                (Walked::Gap(_), None) if after_gap && has_moved && self.end >= on_disk => {
+                (Walked::Gap(_), None) if after_gap && has_moved && has_all_flushed => {
                     break;
                 }
                 _ => {}

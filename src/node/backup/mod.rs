@@ -166,7 +166,8 @@ impl Backup {
         let node = NodeId(self.facts.node_id);
         let segment_bytes = self.facts.segment_bytes;
         let from = Directory::of(&self.from, node);
-        let lost_votes = if self.is_alone { LostVote::all_in(&self.from)? } else { Vec::new() };
+        let lost_votes =
+            if self.is_alone { LostVote::all_in(&self.from, &self.facts)? } else { Vec::new() };
         for group in self.groups()? {
             let journal = JournalCopy::new(from.clone(), node, segment_bytes, group, &self.target)?;
             let dense = DenseCopy::new(from.clone(), group, self.target.room());

@@ -14,6 +14,7 @@ use super::source::{self, Directory, OpenFile, Source};
 use super::target::Target;
 use super::{Backup, Committed, Copied};
 use crate::data_dir::{DirFacts, group_dir, group_dirs, segment_path};
+use hutong_core::journal::recovery::Truncation;
 use hutong_core::journal::segments::Segments;
 use hutong_core::journal::{EntryStamp, Journal, JournalOutput, JournalTail};
 use hutong_core::replica::members::Members;
@@ -340,6 +341,8 @@ fn damage_in_the_last_entry_is_not_taken_for_the_end() {
     // Only the vote file says that the journal had five entries.
     let mut vote = VoteFile::default();
     vote.flushed = Position(6 * 4096);
+    // The node was a follower once, and has written these entries after a cut.
+    vote.truncation = Some(Truncation { position: Position(2 * 4096), term: Term(1) });
     let mut bytes = vec![0; 2 * 4096];
     let (at, slot) = vote.next(Vote::default());
     bytes[at as usize..at as usize + slot.len()].copy_from_slice(&slot);

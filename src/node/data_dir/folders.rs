@@ -1,13 +1,15 @@
 //! Prepares the folders of all Raft groups for a start, so that a lost folder isn't mistaken for
 //! that of a new group.
 
+use std::collections::BTreeSet;
 use std::fs;
+use std::path::Path;
 
 use anyhow::{Context, Result, bail};
 
-use super::files::{NEW_COPY, group_dir, names_in};
+use super::files::{GONE, NEW_COPY, group_dir, names_in};
 use super::vote_copies::{self, VoteCopies, own_vote};
-use super::{DataDir, prepare_group};
+use super::{DataDir, DirFacts, prepare_group};
 use hutong_core::replica::vote::{VOTE_FILE_BYTES, VoteFile};
 use hutong_core::shard::start::loss::CURE_ALONE;
 use hutong_protocol::model::ids::RaftGroupId;
@@ -28,7 +30,7 @@ impl DataDir {
         }
         let groups = self.groups_here()?;
         let copies = VoteCopies::read(&self.path)?;
-        let unnoted = self.unnoted_losses(&groups, &copies);
+        let unnoted = unnoted_losses(&self.path, &self.facts, &groups, &copies);
         for group in copies.groups().chain(unnoted) {
             let dir = group_dir(&self.path, group);
             if !dir.exists() {
@@ -53,7 +55,7 @@ impl DataDir {
         if let Err(error) = copies.heal(&self.path) {
             tracing::warn!("{}: {error}", failed());
         }
-        let unnoted = self.unnoted_losses(&groups, &copies).into_iter();
+        let unnoted = unnoted_losses(&self.path, &self.facts, &groups, &copies).into_iter();
         let lost: Vec<_> = unnoted.map(|group| (group, VoteFile::first())).collect();
         if !lost.is_empty() {
             vote_copies::write(&self.path, &lost).with_context(failed)?;
@@ -74,27 +76,42 @@ impl DataDir {
         }
         Ok(())
     }
+}
 
-    /// The Raft groups that have lost their vote file and have no copy in the file `votes`, which
-    /// some data directories lack. Such a loss shows because a vote file is made before all other
-    /// files of its group, and the first start makes all vote files before any group votes.
-    fn unnoted_losses(&self, groups: &[RaftGroupId], copies: &VoteCopies) -> Vec<RaftGroupId> {
-        let has_voted = groups.iter().any(|group| own_vote(&self.path, *group).is_some());
-        // A backup has no folders for groups that were given up.
-        let has_started = has_voted && !self.path.join(NEW_COPY).exists();
-        let is_lost = |group: &RaftGroupId| {
-            let dir = group_dir(&self.path, *group);
-            let vote = fs::metadata(dir.join("vote"));
-            let lacks_vote = !vote.is_ok_and(|vote| vote.len() >= VOTE_FILE_BYTES as u64);
-            let has_files = || {
-                let names = names_in(&dir).unwrap_or_default();
-                names.iter().any(|name| !name.ends_with(".tmp"))
-            };
-            let is_first = || self.facts.first_groups().any(|first| first == *group);
-            copies.of(*group).is_none()
-                && lacks_vote
-                && ((has_started && is_first()) || has_files())
-        };
-        groups.iter().copied().filter(is_lost).collect()
+/// The Raft groups of which a data directory has a replica or has lost one, in ascending order.
+pub(crate) fn groups_in(path: &Path, facts: &DirFacts) -> Result<Vec<RaftGroupId>> {
+    let mut groups: BTreeSet<RaftGroupId> = facts.first_groups().collect();
+    groups.extend(VoteCopies::read(path)?.groups());
+    for name in names_in(path)? {
+        let number = name.strip_prefix("group-").and_then(|digits| digits.parse().ok());
+        groups.extend(number.map(RaftGroupId));
     }
+    groups.retain(|group| !group_dir(path, *group).join(GONE).exists());
+    Ok(groups.into_iter().collect())
+}
+
+/// The Raft groups that have lost their vote file and have no copy in the file `votes`, which
+/// some data directories lack. Such a loss shows because a vote file is made before all other
+/// files of its group, and the first start makes all vote files before any group votes.
+pub(crate) fn unnoted_losses(
+    path: &Path,
+    facts: &DirFacts,
+    groups: &[RaftGroupId],
+    copies: &VoteCopies,
+) -> Vec<RaftGroupId> {
+    let has_voted = groups.iter().any(|group| own_vote(path, *group).is_some());
+    // A backup has no folders for groups that were given up.
+    let has_started = has_voted && !path.join(NEW_COPY).exists();
+    let is_lost = |group: &RaftGroupId| {
+        let dir = group_dir(path, *group);
+        let vote = fs::metadata(dir.join("vote"));
+        let lacks_vote = !vote.is_ok_and(|vote| vote.len() >= VOTE_FILE_BYTES as u64);
+        let has_files = || {
+            let names = names_in(&dir).unwrap_or_default();
+            names.iter().any(|name| !name.ends_with(".tmp"))
+        };
+        let is_first = || facts.first_groups().any(|first| first == *group);
+        copies.of(*group).is_none() && lacks_vote && ((has_started && is_first()) || has_files())
+    };
+    groups.iter().copied().filter(is_lost).collect()
 }

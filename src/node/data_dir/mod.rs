@@ -50,7 +50,7 @@ mod check;
 pub mod ephemeral;
 mod facts;
 pub(crate) mod files;
-mod folders;
+pub(crate) mod folders;
 pub mod group_dirs;
 pub mod known_nodes;
 mod salvage;
@@ -161,14 +161,7 @@ impl DataDir {
     /// # Errors
     /// If the directory can't be listed.
     pub fn groups_here(&self) -> Result<Vec<RaftGroupId>> {
-        let mut groups: BTreeSet<RaftGroupId> = self.facts.first_groups().collect();
-        groups.extend(VoteCopies::read(&self.path)?.groups());
-        for name in names_in(&self.path)? {
-            let number = name.strip_prefix("group-").and_then(|digits| digits.parse().ok());
-            groups.extend(number.map(RaftGroupId));
-        }
-        groups.retain(|group| !group_dir(&self.path, *group).join(GONE).exists());
-        Ok(groups.into_iter().collect())
+        folders::groups_in(&self.path, &self.facts)
     }
 
     /// The nodes of the cluster, as this node last knew them. `None` if they have never changed.

@@ -58,8 +58,15 @@ impl fmt::Display for Loss {
 /// # Errors
 /// The last vote that is known. The node may have given later ones.
 pub(crate) fn vote_of(files: &GroupFiles) -> Result<VoteFile, VoteFile> {
-    let copy = VoteFile::of_copy(&files.vote_copy);
-    match VoteFile::decode(&files.vote) {
+    vote_in(&files.vote, VoteFile::of_copy(&files.vote_copy))
+}
+
+/// The vote in the bytes of a vote file, if these are whole and as new as the copy.
+///
+/// # Errors
+/// The last vote that is known.
+pub fn vote_in(file: &[u8], copy: Option<VoteFile>) -> Result<VoteFile, VoteFile> {
+    match VoteFile::decode(file) {
         Ok(own) if copy.is_none_or(|copy| !own.is_older_than(&copy)) => Ok(own),
         _ => Err(copy.unwrap_or_else(VoteFile::first)),
     }
