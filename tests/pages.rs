@@ -243,7 +243,12 @@ fn a_partition_is_as_drawn() {
             name = item.trim().to_string();
         }
         if !name.is_empty() {
-            let value = if name == "log end" { 1000 } else { 50 + values.len() as u64 };
+            // A total must be larger than the numbers that are part of it.
+            let value = match name.as_str() {
+                "log end" => 1000,
+                "index bytes ever appended" => 2000,
+                _ => 50 + values.len() as u64,
+            };
             values.push((name, value));
         }
     }
