@@ -5,6 +5,7 @@ mod random;
 use std::fs;
 
 use crate::broker::{Broker, Scratch};
+use crate::nodes::Nodes;
 use crate::program::{Ran, first_block, shell};
 
 const DELETE: &str = "--delete topics,settings,users,acls,quotas";
@@ -175,4 +176,22 @@ fn the_file_of_a_rollback_deletes_only_empty_topics() {
     ran.expect(0, "delete topic empty, which is empty\n1 change made");
     ran.expect(0, "topic used stays");
     assert_eq!(shop.run("hutong consume used --until-end").ok(), "record\n");
+}
+
+#[test]
+fn a_replication_factor_must_hold_for_each_partition() {
+    let (nodes, dir) = (Nodes::start(3, &["--groups", "2"]), Scratch::new());
+    let run =
+        |script: &str| Ran::of(shell(script, &dir).env("HUTONG_BOOTSTRAP", nodes.bootstrap()));
+    run("hutong topic create t -p 2 -r 3; seq 3 | hutong produce t -p 1").ok();
+    run("hutong export >three.toml; hutong topic move t -p 1 --to-nodes 1").ok();
+    run("hutong export >one.toml").expect(0, "more replicas than is exported");
+    run("hutong apply one.toml").expect(0, "keep more replicas");
+    run("hutong topic list --json | tr -d ' '").expect(0, r#""replication_factor":1"#);
+
+    let cure = "hutong topic move t --replication-factor 3";
+    run("hutong apply three.toml").expect_line(1, cure);
+    run(cure).ok();
+    run("hutong apply three.toml").expect_line(0, "nothing to change");
+    assert_eq!(run("hutong consume t --until-end").ok(), "1\n2\n3\n");
 }

@@ -30,9 +30,13 @@ pub fn topics(
     is_wanted: impl Fn(&str) -> bool,
 ) -> Result<BTreeMap<String, Topic>> {
     let existing = cluster.metadata(None)?.topics.into_iter().map(|topic| {
-        let partitions = NonZeroU32::new(topic.partitions.len() as u32);
-        let replication_factor = NonZeroU8::new(metadata::replicas(&topic) as u8);
-        (metadata::name(&topic), Topic { partitions, replication_factor, ..Topic::default() })
+        let found = Topic {
+            partitions: NonZeroU32::new(topic.partitions.len() as u32),
+            replication_factor: NonZeroU8::new(metadata::replicas(&topic) as u8),
+            has_more_replicas: metadata::more_replicas(&topic).is_some(),
+            settings: Settings::default(),
+        };
+        (metadata::name(&topic), found)
     });
     let mut topics = BTreeMap::from_iter(existing.filter(|(name, _)| is_wanted(name)));
     let resources = Vec::from_iter(topics.keys().map(|name| Of::Topic(name)));

@@ -35,6 +35,9 @@ pub struct File {
 pub struct Topic {
     pub partitions: Option<NonZeroU32>,
     pub replication_factor: Option<NonZeroU8>,
+    /// Whether some partitions of an existing topic have more replicas than that.
+    #[serde(skip)]
+    pub has_more_replicas: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub settings: Settings,
 }

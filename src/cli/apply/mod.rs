@@ -171,6 +171,9 @@ pub fn export(args: &ExportArgs) -> Result<()> {
         acls: rules::of_acls(acls),
         quotas: access::quotas(cluster)?.into_iter().map(rules::Quota::from).collect(),
     };
+    for (name, _) in file.topics.iter().filter(|(_, topic)| topic.has_more_replicas) {
+        complain(&format!("some partitions of topic {name} have more replicas than is exported"));
+    }
     let of_topics = file.topics.values_mut().map(|topic| &mut topic.settings);
     for settings in of_topics.chain([&mut file.cluster]) {
         settings.0.retain(|name, _| !current::is_state(name));

@@ -236,11 +236,15 @@ impl<'a> Plan<'a> {
                 || current::replicas_for(cluster, name, wanted) == Some(has.get().into());
             ensure!(
                 has > wanted || is_as_created,
-                "topic {name} has replication-factor {has}, which can't change"
+                "topic {name} has replication-factor {has}, which a file can't change: run 'hutong \
+                 topic move {name} --replication-factor {wanted}'"
             );
             // A cluster may give three replicas when two are asked for. That deserves no warning.
             if has < wanted || !is_as_created {
                 self.warn(&format!("topic {name} keeps its replication-factor {has}"));
+            }
+            if old.has_more_replicas {
+                self.warn(&format!("some partitions of topic {name} keep more replicas"));
             }
         }
         if let (Some(has), Some(wanted)) = (old.partitions, new.partitions) {

@@ -18,7 +18,7 @@ use hutong_client::connection::{error_name, server_error};
 use hutong_client::group::list::{Filter, groups_of_all};
 use hutong_client::group::standing::{Standing, standings};
 use hutong_client::settings::{Described, is_set};
-use hutong_client::topic::metadata::{fewer_replicas, name, replicas};
+use hutong_client::topic::metadata::{more_replicas, name, replicas};
 use hutong_client::topic::offsets::{Ends, Offsets, offsets};
 use hutong_client::topic::settings::{Settings, settings};
 use hutong_client::topic::sizes::{Size, Sizes};
@@ -116,8 +116,11 @@ fn to_text(topic: &MetadataResponseTopic, told: &Told<'_>) -> String {
     let Told { offsets, sizes, .. } = told;
     let mut text = format!("{}  id {}", name(topic), topic.topic_id);
     let partitions = plural(topic.partitions.len(), "partition");
-    let from = fewer_replicas(topic).map_or(String::new(), |fewest| format!("{fewest} to "));
-    text.push_str(&format!("  {partitions} of {from}{}", plural(replicas(topic), "replica")));
+    let replicas = match more_replicas(topic) {
+        Some(most) => format!("{} to {most} replicas", replicas(topic)),
+        None => plural(replicas(topic), "replica"),
+    };
+    text.push_str(&format!("  {partitions} of {replicas}"));
     if let Some(size) = sizes.of_topic(topic) {
         text.push_str(&format!("  {}", human_bytes(size.bytes)));
         text.extend(storage_locations(size).map(|words| format!(" ({words})")));

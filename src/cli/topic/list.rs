@@ -6,7 +6,7 @@ use serde_json::json;
 use super::describe::storage_locations;
 use crate::cli::output::{human_bytes, or_dash, print, print_json, table};
 use hutong_client::cluster::Cluster;
-use hutong_client::topic::metadata::{fewer_replicas, name, replicas};
+use hutong_client::topic::metadata::{more_replicas, name, replicas};
 use hutong_client::topic::sizes::Sizes;
 use hutong_protocol::kafka::mirror::source_of;
 
@@ -58,8 +58,8 @@ pub fn run(cluster: &mut Cluster, args: &ListArgs) -> anyhow::Result<()> {
         let notes = (!kind.is_empty()).then(|| kind.to_owned()).into_iter();
         let notes = Vec::from_iter(notes.chain(size.and_then(storage_locations))).join(", ");
         let size = or_dash(size.map(|size| human_bytes(size.bytes)));
-        let from = fewer_replicas(topic).map_or(String::new(), |fewest| format!("{fewest}-"));
-        [name(topic), count, format!("{from}{}", replicas(topic)), size, notes]
+        let up_to = more_replicas(topic).map_or(String::new(), |most| format!("-{most}"));
+        [name(topic), count, format!("{}{up_to}", replicas(topic)), size, notes]
     });
     print(&table(0, &["TOPIC", "PARTITIONS", "REPLICAS", "SIZE", ""], rows))
 }

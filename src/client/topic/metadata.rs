@@ -9,13 +9,13 @@ pub fn name(topic: &MetadataResponseTopic) -> String {
     topic.name.as_ref().map(|name| printable(name)).unwrap_or_default()
 }
 
-/// The largest number of replicas that a partition has.
+/// The topic's replication factor: the number of replicas that each partition has at least.
 pub fn replicas(topic: &MetadataResponseTopic) -> usize {
-    topic.partitions.iter().map(|partition| partition.replica_nodes.len()).max().unwrap_or(0)
+    topic.partitions.iter().map(|partition| partition.replica_nodes.len()).min().unwrap_or(0)
 }
 
-/// The smallest number of replicas that a partition has, if other partitions have more.
-pub fn fewer_replicas(topic: &MetadataResponseTopic) -> Option<usize> {
-    let fewest = topic.partitions.iter().map(|partition| partition.replica_nodes.len()).min();
-    fewest.filter(|fewest| *fewest < replicas(topic))
+/// The largest number of replicas that a partition has, if other partitions have fewer.
+pub fn more_replicas(topic: &MetadataResponseTopic) -> Option<usize> {
+    let most = topic.partitions.iter().map(|partition| partition.replica_nodes.len()).max();
+    most.filter(|most| *most > replicas(topic))
 }
