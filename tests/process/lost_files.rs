@@ -217,13 +217,19 @@ fn a_node_of_a_cluster_is_filled_again_without_any_of_its_folders() {
     }
     let (emptied, groups) = (&mut nodes.all[0], ["group-0", "group-1", "group-2"]);
     emptied.kill();
-    groups.iter().for_each(|group| remove(&emptied.data_dir().join(group)));
+    let (from, to) = (emptied.data_dir(), lines.path.join("backup"));
+    let back_up = || ask(&all, &format!("backup {} {}", from.display(), to.display()));
+    for group in groups.iter().rev() {
+        remove(&from.join(group));
+        back_up().expect_line(1, &format!("{group} is missing"));
+    }
     emptied.spawn();
     let count = |node: &Broker, line| node.said().matches(line).count();
     wait_until("it is filled", LONG_PATIENCE, || {
         count(emptied, "goes on from the snapshot of") >= 3
     });
     assert_eq!(count(emptied, "its files are missing"), 3, "{}", emptied.said());
+    wait_until("it can be copied", LONG_PATIENCE, || back_up().is_ok());
     emptied.kill_and_restart();
     nodes.all[1].kill();
     for partition in 0..3 {

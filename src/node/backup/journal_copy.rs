@@ -21,7 +21,8 @@ use hutong_protocol::model::position::{self, LogIndex, Position, Term};
 
 /// The pause before a journal is read again, if its next entry isn't there yet.
 const PAUSE: Duration = Duration::from_millis(200);
-/// How long a backup waits for the next entry of a journal before it fails.
+/// How long a backup waits for the next entry of a journal before it fails. A running node takes
+/// less time to note in its vote file that an entry is on disk.
 const ENTRY_TIMEOUT: Duration = Duration::from_secs(20);
 /// How many times the copy of a journal may start. It starts again whenever the node has deleted
 /// the segment with the next entry to copy.
@@ -41,6 +42,8 @@ pub(crate) struct JournalCopy {
     chain: Option<Chain>,
     /// Where the last copied entry lies, if there is one.
     last: Option<Position>,
+    /// Where a crash has left an unfinished entry. The copy waits for that entry only once.
+    torn_at: Option<Position>,
     beginnings: u32,
     /// The size of all copied entries.
     bytes: u64,
@@ -77,7 +80,11 @@ impl Tail {
 enum Walked {
     /// The journal has no further entry.
     End,
-    /// The next entry is missing, but later ones are there. It is damaged, or was being written.
+    /// The next entry isn't whole. It is being written, was torn by a crash, or is damaged in a
+    /// way that looks alike.
+    Unfinished,
+    /// The next entry has a sign of damage, or later ones prove that it was on disk. It may also
+    /// have been written during the scan.
     Gap(RecoverError),
     /// A segment can't be read. The node may have deleted it during the scan.
     Failed(RecoverError),
@@ -106,6 +113,7 @@ impl JournalCopy {
             end: Position(0),
             chain: None,
             last: None,
+            torn_at: None,
             beginnings: 0,
             bytes: 0,
             timeout: ENTRY_TIMEOUT,
@@ -168,8 +176,8 @@ impl JournalCopy {
         let mut has_begun_anew = false;
         let mut after_gap = false;
         let mut since = Instant::now();
-        // If the copy has no Raft index to end at, only the vote file tells damaged last entries
-        // from the journal's end: it says how far the journal was flushed.
+        // If the copy has no Raft index to end at, only the vote file tells lost last entries from
+        // the journal's end: it says how far the journal was flushed.
         let vote = match until {
             Some(_) => VoteFile::default(),
             None => self.from.vote(self.group),
@@ -199,22 +207,33 @@ impl JournalCopy {
                 // The entry that the last scan of the journal missed is there now, so it was being
                 // written, and isn't damaged. All entries that were on the disk at the start come
                 // before it.
-                (Walked::Gap(_), None) if after_gap && has_moved && has_all_flushed => {
+                (Walked::Unfinished | Walked::Gap(_), None)
+                    if after_gap && has_moved && has_all_flushed =>
+                {
                     break;
                 }
                 _ => {}
             }
-            after_gap = matches!(walked, Walked::Gap(_));
+            after_gap = matches!(walked, Walked::Unfinished | Walked::Gap(_));
             if has_moved {
                 since = Instant::now();
-            } else if since.elapsed() > self.timeout {
-                return Err(self.stuck(walked, until));
-            } else {
+            } else if since.elapsed() <= self.timeout {
                 std::thread::sleep(PAUSE);
+            } else if until.is_none() && self.is_torn(&walked) {
+                self.torn_at = Some(self.end);
+            } else {
+                return Err(self.stuck(walked, until));
             }
         }
         self.writer.finish().map_err(|error| self.room.failed(&error))?;
         Ok(has_begun_anew)
+    }
+
+    /// Whether the entry that the copy has waited for in vain was torn by a crash. Otherwise, the
+    /// node would have noted by now that the entry was on disk.
+    fn is_torn(&self, walked: &Walked) -> bool {
+        matches!(walked, Walked::Unfinished)
+            && self.tail().reaches(self.from.vote(self.group).flushed, self.segment_bytes)
     }
 
     fn has(&self, until: Option<LogIndex>) -> bool {
@@ -319,9 +338,10 @@ impl JournalCopy {
         self.end = end;
         self.chain = chain;
         self.bytes += bytes;
-        let walked = walked.and_then(|recovered| check_tail(&files, &recovered, &mut source));
+        let walked = walked.and_then(|recovered| judge_tail(&files, &recovered, &mut source));
         Ok(match walked {
-            Ok(()) => Walked::End,
+            Ok(Walked::Unfinished) if self.torn_at == Some(end) => Walked::End,
+            Ok(walked) => walked,
             Err(error @ RecoverError::Damaged { .. }) => Walked::Gap(error),
             Err(error) => Walked::Failed(error),
         })
@@ -335,7 +355,7 @@ impl JournalCopy {
                 "group {group} of {from} doesn't get entry {until}, which is committed: the node \
                  doesn't run, or can't keep up ('hutong cluster status' tells). Copy another node"
             ),
-            (Walked::End, None) => anyhow!(
+            (Walked::End, None) | (Walked::Unfinished, _) => anyhow!(
                 "group {group} of {from} has no whole entry at position {}: 'hutong journal \
                  verify' tells more once the node is stopped",
                 self.end
@@ -347,20 +367,17 @@ impl JournalCopy {
     }
 }
 
-/// Fails if a bad sector hides the next entry, so that the journal only seems to end.
-fn check_tail(
+/// Examines what follows the last whole entry, by the rules of a node's start.
+fn judge_tail(
     files: &JournalFiles<'_>,
     recovered: &Recovered,
     source: &mut Salvage<'_>,
-) -> Result<(), RecoverError> {
-    if source.unreadable.is_empty() {
-        return Ok(());
-    }
+) -> Result<Walked, RecoverError> {
     let Some(DamagedTail { position, sign, .. }) = damaged_tail(files, recovered, source)? else {
-        return Ok(());
+        return Ok(if recovered.cut.is_some() { Walked::Unfinished } else { Walked::End });
     };
     let group = files.group;
     let segment = SegmentId(position.0 / files.segment_bytes);
     let problem = format!("the entry at position {position} is damaged: {sign}");
-    Err(RecoverError::Segment { group, segment, problem })
+    Ok(Walked::Gap(RecoverError::Segment { group, segment, problem }))
 }

@@ -1,13 +1,13 @@
-//! Notices that a node without others has lost the folder of a Raft group, or has an older one.
+//! Notices that a node has lost the folder of a Raft group, or has an older one.
 //!
-//! Such a node refuses to start (`shard/start/loss`). Its backup would start, because a backup gets
-//! new votes, and nothing would show that records are missing. In a cluster, the leaders say how
-//! long each journal must be.
+//! A node without others then refuses to start (`shard/start/loss`). Its backup would start,
+//! because a backup gets new votes, and nothing would show that records are missing. In a cluster,
+//! the leaders say how long each journal must be, so only a missing folder is left to notice.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 
 use super::journal_copy::Tail;
 use crate::data_dir::folders::{groups_in, unnoted_losses};
@@ -40,9 +40,21 @@ impl LostVote {
         Ok(lost.collect())
     }
 
-    /// Checks that the group has lost nothing but its vote. `copied` is the last entry of its
-    /// journal in the backup.
-    pub fn check(&self, copied: Option<Tail>, segment_bytes: u64) -> Result<()> {
+    /// Checks that a node of a cluster has the group's folder. Without the folder, the group would
+    /// seem to lie on other nodes.
+    pub fn check_member(&self) -> Result<()> {
+        ensure!(
+            self.folder.exists(),
+            "{} is missing: copy another node, or restart this one, so that the other replicas \
+             fill the folder again",
+            self.folder.display()
+        );
+        Ok(())
+    }
+
+    /// Checks that the group of a node without others has lost nothing but its vote. `copied` is
+    /// the last entry of its journal in the backup.
+    pub fn check_alone(&self, copied: Option<Tail>, segment_bytes: u64) -> Result<()> {
         let is_whole = copied.is_some_and(|tail| {
             tail.reaches(self.known.flushed, segment_bytes) && tail.term >= self.known.vote.term.0
         });

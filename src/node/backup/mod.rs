@@ -53,8 +53,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, anyhow, bail};
 
 use crate::bucket::claims::now_ms;
+use crate::data_dir::folders::groups_in;
 use crate::data_dir::{
-    DirFacts, GONE, NEW_COPY, group_dir, known_nodes, names_in, random, read_facts, read_if_there,
+    DirFacts, GONE, NEW_COPY, group_dir, known_nodes, random, read_facts, read_if_there,
     vote_copies,
 };
 use crate::disk::segment_source::DirSource;
@@ -166,8 +167,10 @@ impl Backup {
         let node = NodeId(self.facts.node_id);
         let segment_bytes = self.facts.segment_bytes;
         let from = Directory::of(&self.from, node);
-        let lost_votes =
-            if self.is_alone { LostVote::all_in(&self.from, &self.facts)? } else { Vec::new() };
+        let lost_votes = LostVote::all_in(&self.from, &self.facts)?;
+        if !self.is_alone {
+            lost_votes.iter().try_for_each(LostVote::check_member)?;
+        }
         for group in self.groups()? {
             let journal = JournalCopy::new(from.clone(), node, segment_bytes, group, &self.target)?;
             let dense = DenseCopy::new(from.clone(), group, self.target.room());
@@ -176,9 +179,11 @@ impl Backup {
         // The journal of group 0 must end last, so that its catalog knows all copied topics.
         copies.rotate_left(1);
         self.copy_most(&mut copies, committed, &mut pace)?;
-        for lost in lost_votes {
-            let copy = copies.iter().find(|copy| copy.journal.group() == lost.group);
-            lost.check(copy.map(|copy| copy.journal.tail()), segment_bytes)?;
+        if self.is_alone {
+            for lost in lost_votes {
+                let copy = copies.iter().find(|copy| copy.journal.group() == lost.group);
+                lost.check_alone(copy.map(|copy| copy.journal.tail()), segment_bytes)?;
+            }
         }
         pace.begin_catching_up(limits.catch_up);
         let kept_progress = self.cut(&mut copies, committed, &mut pace)?;
@@ -311,11 +316,8 @@ impl Backup {
 
     /// The Raft groups of which the node has a replica. Group 0, with the catalog, comes first.
     fn groups(&self) -> Result<Vec<RaftGroupId>> {
-        let names = names_in(&self.from)?;
-        let groups = names.iter().filter_map(|name| name.strip_prefix("group-")?.parse().ok());
-        let mut groups: Vec<RaftGroupId> = groups.map(RaftGroupId).collect();
-        groups.retain(|group| !group_dir(&self.from, *group).join(GONE).exists());
-        groups.sort_unstable();
+        let mut groups = groups_in(&self.from, &self.facts)?;
+        groups.retain(|group| group_dir(&self.from, *group).exists());
         match groups.first() {
             Some(&CATALOG_GROUP) => Ok(groups),
             _ => bail!(

@@ -14,6 +14,7 @@ use super::source::{self, Directory, OpenFile, Source};
 use super::target::Target;
 use super::{Backup, Committed, Copied};
 use crate::data_dir::{DirFacts, group_dir, group_dirs, segment_path};
+use hutong_core::journal::format::{Run, RunKind};
 use hutong_core::journal::recovery::Truncation;
 use hutong_core::journal::segments::Segments;
 use hutong_core::journal::{EntryStamp, Journal, JournalOutput, JournalTail};
@@ -22,8 +23,8 @@ use hutong_core::replica::vote::{Vote, VoteFile};
 use hutong_core::shard::boundary::files::{GroupFile, Listing};
 use hutong_core::shard::log::checkpoint::Checkpoint;
 use hutong_core::shard::log::marker::marker;
-use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId, SegmentId};
-use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
+use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, PartitionKey, RaftGroupId, SegmentId};
+use hutong_protocol::model::position::{Chain, LogIndex, Offset, Position, Term};
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Wallclock;
 use hutong_testkit::TempDir;
@@ -72,13 +73,45 @@ impl Running {
     }
 
     fn append(&mut self, entries: u64) {
-        for _ in 0..entries {
-            let (term, index) = (self.term, LogIndex(self.last.index.0 + 1));
-            let stamp = EntryStamp { term, index, leader: NODE, appended_at: Wallclock(0) };
-            let appended = self.journal.append(stamp, &[], |_| ());
-            self.last = Chain { index, term, crc: appended.crc, end: appended.end };
-            self.carry();
-        }
+        (0..entries).for_each(|_| self.append_runs(&[]));
+    }
+
+    /// Appends an entry that a crash can tear.
+    fn append_several_sectors(&mut self) {
+        self.append_runs(&[Run {
+            kind: RunKind::Records,
+            partition: PartitionKey(1),
+            bytes: 2000,
+            batches: 1,
+            base_offset: Offset(0),
+            last_offset: Offset(0),
+            max_timestamp: -1,
+        }]);
+    }
+
+    fn append_runs(&mut self, runs: &[Run]) {
+        let (term, index) = (self.term, LogIndex(self.last.index.0 + 1));
+        let stamp = EntryStamp { term, index, leader: NODE, appended_at: Wallclock(0) };
+        let appended = self.journal.append(stamp, runs, |data| data.fill(7));
+        self.last = Chain { index, term, crc: appended.crc, end: appended.end };
+        self.carry();
+    }
+
+    fn overwrite(&self, position: u64, bytes: &[u8]) {
+        let file = File::options().write(true).open(self.path("data", position / SEGMENT_BYTES));
+        file.unwrap().write_all_at(bytes, position % SEGMENT_BYTES).unwrap();
+    }
+
+    /// Writes a vote file which says that all entries are on disk.
+    fn note_flushed(&self) {
+        let mut vote = VoteFile::default();
+        vote.flushed = self.last.end;
+        // The node was a follower once, and has written its last entries after a cut.
+        vote.truncation = Some(Truncation { position: Position(2 * 4096), term: Term(1) });
+        let mut bytes = vec![0; 2 * 4096];
+        let (at, slot) = vote.next(Vote::default());
+        bytes[at as usize..at as usize + slot.len()].copy_from_slice(&slot);
+        fs::write(group_dir(&self.top.join("data"), GROUP).join("vote"), bytes).unwrap();
     }
 
     fn trim(&mut self, position: u64) {
@@ -325,30 +358,55 @@ fn a_damaged_entry_is_told_of_and_not_taken_for_the_end() {
     let (_target, mut copy) = node.copy();
     copy.timeout = Duration::from_millis(1);
     // Damages the third entry of the journal's second segment.
-    let file = File::options().write(true).open(node.path("data", 1)).unwrap();
-    file.write_all_at(&[1], 3 * 4096 + 20).unwrap();
+    node.overwrite(SEGMENT_BYTES + 3 * 4096 + 20, &[1]);
     let why = copy.go_on(None, &mut Pace::new(None, &mut |_| ())).unwrap_err().to_string();
     assert!(why.contains("can't be copied: group 3: damaged entry in segment 1"), "{why}");
 }
 
 #[test]
-fn damage_in_the_last_entry_is_not_taken_for_the_end() {
+fn a_lost_last_entry_is_not_taken_for_the_end() {
     let node = Running::with(5);
     let (_target, mut copy) = node.copy();
     copy.timeout = Duration::from_millis(1);
-    let file = File::options().write(true).open(node.path("data", 0)).unwrap();
-    file.write_all_at(&[1], 5 * 4096 + 20).unwrap();
+    node.overwrite(5 * 4096, &[0; 4096]);
     // Only the vote file says that the journal had five entries.
-    let mut vote = VoteFile::default();
-    vote.flushed = Position(6 * 4096);
-    // The node was a follower once, and has written these entries after a cut.
-    vote.truncation = Some(Truncation { position: Position(2 * 4096), term: Term(1) });
-    let mut bytes = vec![0; 2 * 4096];
-    let (at, slot) = vote.next(Vote::default());
-    bytes[at as usize..at as usize + slot.len()].copy_from_slice(&slot);
-    fs::write(group_dir(&node.top.join("data"), GROUP).join("vote"), bytes).unwrap();
+    node.note_flushed();
     let why = copy.go_on(None, &mut Pace::new(None, &mut |_| ())).unwrap_err().to_string();
     assert!(why.contains("has no whole entry at position 20480"), "{why}");
+}
+
+#[test]
+fn damage_in_the_last_entry_is_noticed_before_the_vote_file_knows_the_entry() {
+    // The entry's position, its checksum, and its data.
+    for at in [20, 4, 1500] {
+        let mut node = Running::with(1);
+        node.append_several_sectors();
+        let (_target, mut copy) = node.copy();
+        copy.timeout = Duration::from_millis(1);
+        node.overwrite(2 * 4096 + at, b"XXXX");
+        let why = copy.go_on(None, &mut Pace::new(None, &mut |_| ())).unwrap_err().to_string();
+        assert!(why.contains("the entry at position 8192 is damaged"), "byte {at}: {why}");
+    }
+}
+
+#[test]
+fn an_unfinished_last_entry_is_left_out_unless_the_node_notes_that_it_was_on_disk() {
+    for node_runs in [false, true] {
+        let mut node = Running::with(1);
+        node.append_several_sectors();
+        let (_target, mut copy) = node.copy();
+        copy.timeout = Duration::from_millis(1);
+        node.overwrite(2 * 4096 + 512, &[0; 512]);
+        let mut with_each_read = |_| {
+            if node_runs {
+                node.note_flushed();
+            }
+        };
+        match copy.go_on(None, &mut Pace::new(None, &mut with_each_read)) {
+            Ok(_) => assert!(!node_runs && copy.bytes() == 4096),
+            Err(why) => assert!(node_runs && why.to_string().contains("no whole entry"), "{why}"),
+        }
+    }
 }
 
 #[test]
