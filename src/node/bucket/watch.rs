@@ -1,5 +1,5 @@
 //! The thread on each node that checks whether the bucket can be used, and whether the disk is
-//! nearly full. It tells the shards both.
+//! nearly full. It tells the shards both. It also returns the memory of finished packs.
 //!
 //! A bucket can be used if it has a claim with the cluster's *owner*, the random number that
 //! identifies the cluster. A node that was given another bucket than its peers finds no such claim,
@@ -14,6 +14,7 @@ use crate::bucket::error_log::ErrorLog;
 use crate::bucket::link::{NodeBucket, PROBE_TIMEOUT};
 use crate::bucket::requests::tell;
 use crate::metrics::NodeFacts;
+use crate::os::host;
 use hutong_bucket::Failure;
 use hutong_core::packs::claim_names::{ClaimName, silent_owners};
 use hutong_core::shard::boundary::bucket::{BucketEvent, BucketState};
@@ -28,6 +29,9 @@ const CHECK_PAUSE: Duration = Duration::from_secs(60);
 
 /// The pause between two checks of the disk's free space, or of a bucket that can't be used.
 const SHORT_PAUSE: Duration = Duration::from_secs(2);
+
+/// How long a thread may keep the freed memory from which it has built a pack.
+const MEMORY_PAUSE: Duration = Duration::from_secs(10);
 
 /// The state of the thread that checks the bucket and the disk's free space.
 pub(super) struct Watch {
@@ -77,6 +81,7 @@ impl Watch {
         let mut state = BucketState::Unproven;
         let mut next_bucket_check = Instant::now();
         let mut next_disk_check = Instant::now();
+        let mut next_memory_return = Instant::now();
         let mut reported = None;
         loop {
             let facts = next_facts(&self.node);
@@ -90,6 +95,10 @@ impl Watch {
                 if is_nearly_full(&self.node.data_dir) {
                     self.tell_all(|| BucketEvent::DiskIsShort);
                 }
+            }
+            if Instant::now() >= next_memory_return {
+                next_memory_return = Instant::now() + MEMORY_PAUSE;
+                host::return_freed_memory();
             }
             let Some(owner) = facts.owner else { continue };
             if Instant::now() < next_bucket_check {

@@ -127,6 +127,14 @@ pub(crate) fn keep_freed_memory(bytes: usize, has_bucket: bool) {
     }
 }
 
+/// Gives the free pages of all heaps back to the system. By itself, the allocator only shrinks a
+/// heap from its end, so one small block there holds all pages below it. The call locks one heap
+/// after the other, so a thread of low priority must not make it.
+pub(crate) fn return_freed_memory() {
+    // SAFETY: no memory is passed, and the allocator only touches its free blocks.
+    unsafe { libc::malloc_trim(0) };
+}
+
 /// Gives this process no more huge pages. If a sandbox forbids the call, the process only
 /// takes more memory.
 pub(crate) fn refuse_huge_pages() {
