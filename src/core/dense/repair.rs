@@ -136,8 +136,7 @@ impl Wreck {
                 offsets.start = offsets.start.max(Offset(first.base_offset));
             }
             if end < bytes.len() {
-                let (_, last) = batches().last()?;
-                offsets.end = offsets.end.min(Offset(last.last_offset() + 1));
+                offsets.end = offsets.end.min(self.border(stretch, &bytes[end..])?);
             }
             let live =
                 batches().filter(|(_, batch)| offsets.contains(&Offset(batch.last_offset())));
@@ -145,6 +144,19 @@ impl Wreck {
             (!offsets.is_empty()).then_some((offsets, live))
         });
         saved.collect()
+    }
+
+    /// The offset between `intact` batches and the `damaged` ones that follow them. It must lie
+    /// within no batch of any node, or that batch would be fetched although a part of it is saved.
+    fn border(&self, intact: &[u8], damaged: &[u8]) -> Option<Offset> {
+        if self.block.is_scattered() {
+            // These batches are as the journal has written them, so no node has longer ones.
+            let (_, last) = record_batch::batches(intact).last()?;
+            return Some(Offset(last.last_offset() + 1));
+        }
+        // Compaction may have shortened the last intact batch on this node only. The block's
+        // checksum has proven the base offsets of the damaged batches too.
+        BatchHeader::read(damaged).map(|header| Offset(header.base_offset))
     }
 
     /// The places of those batches in `bytes` that are certainly as the block was written.

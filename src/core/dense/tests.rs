@@ -219,6 +219,33 @@ fn a_flipped_bit_is_noticed_in_a_block_and_does_no_harm_at_the_end() {
 }
 
 #[test]
+fn the_saved_batches_of_a_compacted_block_fit_those_of_a_node_that_has_compacted_less() {
+    // Each batch was written with three records, and has lost its last one on this node.
+    let written = [(1, true), (2, true), (3, true)];
+    let bases = [0, 3, 6, 9];
+    for damaged in 0..bases.len() {
+        let (mut node, own) = (Node::default(), bases.map(|base| batch(base, &written[..2])));
+        node.store(0..12, own.concat());
+        let block = node.manifest.blocks_from(KEY, Offset(0))[0];
+        node.files.get_mut(&block.file).unwrap()[own[0].len() * (damaged + 1) - 2] ^= 4;
+        node.manifest.set_flaw(KEY, &block, manifest::Flaw::Rotten);
+
+        let as_indexes = |offsets: Range<Offset>| offsets.start.0 as usize..offsets.end.0 as usize;
+        let wreck = repair::Wreck::read(&mut node, GROUP, KEY, block).unwrap();
+        for (offsets, batches) in wreck.save(block.first..block.next, std::iter::empty()) {
+            node.store(as_indexes(offsets), batches);
+        }
+        for missing in node.manifest.missing(KEY, block.first..block.next) {
+            node.store(as_indexes(missing), bases.map(|base| batch(base, &written)).concat());
+        }
+
+        let found = Vec::from_iter(node.records().unwrap().into_iter().map(|(offset, _)| offset));
+        let expected = (0..12).filter(|offset| offset % 3 < 2 || offset / 3 == damaged);
+        assert_eq!(found, Vec::from_iter(expected), "batch {damaged} is damaged");
+    }
+}
+
+#[test]
 fn a_round_counts_as_undone_where_an_older_file_stands_in_for_a_lost_piece() {
     let mut old = compacted_file(1, 0..20);
     old.cleaned[0].1.rounds[0].until = Offset(20);
