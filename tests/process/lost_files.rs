@@ -205,6 +205,42 @@ fn a_missing_folder_is_noticed_in_a_directory_without_copies_of_votes() {
 }
 
 #[test]
+fn the_folder_of_an_added_group_is_missed_without_copies_of_votes() {
+    let scratch = Scratch::new();
+    let [old, whole, backup] = ["old", "whole", "backup"].map(|name| scratch.path.join(name));
+    let mut broker = filled(&[], &old, &whole);
+    broker.restart();
+    ask(&broker.address(), "cluster add-groups 1").ok();
+    ask(&broker.address(), "topic move t --partition 1 --to-group 2").ok();
+    broker.stop_cleanly();
+    let dir = broker.data_dir();
+    remove(&dir.join("votes"));
+    copy(&dir, &whole);
+    broker.restart();
+    assert_eq!(produce(&broker), [2, 2], "the copies alone are no loss");
+    broker.kill();
+
+    for fault in [Fault::Missing, Fault::Empty] {
+        copy(&whole, &dir);
+        fault.plant(&dir.join("group-2"), &old);
+        back_up(&dir, &backup).expect(1, "group-2 can't be copied: its files are");
+        on(&dir, &["journal", "verify"]).expect(1, "group-2");
+        let said = broker.try_start().unwrap_err();
+        assert!(said.contains("group-2") && said.contains("'hutong cluster recover'"), "{said}");
+        on(&dir, &["cluster", "recover", "--give-up-lost-records"]).expect(0, "empty: t (part");
+        broker.restart();
+        assert_eq!(produce(&broker), [2, 0], "{fault:?}");
+        broker.kill();
+    }
+
+    copy(&whole, &dir);
+    remove(&dir.join("group-2"));
+    copy(&old.join("votes"), &dir.join("votes"));
+    back_up(&dir, &backup).expect(1, "no folder for partitions of these topics: t (partition 1)");
+    assert!(!backup.exists());
+}
+
+#[test]
 fn a_node_of_a_cluster_is_filled_again_without_any_of_its_folders() {
     let mut nodes = Nodes::start(3, &["--cluster-level", "2"]);
     let all = nodes.bootstrap();

@@ -14,6 +14,7 @@ use crate::data_dir::folders::{groups_in, unnoted_losses};
 use crate::data_dir::vote_copies::VoteCopies;
 use crate::data_dir::{DirFacts, group_dir};
 use hutong_core::replica::vote::VoteFile;
+use hutong_core::shard::start::last_node::Alone;
 use hutong_core::shard::start::loss::{CURE_ALONE, Loss, vote_in};
 use hutong_protocol::model::ids::RaftGroupId;
 
@@ -63,4 +64,16 @@ impl LostVote {
         }
         Ok(())
     }
+}
+
+/// Checks that the backup of a node without others has a journal for each partition of its catalog.
+pub(super) fn check_none_emptied(data_dir: &Path, copied: &Alone) -> Result<()> {
+    ensure!(
+        copied.emptied.is_empty(),
+        "{} can't be copied: it had no folder for partitions of these topics: {}. If the node has \
+         added a Raft group during the copy, try again. Otherwise, put the group's folder back",
+        data_dir.display(),
+        copied.emptied_in_words()
+    );
+    Ok(())
 }

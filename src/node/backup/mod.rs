@@ -424,13 +424,7 @@ impl Backup {
     }
 
     fn last_node(&self) -> LastNode<'_> {
-        LastNode {
-            node: NodeId(self.facts.node_id),
-            formed: &self.formed,
-            groups: self.facts.groups,
-            formed_level: self.facts.formed_level(),
-            segment_bytes: self.facts.segment_bytes,
-        }
+        self.facts.last_node(&self.formed)
     }
 
     /// Writes the checkpoints, the votes and `hutong.json`, with which the copy can start as a
@@ -446,6 +440,9 @@ impl Backup {
         let node = self.last_node();
         let alone = node.copied_with(files, &mut DirSource::new(path), directory, kept_progress);
         let alone = alone.map_err(|why| anyhow!("the copy can't be used: {why}"))?;
+        if self.is_alone {
+            lost_folders::check_none_emptied(&self.from, &alone)?;
+        }
         whole::check_all(
             path,
             copies.iter().map(|copy| &copy.dense).zip(files),

@@ -3,17 +3,15 @@
 use std::ops::Range;
 use std::path::Path;
 
-use anyhow::anyhow;
-
 use super::dense_copy::DenseCopy;
 use super::target::Target;
+use crate::data_dir::catalog::{self, checkpoint_of};
 use crate::disk::segment_source::DirSource;
 use hutong_core::dense::manifest::Flaw;
 use hutong_core::dense::{Block, Manifest};
 use hutong_core::journal::source::GroupFiles;
-use hutong_core::shard::log::checkpoint::{self, Checkpoint};
+use hutong_core::shard::log::checkpoint::Checkpoint;
 use hutong_core::shard::start::last_node::{Alone, LastNode};
-use hutong_core::shard::start::progress::Progress;
 use hutong_protocol::model::ids::{CATALOG_GROUP, PartitionKey, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Offset;
 
@@ -38,21 +36,10 @@ pub(super) fn check_all<'a>(
     Ok(())
 }
 
-fn checkpoint_of(alone: &Alone, group: RaftGroupId) -> Result<Option<Checkpoint>, String> {
-    let found = alone.groups.iter().find(|state| state.group == group);
-    found.map(|state| checkpoint::decode(&state.checkpoint)).transpose()
-}
-
 /// Replays the entries of group 0 that were copied so far. The resulting checkpoint has the catalog
 /// of topics.
 pub(super) fn catalog_so_far(target: &Target, node: LastNode<'_>) -> anyhow::Result<Checkpoint> {
-    let files = [target.files(CATALOG_GROUP)?];
-    let mut source = DirSource::new(target.path());
-    let alone = node.of_cluster(&files, &mut source, &Progress::default());
-    let alone = alone.map_err(|why| why.to_string());
-    let first =
-        alone.and_then(|alone| checkpoint_of(&alone, CATALOG_GROUP)?.ok_or("it is gone".into()));
-    first.map_err(|why| anyhow!("the catalog can't be read: {why}"))
+    catalog::replay(target.path(), target.files(CATALOG_GROUP)?, node)
 }
 
 /// Whether a backup must have this Raft group. A group that was added after the cluster was formed

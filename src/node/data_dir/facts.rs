@@ -7,13 +7,14 @@ use anyhow::{Context, Result, anyhow, bail};
 use serde::{Deserialize, Serialize};
 
 use super::files::{names_in, read_if_there, replace_file};
-use super::random;
 use crate::config::Config;
 use crate::disk::disk_room;
 use crate::os::program;
+use crate::os::random::random;
 use hutong_core::metadata::placement::replicas;
 use hutong_core::shard::NodeAddress;
 use hutong_core::shard::peers::visit::Formation;
+use hutong_core::shard::start::last_node::LastNode;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::release::FeatureLevel;
 
@@ -130,6 +131,18 @@ impl DirFacts {
     /// The nodes that formed the cluster, in ascending order.
     pub fn formed(&self) -> Vec<NodeId> {
         self.nodes.iter().copied().map(NodeId).collect()
+    }
+
+    /// The settings for reading this node's journals without other nodes. `formed` is the result
+    /// of [`DirFacts::formed`].
+    pub(crate) fn last_node<'a>(&self, formed: &'a [NodeId]) -> LastNode<'a> {
+        LastNode {
+            node: NodeId(self.node_id),
+            formed,
+            groups: self.groups,
+            formed_level: self.formed_level(),
+            segment_bytes: self.segment_bytes,
+        }
     }
 
     /// Whether this node is the only one of its cluster, as far as it last knew.

@@ -1,6 +1,7 @@
 //! Prepares the folders of all Raft groups for a start, so that a lost folder isn't mistaken for
 //! that of a new group.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
@@ -9,10 +10,10 @@ use anyhow::{Context, Result, bail};
 
 use super::files::{GONE, NEW_COPY, group_dir, names_in};
 use super::vote_copies::{self, VoteCopies, own_vote};
-use super::{DataDir, DirFacts, prepare_group};
+use super::{DataDir, DirFacts, catalog, group_files, known_nodes, prepare_group};
 use hutong_core::replica::vote::{VOTE_FILE_BYTES, VoteFile};
 use hutong_core::shard::start::loss::CURE_ALONE;
-use hutong_protocol::model::ids::RaftGroupId;
+use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId};
 
 /// Whether to create the folder of a Raft group if it doesn't exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,7 +82,8 @@ impl DataDir {
 /// The Raft groups of which a data directory has a replica or has lost one, in ascending order.
 pub(crate) fn groups_in(path: &Path, facts: &DirFacts) -> Result<Vec<RaftGroupId>> {
     let mut groups: BTreeSet<RaftGroupId> = facts.first_groups().collect();
-    groups.extend(VoteCopies::read(path)?.groups());
+    let copies = VoteCopies::read(path)?;
+    groups.extend(copies.groups().chain(groups_by_catalog(path, facts, &copies)));
     for name in names_in(path)? {
         let number = name.strip_prefix("group-").and_then(|digits| digits.parse().ok());
         groups.extend(number.map(RaftGroupId));
@@ -90,9 +92,27 @@ pub(crate) fn groups_in(path: &Path, facts: &DirFacts) -> Result<Vec<RaftGroupId
     Ok(groups.into_iter().collect())
 }
 
+/// The Raft groups with partitions, if a node without others lacks the file `votes`. Only its
+/// catalog then shows which groups were added after its first start.
+///
+/// With that file, the catalog isn't asked: a crash may have come before a new group's folder was
+/// made. An unreadable catalog gives no groups, and is reported when group 0 is opened.
+fn groups_by_catalog(path: &Path, facts: &DirFacts, copies: &VoteCopies) -> Vec<RaftGroupId> {
+    let is_alone = || known_nodes::read(path).is_ok_and(|known| facts.is_alone(known.as_deref()));
+    if copies.of(CATALOG_GROUP).is_some() || !is_alone() {
+        return Vec::new();
+    }
+    let replayed = group_files(path, CATALOG_GROUP)
+        .and_then(|files| catalog::replay(path, files, facts.last_node(&facts.formed())));
+    let Some(catalog) = replayed.ok().and_then(|state| state.catalog) else { return Vec::new() };
+    let groups = catalog.layout().group_ids();
+    groups.filter(|group| catalog.topics_in(*group).next().is_some()).collect()
+}
+
 /// The Raft groups that have lost their vote file and have no copy in the file `votes`, which
 /// some data directories lack. Such a loss shows because a vote file is made before all other
-/// files of its group, and the first start makes all vote files before any group votes.
+/// files of its group, and the first start makes all vote files before any group votes. A later
+/// group is known by its partitions.
 pub(crate) fn unnoted_losses(
     path: &Path,
     facts: &DirFacts,
@@ -102,6 +122,7 @@ pub(crate) fn unnoted_losses(
     let has_voted = groups.iter().any(|group| own_vote(path, *group).is_some());
     // A backup has no folders for groups that were given up.
     let has_started = has_voted && !path.join(NEW_COPY).exists();
+    let in_use = LazyCell::new(|| groups_by_catalog(path, facts, copies));
     let is_lost = |group: &RaftGroupId| {
         let dir = group_dir(path, *group);
         let vote = fs::metadata(dir.join("vote"));
@@ -111,7 +132,8 @@ pub(crate) fn unnoted_losses(
             names.iter().any(|name| !name.ends_with(".tmp"))
         };
         let is_first = || facts.first_groups().any(|first| first == *group);
-        copies.of(*group).is_none() && lacks_vote && ((has_started && is_first()) || has_files())
+        let has_existed = || (has_started && is_first()) || has_files() || in_use.contains(group);
+        copies.of(*group).is_none() && lacks_vote && has_existed()
     };
     groups.iter().copied().filter(is_lost).collect()
 }

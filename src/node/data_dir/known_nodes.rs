@@ -8,7 +8,7 @@ use std::path::Path;
 use anyhow::{Context, Result, anyhow};
 use serde::{Deserialize, Serialize};
 
-use super::directory_text;
+use super::facts::directory_text;
 use super::files::{replace_file, unless_gone};
 use crate::config::peers::Peer;
 use hutong_core::shard::NodeAddress;

@@ -21,7 +21,6 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::Read;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -46,9 +45,10 @@ use hutong_protocol::limits::{
 };
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId};
 
+pub(crate) mod catalog;
 mod check;
 pub mod ephemeral;
-mod facts;
+pub(crate) mod facts;
 pub(crate) mod files;
 pub(crate) mod folders;
 pub mod group_dirs;
@@ -57,6 +57,7 @@ mod salvage;
 pub(crate) mod unused;
 pub mod vote_copies;
 
+pub use crate::os::random::random;
 pub use facts::{DirFacts, DirLevels, directory_text, mark, read_facts};
 pub use files::*;
 pub use folders::Missing;
@@ -376,15 +377,6 @@ fn lock(path: &Path, advice: &str) -> Result<Flock<File>> {
         std::thread::sleep(LOCK_PAUSE);
     }
     bail!("the data directory {} is in use by another hutong process: {advice}", path.display())
-}
-
-/// Random bytes from the system.
-pub fn random<const N: usize>() -> Result<[u8; N]> {
-    let mut bytes = [0; N];
-    File::open("/dev/urandom")
-        .and_then(|mut file| file.read_exact(&mut bytes))
-        .context("can't read random bytes from /dev/urandom")?;
-    Ok(bytes)
 }
 
 #[cfg(test)]

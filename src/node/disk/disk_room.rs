@@ -24,8 +24,9 @@ use nix::sys::statvfs::statvfs;
 use nix::unistd::Uid;
 
 use crate::config::ByteSize;
-use crate::data_dir::{
-    DirFacts, GONE, dense_of_name, group_dir, is_removed, names_in, segment_of_name, segment_path,
+use crate::data_dir::facts::DirFacts;
+use crate::data_dir::files::{
+    GONE, dense_of_name, group_dir, is_removed, names_in, segment_of_name, segment_path,
 };
 use crate::os::retry::patiently;
 use hutong_protocol::limits::{SEGMENT_PART_BYTES_MAX, SEGMENTS_AHEAD};
@@ -303,7 +304,7 @@ pub(crate) fn check_first(data_dir: &Path, facts: &DirFacts, can_choose: bool) -
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::data_dir::dense_path;
+    use crate::data_dir::files::dense_path;
     use hutong_protocol::model::ids::DenseId;
     use hutong_testkit::TempDir;
 

@@ -9,6 +9,7 @@
 //! - `channel`: queues without locks between shards and helper threads, which sleep on an eventfd
 //! - `clock`: the only code that reads clocks
 //! - `logging`, `log_queue`: the log on standard error. A slow reader of the log blocks no shard
+//! - `random`: random bytes from the system
 //! - `retry`: repeats system calls after EINTR and EAGAIN
 //! - `host`, `process`: check the machine at the start, and tell what this process uses
 //! - `file_system`: finds the file system of a directory, and names its known risks for records
@@ -26,6 +27,7 @@ mod log_queue;
 pub mod logging;
 pub mod process;
 pub mod program;
+pub(crate) mod random;
 pub(crate) mod retry;
 pub mod static_libc;
 pub mod systemd;

@@ -103,14 +103,7 @@ fn begin_anew(
     how: impl FnOnce(LastNode<'_>, &mut DirSource) -> Result<Alone, String>,
 ) -> Result<Alone> {
     let facts = dir.facts();
-    let node = LastNode {
-        node: NodeId(facts.node_id),
-        formed: &facts.formed(),
-        groups: facts.groups,
-        formed_level: facts.formed_level(),
-        segment_bytes: facts.segment_bytes,
-    };
-    let alone = how(node, &mut DirSource::new(dir.path()));
+    let alone = how(facts.last_node(&facts.formed()), &mut DirSource::new(dir.path()));
     alone.map_err(|why| anyhow!("{}: {why}", dir.path().display()))
 }
 
