@@ -87,6 +87,33 @@ fn records_that_are_deleted_during_the_copy_are_deleted_in_the_target() {
 }
 
 #[test]
+fn the_copy_of_a_waiting_move_follows_the_log_start_and_its_journal_then_rests() {
+    let cluster = &mut Layout::Nodes.start();
+    append(cluster, MOVED, &[SECRET, "b", "c"]);
+    begin_waiting(cluster);
+    let start_and_index = |cluster: &Cluster| {
+        let shard = cluster.shard(2).unwrap();
+        let key = shard.catalog().moves().next().expect("the move waits").copy;
+        let log = &shard.groups().get(TARGET).unwrap().log;
+        (log.partitions.by_key(key).unwrap().log_start().0, log.applied().index)
+    };
+    for offset in [2, 3] {
+        cluster.call(2, 2, &delete_before("t", MOVED.1, offset));
+        cluster.run_ms(2000);
+        assert_eq!(start_and_index(cluster).0, offset);
+    }
+    let before = start_and_index(cluster);
+    cluster.run_ms(3000);
+    assert_eq!(start_and_index(cluster), before);
+
+    cluster.restart(0);
+    wait_for_end(cluster);
+    append(cluster, MOVED, &["d"]);
+    assert_eq!(cluster.group_of(MOVED), TARGET);
+    assert_eq!(cluster.read(MOVED, 3, Isolation::Committed), ["d"]);
+}
+
+#[test]
 fn the_source_erases_values_with_a_deadline_from_its_journal_and_from_shared_files() {
     for (layout, is_settled) in
         [(Layout::Nodes, false), (Layout::Nodes, true), (Layout::Shards, true)]

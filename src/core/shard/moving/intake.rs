@@ -38,7 +38,7 @@ pub(super) fn would_fill(DiskSpace { total, free }: DiskSpace, bytes: u64) -> bo
 }
 
 impl Fitting {
-    /// `None` if the offer is empty, late or early.
+    /// `None` if the offer is late or early.
     ///
     /// # Errors
     /// Why the move must be cancelled.
@@ -71,6 +71,9 @@ impl Fitting {
                 fitting.records.push(Record::Image(key, log.replica.term(), part));
                 bytes
             }
+            // The copy of a waiting move gets only such offers, and has no retention of its own.
+            // The log start frees space, so a full disk takes it too.
+            Offer::Nothing => return Ok(Some(Fitting { records: Vec::new(), ..fitting })),
             _ => return Ok(None),
         };
         if log.refuses_records(bytes) { Err(Cancellation::NoSpace) } else { Ok(Some(fitting)) }
@@ -80,10 +83,17 @@ impl Fitting {
     pub fn queue(self, log: &mut Log, key: PartitionKey) {
         let Some(copy) = log.partitions.by_key(key) else { return };
         let offset = self.log_start.min(copy.high_watermark());
-        if offset > copy.log_start() {
+        // Offers are repeated, also while the journal takes no entries.
+        let is_queued = log.control.iter().any(|item| {
+            matches!(item, ControlItem::LogStart { partition, offset: queued, .. }
+                if *partition == key && *queued >= offset)
+        });
+        if offset > copy.log_start() && !is_queued {
             log.control.push(ControlItem::LogStart { partition: key, offset, request: None });
         }
-        log.record_moves(&self.records, self.excerpt.map(|excerpt| (key, excerpt)));
+        if !self.records.is_empty() || self.excerpt.is_some() {
+            log.record_moves(&self.records, self.excerpt.map(|excerpt| (key, excerpt)));
+        }
     }
 }
 
