@@ -123,6 +123,8 @@ pub struct Asked {
     pub timeout: Option<u64>,
     /// When the node received it.
     pub arrived_at: Option<u64>,
+    /// For a fetch that names a rack: the partitions' groups in the shard's catalog at that time.
+    pub groups_at_arrival: Vec<(PartitionId, u32)>,
     /// The latest time at which the node must have answered.
     pub answer_by: Option<u64>,
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use crate::base::{MS, SECOND};
+use crate::base::{MS, PartitionId, SECOND};
 use crate::disk::Disk;
 use crate::disk::dense::Name;
 use crate::machine::node::{Node, Running};
@@ -203,6 +203,13 @@ impl Host {
     pub fn held(&self, group: RaftGroupId) -> Option<&Replica> {
         let node = self.node.as_ref()?;
         node.shards[usize::from(node.shard_of(group))].shard.groups().get(group)
+    }
+
+    /// The group of a partition according to a shard's own catalog.
+    pub fn group_known_at(&self, shard: u16, partition: &PartitionId) -> Option<u32> {
+        let running = self.running().nth(shard.into())?;
+        let topic = running.shard.catalog().topics().find(|topic| topic.id.0 == partition.0)?;
+        Some(topic.partitions.get(partition.1 as usize)?.group.0)
     }
 
     /// The part of a group's journal that the node has on disk and knows to be committed.

@@ -84,6 +84,7 @@ impl World {
                 sent_at,
                 timeout,
                 arrived_at,
+                groups_at_arrival: Vec::new(),
                 answer_by,
             };
             connection.awaiting.push_back(asked);
@@ -117,6 +118,15 @@ impl World {
                 connection.awaiting.iter_mut().rev().find(|asked| asked.correlation == correlation);
             if let Some(asked) = asked {
                 asked.arrived_at = Some(now);
+                if let What::Fetch { wanted, rack, .. } = &asked.what
+                    && !rack.is_empty()
+                {
+                    let ShardAddress { node, shard } = asked.place;
+                    let known = wanted.iter().filter_map(|(partition, _)| {
+                        Some((*partition, self.hosts[node].group_known_at(shard, partition)?))
+                    });
+                    asked.groups_at_arrival = known.collect();
+                }
                 if let Some(timeout) = asked.timeout {
                     connection.last_answer_by = connection.last_answer_by.max(now + timeout);
                     asked.answer_by = Some(connection.last_answer_by);

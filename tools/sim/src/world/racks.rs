@@ -13,13 +13,6 @@ impl World {
         (0..self.hosts.len()).filter(|node| self.plan.rack_of(*node) == rack).collect()
     }
 
-    /// The group of a partition according to a shard's own catalog.
-    pub fn group_known_at(&self, place: ShardAddress, partition: &PartitionId) -> Option<u32> {
-        let running = self.hosts[place.node].running().nth(place.shard.into())?;
-        let topic = running.shard.catalog().topics().find(|topic| topic.id.0 == partition.0)?;
-        Some(topic.partitions.get(partition.1 as usize)?.group.0)
-    }
-
     fn count_racks<'a>(&self, nodes: impl IntoIterator<Item = &'a NodeId>) -> usize {
         BTreeSet::from_iter(nodes.into_iter().map(|node| self.plan.rack_of(node.0 as usize))).len()
     }

@@ -398,10 +398,14 @@ impl World {
             false if self.plan.rack_of(to) == rack => false,
             false => {
                 // A shard that hasn't heard of a move yet names the leader of its source.
+                // It may hear of the move between making the response and sending it.
                 let present = self.checks.consensus.group_of(partition);
-                let known = self.group_known_at(asked.place, partition).or(present);
-                known == present && self.has_led_since(from, partition, asked.sent_at)
-                    || !self.checks.consensus.has_ever_led(to, known)
+                let known = self.hosts[from].group_known_at(asked.place.shard, partition);
+                let earlier = asked.groups_at_arrival.iter().filter(|(id, _)| id == partition);
+                earlier.map(|(_, group)| Some(*group)).chain([known.or(present)]).all(|group| {
+                    group == present && self.has_led_since(from, partition, asked.sent_at)
+                        || !self.checks.consensus.has_ever_led(to, group)
+                })
             }
         };
         if rack.is_empty() || is_astray || has_records || part.error_code != 0 {
