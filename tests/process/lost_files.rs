@@ -235,6 +235,16 @@ fn the_folder_of_an_added_group_is_missed_without_copies_of_votes() {
 
     copy(&whole, &dir);
     remove(&dir.join("group-2"));
+    remove(&dir.join("group-0/vote"));
+    let said = broker.try_start().unwrap_err();
+    assert!(said.contains("group-2 is missing"), "{said}");
+    copy(&whole.join("group-2"), &dir.join("group-2"));
+    broker.restart();
+    assert_eq!(produce(&broker), [2, 2], "the folder is put back");
+    broker.kill();
+
+    copy(&whole, &dir);
+    remove(&dir.join("group-2"));
     copy(&old.join("votes"), &dir.join("votes"));
     back_up(&dir, &backup).expect(1, "no folder for partitions of these topics: t (partition 1)");
     assert!(!backup.exists());

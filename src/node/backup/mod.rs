@@ -53,7 +53,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, anyhow, bail};
 
 use crate::bucket::claims::now_ms;
-use crate::data_dir::folders::groups_in;
+use crate::data_dir::folders::Survey;
 use crate::data_dir::{
     DirFacts, GONE, NEW_COPY, group_dir, known_nodes, random, read_facts, read_if_there,
     vote_copies,
@@ -316,7 +316,7 @@ impl Backup {
 
     /// The Raft groups of which the node has a replica. Group 0, with the catalog, comes first.
     fn groups(&self) -> Result<Vec<RaftGroupId>> {
-        let mut groups = groups_in(&self.from, &self.facts)?;
+        let mut groups = Survey::of(&self.from, &self.facts)?.groups;
         groups.retain(|group| group_dir(&self.from, *group).exists());
         match groups.first() {
             Some(&CATALOG_GROUP) => Ok(groups),

@@ -1,7 +1,6 @@
 //! Prepares the folders of all Raft groups for a start, so that a lost folder isn't mistaken for
 //! that of a new group.
 
-use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
@@ -10,7 +9,7 @@ use anyhow::{Context, Result, bail};
 
 use super::files::{GONE, NEW_COPY, group_dir, names_in};
 use super::vote_copies::{self, VoteCopies, own_vote};
-use super::{DataDir, DirFacts, catalog, group_files, known_nodes, prepare_group};
+use super::{DataDir, DirFacts, catalog, files_without_vote, known_nodes, prepare_group};
 use hutong_core::replica::vote::{VOTE_FILE_BYTES, VoteFile};
 use hutong_core::shard::start::loss::CURE_ALONE;
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId};
@@ -25,14 +24,11 @@ pub enum Missing {
 impl DataDir {
     /// Checks that the node of a single-node cluster still has the folders of all its Raft groups.
     /// The check changes nothing, so that a missing folder can be put back.
-    pub(super) fn check_folders(&self) -> Result<()> {
+    pub(super) fn check_folders(&self, survey: &Survey) -> Result<()> {
         if !self.facts.is_alone(self.known.as_deref()) {
             return Ok(());
         }
-        let groups = self.groups_here()?;
-        let copies = VoteCopies::read(&self.path)?;
-        let unnoted = unnoted_losses(&self.path, &self.facts, &groups, &copies);
-        for group in copies.groups().chain(unnoted) {
+        for group in survey.copies.groups().chain(survey.unnoted_losses.iter().copied()) {
             let dir = group_dir(&self.path, group);
             if !dir.exists() {
                 bail!(
@@ -49,19 +45,17 @@ impl DataDir {
     ///
     /// # Errors
     /// If a system call fails.
-    pub(crate) fn prepare_groups(&self, missing: Missing) -> Result<()> {
-        let groups = self.groups_here()?;
-        let copies = VoteCopies::read(&self.path)?;
+    pub(crate) fn prepare_groups(&self, survey: &Survey, missing: Missing) -> Result<()> {
+        let Survey { groups, copies, unnoted_losses } = survey;
         let failed = || format!("can't write {}", self.path.join(vote_copies::NAME).display());
         if let Err(error) = copies.heal(&self.path) {
             tracing::warn!("{}: {error}", failed());
         }
-        let unnoted = unnoted_losses(&self.path, &self.facts, &groups, &copies).into_iter();
-        let lost: Vec<_> = unnoted.map(|group| (group, VoteFile::first())).collect();
+        let lost = Vec::from_iter(unnoted_losses.iter().map(|group| (*group, VoteFile::first())));
         if !lost.is_empty() {
             vote_copies::write(&self.path, &lost).with_context(failed)?;
         }
-        for group in &groups {
+        for group in groups {
             if missing == Missing::Make || group_dir(&self.path, *group).exists() {
                 prepare_group(&self.path, *group)?;
             }
@@ -72,24 +66,39 @@ impl DataDir {
         };
         // A failure to copy the votes is only a warning, because a node must start on a full disk
         // too.
-        if let Err(error) = vote_copies::renew(&self.path, groups.into_iter().filter(is_ahead)) {
+        if let Err(error) = vote_copies::renew(&self.path, groups.iter().copied().filter(is_ahead))
+        {
             tracing::warn!("{}: {error}", failed());
         }
         Ok(())
     }
 }
 
-/// The Raft groups of which a data directory has a replica or has lost one, in ascending order.
-pub(crate) fn groups_in(path: &Path, facts: &DirFacts) -> Result<Vec<RaftGroupId>> {
-    let mut groups: BTreeSet<RaftGroupId> = facts.first_groups().collect();
-    let copies = VoteCopies::read(path)?;
-    groups.extend(copies.groups().chain(groups_by_catalog(path, facts, &copies)));
-    for name in names_in(path)? {
-        let number = name.strip_prefix("group-").and_then(|digits| digits.parse().ok());
-        groups.extend(number.map(RaftGroupId));
+/// The Raft groups of a data directory, and the evidence of their losses.
+pub(crate) struct Survey {
+    /// The groups of which the directory has a replica or has lost one, in ascending order.
+    pub groups: Vec<RaftGroupId>,
+    pub copies: VoteCopies,
+    /// The groups that have lost their vote file, and have no copy of it.
+    pub unnoted_losses: Vec<RaftGroupId>,
+}
+
+impl Survey {
+    /// Reads a data directory, and changes nothing.
+    pub fn of(path: &Path, facts: &DirFacts) -> Result<Survey> {
+        let copies = VoteCopies::read(path)?;
+        let in_use = groups_by_catalog(path, facts, &copies);
+        let mut groups = BTreeSet::from_iter(facts.first_groups().chain(copies.groups()));
+        groups.extend(&in_use);
+        for name in names_in(path)? {
+            let number = name.strip_prefix("group-").and_then(|digits| digits.parse().ok());
+            groups.extend(number.map(RaftGroupId));
+        }
+        groups.retain(|group| !group_dir(path, *group).join(GONE).exists());
+        let groups = Vec::from_iter(groups);
+        let unnoted_losses = unnoted_losses(path, facts, &groups, &in_use, &copies);
+        Ok(Survey { groups, copies, unnoted_losses })
     }
-    groups.retain(|group| !group_dir(path, *group).join(GONE).exists());
-    Ok(groups.into_iter().collect())
 }
 
 /// The Raft groups with partitions, if a node without others lacks the file `votes`. Only its
@@ -102,7 +111,8 @@ fn groups_by_catalog(path: &Path, facts: &DirFacts, copies: &VoteCopies) -> Vec<
     if copies.of(CATALOG_GROUP).is_some() || !is_alone() {
         return Vec::new();
     }
-    let replayed = group_files(path, CATALOG_GROUP)
+    // The vote file may be lost too, and a node without others goes on without it.
+    let replayed = files_without_vote(path, CATALOG_GROUP)
         .and_then(|files| catalog::replay(path, files, facts.last_node(&facts.formed())));
     let Some(catalog) = replayed.ok().and_then(|state| state.catalog) else { return Vec::new() };
     let groups = catalog.layout().group_ids();
@@ -112,17 +122,17 @@ fn groups_by_catalog(path: &Path, facts: &DirFacts, copies: &VoteCopies) -> Vec<
 /// The Raft groups that have lost their vote file and have no copy in the file `votes`, which
 /// some data directories lack. Such a loss shows because a vote file is made before all other
 /// files of its group, and the first start makes all vote files before any group votes. A later
-/// group is known by its partitions.
-pub(crate) fn unnoted_losses(
+/// group is known by its partitions: it is among those `in_use`.
+fn unnoted_losses(
     path: &Path,
     facts: &DirFacts,
     groups: &[RaftGroupId],
+    in_use: &[RaftGroupId],
     copies: &VoteCopies,
 ) -> Vec<RaftGroupId> {
     let has_voted = groups.iter().any(|group| own_vote(path, *group).is_some());
     // A backup has no folders for groups that were given up.
     let has_started = has_voted && !path.join(NEW_COPY).exists();
-    let in_use = LazyCell::new(|| groups_by_catalog(path, facts, copies));
     let is_lost = |group: &RaftGroupId| {
         let dir = group_dir(path, *group);
         let vote = fs::metadata(dir.join("vote"));

@@ -30,6 +30,7 @@ use nix::fcntl::{FallocateFlags, Flock, FlockArg, fallocate};
 
 use self::check::check;
 use self::facts::make_facts;
+use self::folders::Survey;
 use self::vote_copies::VoteCopies;
 use crate::config::Config;
 use crate::disk::{disk_room, in_place};
@@ -125,10 +126,11 @@ impl DataDir {
         let known = known_nodes::read(&path)?;
         check(&facts, known.as_deref(), config, &path)?;
         let dir = DataDir { path, facts, known, _lock: lock };
-        dir.check_folders()?;
-        dir.prepare_groups(Missing::Make)?;
+        let survey = Survey::of(&dir.path, &dir.facts)?;
+        dir.check_folders(&survey)?;
+        dir.prepare_groups(&survey, Missing::Make)?;
         // Each Raft group reserves its disk space, even after another one has failed to.
-        let reserved = dir.groups_here()?.into_iter().map(|group| reserve_group(&dir.path, group));
+        let reserved = survey.groups.into_iter().map(|group| reserve_group(&dir.path, group));
         let errors = Vec::from_iter(reserved.filter_map(Result::err));
         if let Some(error) = errors.first() {
             tracing::warn!(
@@ -162,7 +164,7 @@ impl DataDir {
     /// # Errors
     /// If the directory can't be listed.
     pub fn groups_here(&self) -> Result<Vec<RaftGroupId>> {
-        folders::groups_in(&self.path, &self.facts)
+        Ok(Survey::of(&self.path, &self.facts)?.groups)
     }
 
     /// The nodes of the cluster, as this node last knew them. `None` if they have never changed.
@@ -193,10 +195,23 @@ impl DataDir {
 pub fn group_files(data_dir: &Path, group: RaftGroupId) -> Result<GroupFiles> {
     let dir = group_dir(data_dir, group);
     let copies = VoteCopies::read(data_dir)?;
-    let new = GroupFiles { vote_copy: copies.bytes(group).to_vec(), ..GroupFiles::new(group) };
+    let vote_copy = copies.bytes(group).to_vec();
     if copies.of(group).is_some() && !dir.exists() {
-        return Ok(new);
+        return Ok(GroupFiles { vote_copy, ..GroupFiles::new(group) });
     }
+    let files = files_without_vote(data_dir, group)?;
+    let vote_path = dir.join("vote");
+    let mut vote =
+        salvage::read(&vote_path).with_context(|| format!("can't read {}", vote_path.display()))?;
+    if vote.iter().all(|byte| *byte == 0) {
+        vote.clear();
+    }
+    Ok(GroupFiles { vote, vote_copy, ..files })
+}
+
+/// Lists a Raft group's segments and dense files, and reads its checkpoint.
+fn files_without_vote(data_dir: &Path, group: RaftGroupId) -> Result<GroupFiles> {
+    let dir = group_dir(data_dir, group);
     let mut segments = Vec::new();
     let mut dense = Vec::new();
     for name in names_in(&dir)? {
@@ -213,17 +228,11 @@ pub fn group_files(data_dir: &Path, group: RaftGroupId) -> Result<GroupFiles> {
     }
     dense.sort_unstable();
     segments.sort_unstable();
-    let vote_path = dir.join("vote");
-    let mut vote =
-        salvage::read(&vote_path).with_context(|| format!("can't read {}", vote_path.display()))?;
-    if vote.iter().all(|byte| *byte == 0) {
-        vote.clear();
-    }
     let checkpoint = unless_gone(salvage::read(&dir.join("checkpoint")))
         .with_context(|| format!("can't read {}/checkpoint", dir.display()))?;
     let last = segments.last().map(|last| segment_path(data_dir, group, *last));
     let last_segment_bytes = last.and_then(|path| disk_room::allocated(&path));
-    Ok(GroupFiles { segments, last_segment_bytes, dense, vote, checkpoint, ..new })
+    Ok(GroupFiles { segments, last_segment_bytes, dense, checkpoint, ..GroupFiles::new(group) })
 }
 
 /// Prepares a group's directory at start. It creates missing files, and deletes incomplete ones

@@ -7,6 +7,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, anyhow};
 
+use crate::data_dir::folders::Survey;
 use crate::data_dir::{
     DataDir, GONE, Missing, dense_of_name, group_dir, known_nodes, names_in, replace_file,
     segment_of_name,
@@ -93,9 +94,10 @@ pub(crate) fn fence_copy(dir: &DataDir) -> Result<()> {
 }
 
 fn files_of(dir: &DataDir) -> Result<Vec<GroupFiles>> {
+    let survey = Survey::of(dir.path(), dir.facts())?;
     // The writes of a killed process must reach the disk first.
-    dir.prepare_groups(Missing::Leave)?;
-    dir.groups_here()?.into_iter().map(|group| dir.group_files(group)).collect()
+    dir.prepare_groups(&survey, Missing::Leave)?;
+    survey.groups.into_iter().map(|group| dir.group_files(group)).collect()
 }
 
 fn begin_anew(
