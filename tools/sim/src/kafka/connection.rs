@@ -123,10 +123,20 @@ pub struct Asked {
     pub timeout: Option<u64>,
     /// When the node received it.
     pub arrived_at: Option<u64>,
-    /// For a fetch that names a rack: the partitions' groups in the shard's catalog at that time.
-    pub groups_at_arrival: Vec<(PartitionId, u32)>,
+    pub at_arrival: Circumstances,
     /// The latest time at which the node must have answered.
     pub answer_by: Option<u64>,
+}
+
+/// How things stood when a request arrived at its shard.
+#[derive(Clone, Debug, Default)]
+pub struct Circumstances {
+    /// The groups of a fetch's partitions, according to the shard's catalog.
+    pub groups: Vec<(PartitionId, u32)>,
+    /// Whether the request reads records that were in the bucket.
+    pub is_packed: bool,
+    /// Whether a fetch asked a leader for an offset beyond its log's end.
+    pub is_beyond_end: bool,
 }
 
 impl Asked {

@@ -14,7 +14,7 @@ mod topics;
 mod transactions;
 pub mod wire;
 
-pub use connection::{Asked, Connection, EARLIEST, LATEST, Reply, What};
+pub use connection::{Asked, Circumstances, Connection, EARLIEST, LATEST, Reply, What};
 pub use fetch_session::FetchSession;
 pub use groups::{
     BOTH, Identity, OwnedPartitions, Speaker, assigned, assignment, claim, subscription,

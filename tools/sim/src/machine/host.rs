@@ -8,6 +8,7 @@ use crate::disk::Disk;
 use crate::disk::dense::Name;
 use crate::machine::node::{Node, Running};
 use hutong_core::dense::{Job, Report};
+use hutong_core::metadata::PartitionPlacement;
 use hutong_core::shard::replication::RaftGroup;
 use hutong_protocol::model::ids::{RaftGroupId, WriteId};
 use hutong_protocol::model::position::Position;
@@ -205,11 +206,11 @@ impl Host {
         node.shards[usize::from(node.shard_of(group))].shard.groups().get(group)
     }
 
-    /// The group of a partition according to a shard's own catalog.
-    pub fn group_known_at(&self, shard: u16, partition: &PartitionId) -> Option<u32> {
+    /// The group and key of a partition according to a shard's own catalog.
+    pub fn placement_at(&self, shard: u16, partition: &PartitionId) -> Option<PartitionPlacement> {
         let running = self.running().nth(shard.into())?;
         let topic = running.shard.catalog().topics().find(|topic| topic.id.0 == partition.0)?;
-        Some(topic.partitions.get(partition.1 as usize)?.group.0)
+        topic.partitions.get(partition.1 as usize).copied()
     }
 
     /// The part of a group's journal that the node has on disk and knows to be committed.

@@ -361,17 +361,26 @@ impl World {
         (is_misled || was_hurt) && self.is_packed(partition, offset)
     }
 
+    /// Whether a fetch or a search by timestamp reads records that are in the bucket.
+    pub(super) fn reads_packed(&self, asked: &Asked) -> bool {
+        match &asked.what {
+            What::Fetch { wanted, .. } => wanted.iter().any(|(id, from)| self.is_packed(id, *from)),
+            What::ListOffsets { wanted, timestamp: 0.., .. } => {
+                wanted.iter().any(|id| self.is_packed(id, 0))
+            }
+            _ => false,
+        }
+    }
+
     /// Whether a request may have had to read from the bucket, and its response is no later than
     /// that wait explains.
     pub(super) fn may_await_bucket(&self, asked: &Asked) -> bool {
+        // A partition that has moved during the wait has left its packs behind.
+        let is_packed = || asked.at_arrival.is_packed || self.reads_packed(asked);
         let (may_need, wait) = match &asked.what {
             _ if !self.checks.packs.has_any() => return false,
-            What::Fetch { wanted, .. } => {
-                (wanted.iter().any(|(id, from)| self.is_packed(id, *from)), FETCH_WAIT)
-            }
-            What::ListOffsets { wanted, timestamp: 0.., .. } => {
-                (wanted.iter().any(|id| self.is_packed(id, 0)), SEARCH_WAIT)
-            }
+            What::Fetch { .. } => (is_packed(), FETCH_WAIT),
+            What::ListOffsets { .. } => (is_packed(), SEARCH_WAIT),
             what => (matches!(what, What::Share(_)), QUEUE_WAIT),
         };
         may_need && asked.answer_by.is_none_or(|at| self.now <= at + wait)

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use kafka_protocol::protocol::Request;
 
 use crate::base::{Event, MS, SECOND, ShardAddress, ShardEvent};
-use crate::kafka::{Asked, Connection, What, wire};
+use crate::kafka::{Asked, Circumstances, Connection, What, wire};
 use crate::machine::access::{FIRST_LISTENER, LOAD_USER};
 use crate::world::World;
 use hutong_core::shard::input::Input;
@@ -84,7 +84,7 @@ impl World {
                 sent_at,
                 timeout,
                 arrived_at,
-                groups_at_arrival: Vec::new(),
+                at_arrival: Circumstances::default(),
                 answer_by,
             };
             connection.awaiting.push_back(asked);
@@ -118,15 +118,6 @@ impl World {
                 connection.awaiting.iter_mut().rev().find(|asked| asked.correlation == correlation);
             if let Some(asked) = asked {
                 asked.arrived_at = Some(now);
-                if let What::Fetch { wanted, rack, .. } = &asked.what
-                    && !rack.is_empty()
-                {
-                    let ShardAddress { node, shard } = asked.place;
-                    let known = wanted.iter().filter_map(|(partition, _)| {
-                        Some((*partition, self.hosts[node].group_known_at(shard, partition)?))
-                    });
-                    asked.groups_at_arrival = known.collect();
-                }
                 if let Some(timeout) = asked.timeout {
                     connection.last_answer_by = connection.last_answer_by.max(now + timeout);
                     asked.answer_by = Some(connection.last_answer_by);
@@ -135,6 +126,7 @@ impl World {
         }
         let place = connection.place;
         if !frames.is_empty() {
+            self.note_circumstances(id);
             let connection = ConnectionId(id);
             self.input(place, Input::Frames { connection, frames: frames.into() });
         }

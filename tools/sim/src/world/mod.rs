@@ -6,8 +6,10 @@
 //! `membership` follows the cluster's nodes and groups, `racks` where they are, and `releases` its
 //! level. `bucket` answers the requests to the bucket, and `shelf` shows it to the collector.
 //! `lost_bucket` replaces it, and `succession` tries restores and adoptions in it.
+//! `circumstances` notes how things stand when a read arrives.
 
 mod bucket;
+mod circumstances;
 mod connections;
 mod inputs;
 mod job_bugs;

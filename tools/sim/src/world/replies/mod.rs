@@ -33,6 +33,9 @@ const FULL_AFTERMATH_ELSEWHERE: u64 = 9 * SECOND;
 /// How long a node acts on another node's report of a full disk after it has read that report.
 const REPORT_AFTERMATH: u64 = 5 * SECOND;
 
+/// How long a fetch may wait for a lead check, with an allowance for a slow clock.
+const LEAD_CHECK_WAIT: u64 = 1100 * MS;
+
 impl World {
     /// The node has sent a complete response. Returns the request that it belongs to.
     pub fn answered(&mut self, id: u64, frame: &Bytes) -> Result<Option<Asked>, String> {
@@ -45,8 +48,8 @@ impl World {
         Ok(Some(asked))
     }
 
-    /// Whether a request may be late, because the node hasn't handled it yet or must read the disk
-    /// for it.
+    /// Whether a request may be late, because the node hasn't handled it yet, or must read the disk
+    /// or ask a majority for it.
     fn is_excused(&self, id: u64, asked: &Asked) -> bool {
         let Some(connection) = self.connections.get(&id) else { return true };
         let host = &self.hosts[connection.place.node];
@@ -65,6 +68,7 @@ impl World {
             || reads && (shard.reads > 0 || shard.last_read_at >= arrived)
             || reads && (!host.rotten.is_empty() || host.repaired_at >= arrived)
             || self.may_await_bucket(asked)
+            || asked.at_arrival.is_beyond_end && self.now <= arrived + LEAD_CHECK_WAIT
     }
 
     /// Checks that a connection's oldest request doesn't wait for too long.
@@ -400,8 +404,8 @@ impl World {
                 // A shard that hasn't heard of a move yet names the leader of its source.
                 // It may hear of the move between making the response and sending it.
                 let present = self.checks.consensus.group_of(partition);
-                let known = self.hosts[from].group_known_at(asked.place.shard, partition);
-                let earlier = asked.groups_at_arrival.iter().filter(|(id, _)| id == partition);
+                let known = self.group_known_at(asked.place, partition);
+                let earlier = asked.at_arrival.groups.iter().filter(|(id, _)| id == partition);
                 earlier.map(|(_, group)| Some(*group)).chain([known.or(present)]).all(|group| {
                     group == present && self.has_led_since(from, partition, asked.sent_at)
                         || !self.checks.consensus.has_ever_led(to, group)
