@@ -51,7 +51,7 @@ pub(super) const MESSAGE_TYPES: [MessageType; 11] = [
 const ENTRY_TYPES: [EntryType; 3] =
     [EntryType::EntryNormal, EntryType::EntryConfChange, EntryType::EntryConfChangeV2];
 
-/// The longest context. It holds the name of a kind of campaign.
+/// The longest context. It holds the name of a kind of campaign, or the number of a lead check.
 const CONTEXT_BYTES_MAX: usize = 64;
 /// The most data in an entry of Raft's own, which holds a change of members.
 const DATA_BYTES_MAX: usize = 64 << 10;

@@ -6,6 +6,7 @@ mod answers;
 mod assignments;
 mod balance;
 mod balancer;
+mod beyond_end;
 mod cache;
 mod catching_up;
 mod clocks;

@@ -131,5 +131,6 @@ impl Shard {
         }
         let (fetches, mut context) = self.fetching();
         fetches.advance(now.time, &mut context);
+        self.again |= self.fetches.tend_lead_checks(&mut self.groups);
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use kafka_protocol::messages::{FetchRequest, fetch_request};
 
 use crate::metadata::Topic;
+use crate::replica::lead_checks::LeadCheck;
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::fetch::context::{FetchContext, check_leader, place};
 use crate::shard::clients::fetch::for_broker::ReadFor;
@@ -29,6 +30,8 @@ pub struct Job {
     pub parked: bool,
     /// Until when the request waits for blocks from the bucket.
     pub cold_until: Option<Time>,
+    /// The checks that must pass before the response may call an offset too high.
+    pub(super) lead_checks: Vec<(RaftGroupId, LeadCheck)>,
 }
 
 /// The kind of response that the records are read for.
@@ -155,7 +158,7 @@ impl FetchPartition {
 impl Job {
     /// A job that doesn't wait for records yet.
     pub fn new(purpose: Purpose, progress: Progress) -> Job {
-        Job { purpose, progress, parked: false, cold_until: None }
+        Job { purpose, progress, parked: false, cold_until: None, lead_checks: Vec::new() }
     }
 
     /// The job of a Fetch request, still without partitions.

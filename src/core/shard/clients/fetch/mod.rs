@@ -18,6 +18,7 @@
 //!
 //! - `job`: a request, with the partitions and the budget that follow from it
 //! - `long_poll`: a fetch that found too few records waits
+//! - `beyond_end`: a fetch from beyond the log's end waits until the leader knows that it leads
 //! - `incremental`, `session`, `session_cache`: the fetches of a session only name what has changed
 //! - `racks`: consumers read from a follower in their own rack
 //! - `response`: the response to a fetch
@@ -57,6 +58,7 @@ use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::{Now, Time};
 
 mod behind;
+mod beyond_end;
 pub mod blocks;
 mod chunks;
 mod context;
@@ -110,6 +112,7 @@ pub(crate) struct Fetches {
     found: Vec<(ReadFor, Result<Found, ErrorCode>)>,
     /// The groups whose consumers were just sent to followers.
     sent_away: Vec<RaftGroupId>,
+    pending_checks: Vec<beyond_end::PendingCheck>,
     pub cold: packed::ColdJobs,
     session_cache: SessionCache,
     metrics: FetchMetrics,
@@ -134,6 +137,7 @@ impl Fetches {
             maybe_moved: Vec::new(),
             found: Vec::new(),
             sent_away: Vec::new(),
+            pending_checks: Vec::new(),
             cold: Default::default(),
             session_cache: SessionCache::new(memory.fetch_session_partitions, seed),
             metrics: FetchMetrics::default(),
@@ -369,6 +373,9 @@ impl Fetches {
                 if let Some(due_in) = long_poll::due_in(&job.progress.parts) {
                     fetch.deadline = fetch.deadline.min(now + due_in);
                 }
+                return self.park(id, now);
+            }
+            if failed && open && self.needs_lead_check(id, now, context.groups) {
                 return self.park(id, now);
             }
         }

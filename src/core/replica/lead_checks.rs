@@ -1,0 +1,52 @@
+//! Lets a leader find out that it hasn't been replaced, by Raft's ReadIndex.
+//!
+//! A *lead check* is a numbered heartbeat. It has passed once a majority has answered it in the
+//! leader's term. It needs no clock and no room on a disk.
+
+use raft::ReadState;
+
+use crate::replica::Replica;
+
+/// The number of a lead check. A check that passes stands for all earlier ones too.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct LeadCheck(u64);
+
+/// The last lead checks that a replica has begun and passed.
+#[derive(Debug, Default)]
+pub(super) struct LeadChecks {
+    begun: LeadCheck,
+    passed: LeadCheck,
+}
+
+impl LeadChecks {
+    /// Notes that a majority has answered a check.
+    #[cold]
+    pub fn on_passed(&mut self, state: &ReadState) {
+        let number = state.request_ctx[..].try_into().expect("it comes from `begin_lead_check`");
+        self.passed = LeadCheck(u64::from_le_bytes(number));
+    }
+}
+
+impl Replica {
+    /// The first check that hasn't begun yet. The answers to earlier ones may already be old.
+    pub(crate) fn next_lead_check(&self) -> LeadCheck {
+        LeadCheck(self.lead_checks.begun.0 + 1)
+    }
+
+    /// Begins a check, and returns false if it had begun already. This replica must lead, and must
+    /// have committed an entry of its term. Raft repeats the check with each heartbeat.
+    pub(crate) fn begin_lead_check(&mut self, check: LeadCheck) -> bool {
+        let is_new = check > self.lead_checks.begun;
+        if is_new {
+            self.lead_checks.begun = check;
+            self.raw.read_index(check.0.to_le_bytes().to_vec());
+            self.after_call();
+        }
+        is_new
+    }
+
+    /// Whether a majority still followed this replica after the check had begun.
+    pub(crate) fn has_passed(&self, check: LeadCheck) -> bool {
+        check <= self.lead_checks.passed
+    }
+}

@@ -1,0 +1,90 @@
+//! Fetches from an offset beyond the end of the leader's log.
+//!
+//! A consumer gives up its position when it hears that its offset is out of range. But a leader
+//! that was replaced, and doesn't know it yet, lacks offsets that exist. So such a fetch waits as a
+//! long poll until the leader has passed a lead check.
+
+use std::time::Duration;
+
+use crate::replica::lead_checks::LeadCheck;
+use crate::shard::clients::fetch::Fetches;
+use crate::shard::clients::fetch::ids::JobId;
+use crate::shard::clients::fetch::job::Purpose;
+use crate::shard::replication::groups::RaftGroups;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::model::ids::RaftGroupId;
+use hutong_protocol::model::time::Time;
+
+/// How long a fetch may wait for a lead check, even if its own wait is shorter. A leader without a
+/// majority resigns within this time.
+const LEAD_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A lead check that a fetch waits for.
+#[derive(Debug)]
+pub(super) struct PendingCheck {
+    job: JobId,
+    group: RaftGroupId,
+    check: LeadCheck,
+}
+
+impl Fetches {
+    /// Whether a fetch whose parts have all been read must wait for a lead check. At its deadline,
+    /// the consumer is told to look for the leader instead.
+    #[cold]
+    pub(super) fn needs_lead_check(&mut self, id: JobId, now: Time, groups: &RaftGroups) -> bool {
+        let job = &mut self.jobs[id];
+        let Purpose::Fetch(fetch) = &mut job.purpose else { return false };
+        let mut waits = false;
+        for part in &mut job.progress.parts {
+            let is_beyond = part.error == ErrorCode::OFFSET_OUT_OF_RANGE
+                && part.partition_in(groups).is_some_and(|known| known.log_end() < part.from());
+            let Some(group) = part.group_id.and_then(|id| groups.get(id)) else { continue };
+            let replica = &group.log.replica;
+            if !is_beyond || !group.log.is_serving() || replica.is_alone() {
+                continue;
+            }
+            let group = group.log.id;
+            match job.lead_checks.iter().find(|(of, _)| *of == group) {
+                Some((_, check)) if replica.has_passed(*check) => {}
+                Some(_) if now < fetch.deadline => waits = true,
+                Some(_) => part.error = ErrorCode::NOT_LEADER_OR_FOLLOWER,
+                None => {
+                    let check = replica.next_lead_check();
+                    job.lead_checks.push((group, check));
+                    self.pending_checks.push(PendingCheck { job: id, group, check });
+                    fetch.deadline = fetch.deadline.max(now + LEAD_CHECK_TIMEOUT);
+                    // New records don't end this wait.
+                    fetch.missing = i64::MAX;
+                    waits = true;
+                }
+            }
+        }
+        waits
+    }
+
+    /// Begins the lead checks that fetches wait for. Wakes a fetch once its check has passed or
+    /// the leader has resigned. Returns whether the shard needs another turn.
+    #[inline]
+    pub(crate) fn tend_lead_checks(&mut self, groups: &mut RaftGroups) -> bool {
+        !self.pending_checks.is_empty() && self.step_lead_checks(groups)
+    }
+
+    #[cold]
+    fn step_lead_checks(&mut self, groups: &mut RaftGroups) -> bool {
+        let mut again = false;
+        self.pending_checks.retain(|&PendingCheck { job, group, check }| {
+            if let Some(group) = groups.get_mut(group)
+                && group.log.is_serving()
+                && !group.log.replica.has_passed(check)
+            {
+                again |= group.log.replica.begin_lead_check(check);
+                return true;
+            }
+            // The job's number may belong to another long poll by now, which just waits on.
+            self.ready.push(job);
+            again = true;
+            false
+        });
+        again
+    }
+}
