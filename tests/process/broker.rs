@@ -5,6 +5,7 @@ use std::fs;
 use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::ops::Range;
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
@@ -13,6 +14,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
+use nix::sys::socket::{self, AddressFamily, SockFlag, SockType, SockaddrIn, sockopt};
 use nix::unistd::Pid;
 
 use crate::network::Namespace;
@@ -77,12 +79,14 @@ impl Broker {
         panic!("found no free ports");
     }
 
-    /// Starts a broker in a control group. It decides its number of shards, which must be one.
+    /// Starts a broker in a control group. The group's limit or `flags` must leave it one shard,
+    /// since the next port belongs to another test.
     pub fn start_in_cgroup(cgroup: &Path, flags: &[&str]) -> Broker {
         let address = SocketAddr::new(Ipv4Addr::LOCALHOST.into(), free_ports(1));
         let mut broker = Broker::new(address, Scratch::new(), Vec::new()).with_flags(flags);
         (broker.cgroup, broker.shards) = (Some(cgroup.join("cgroup.procs")), 0);
         broker.restart();
+        assert!(broker.said().contains(", 1 shard at "), "{}", broker.said());
         broker
     }
 
@@ -435,7 +439,7 @@ pub fn free_ports(count: u16) -> u16 {
     /// The blocks of this process, each with its unused ports. A UDP socket on the first port of a
     /// block keeps other processes away.
     static BLOCKS: Mutex<Vec<(UdpSocket, Range<u16>)>> = Mutex::new(Vec::new());
-    let is_free = |port: u16| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
+    let is_free = |port: u16| probe(port).is_ok();
     let mut blocks = BLOCKS.lock().unwrap();
     loop {
         match blocks.last_mut() {
@@ -456,4 +460,21 @@ pub fn free_ports(count: u16) -> u16 {
             }
         }
     }
+}
+
+/// Binds a socket to a port, which fails if a program listens there. The socket itself doesn't
+/// listen, because a child that another test has just forked keeps it open until its `exec`.
+fn probe(port: u16) -> nix::Result<OwnedFd> {
+    let fd = socket::socket(AddressFamily::Inet, SockType::Stream, SockFlag::SOCK_CLOEXEC, None)?;
+    socket::setsockopt(&fd, sockopt::ReuseAddr, &true)?;
+    socket::bind(fd.as_raw_fd(), &SockaddrIn::new(127, 0, 0, 1, port))?;
+    Ok(fd)
+}
+
+#[test]
+fn a_probe_finds_a_listener_and_keeps_none_from_its_port() {
+    let port = free_ports(1);
+    let _still_open = probe(port).unwrap();
+    let _listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
+    assert!(probe(port).is_err());
 }

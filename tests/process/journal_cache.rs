@@ -45,7 +45,7 @@ fn by_default_the_cache_grows_and_serves_records_that_have_left_the_journal() {
 #[test]
 fn the_cache_gives_its_memory_back_when_its_cgroup_runs_short_and_grows_again() {
     let Some(cgroup) = or_skip("a memory limit", Cgroup::with_memory(1024 * MIB)) else { return };
-    let flags = [&METRICS[..], &["--journal-cache", "304MiB"]].concat();
+    let flags = [&METRICS[..], &["--shards", "1", "--journal-cache", "304MiB"]].concat();
     let mut node = Broker::start_in_cgroup(&cgroup.path, &flags);
     node.with_topic("t", 1, &[]);
     // The cache is full, so it isn't about to take more memory when the limit is lowered.
