@@ -127,7 +127,7 @@ impl Catalog {
     }
 
     /// Finds a topic by its id, with one hash and no allocation.
-    pub(crate) fn topic_by_id(&self, id: &TopicId) -> Option<&Topic> {
+    pub fn topic_by_id(&self, id: &TopicId) -> Option<&Topic> {
         self.slot(*self.by_id.get(id)?)
     }
 

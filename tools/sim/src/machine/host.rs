@@ -10,7 +10,7 @@ use crate::machine::node::{Node, Running};
 use hutong_core::dense::{Job, Report};
 use hutong_core::metadata::PartitionPlacement;
 use hutong_core::shard::replication::RaftGroup;
-use hutong_protocol::model::ids::{RaftGroupId, WriteId};
+use hutong_protocol::model::ids::{RaftGroupId, TopicId, WriteId};
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::{Now, Time, Wallclock};
 
@@ -209,7 +209,7 @@ impl Host {
     /// The group and key of a partition according to a shard's own catalog.
     pub fn placement_at(&self, shard: u16, partition: &PartitionId) -> Option<PartitionPlacement> {
         let running = self.running().nth(shard.into())?;
-        let topic = running.shard.catalog().topics().find(|topic| topic.id.0 == partition.0)?;
+        let topic = running.shard.catalog().topic_by_id(&TopicId(partition.0))?;
         topic.partitions.get(partition.1 as usize).copied()
     }
 

@@ -3,7 +3,9 @@
 
 use crate::base::{PartitionId, ShardAddress};
 use crate::kafka::{Asked, Circumstances, What};
+use crate::machine::Host;
 use crate::world::World;
+use hutong_core::metadata::PartitionPlacement;
 
 impl World {
     /// Notes the circumstances of the requests that have just arrived on a connection.
@@ -22,10 +24,11 @@ impl World {
         let is_packed = self.reads_packed(asked);
         let mut found = Circumstances { is_packed, ..Circumstances::default() };
         let What::Fetch { wanted, .. } = &asked.what else { return found };
+        let host = &self.hosts[asked.place.node];
         for (partition, from) in wanted {
-            let group = self.group_known_at(asked.place, partition);
-            found.groups.extend(group.map(|group| (*partition, group)));
-            let end = self.end_at_leader(asked.place, partition);
+            let Some(placement) = host.placement_at(asked.place.shard, partition) else { continue };
+            found.groups.push((*partition, placement.group.0));
+            let end = end_at_leader(host, placement);
             found.is_beyond_end |= end.is_some_and(|end| end < *from);
         }
         found
@@ -35,12 +38,10 @@ impl World {
     pub fn group_known_at(&self, place: ShardAddress, partition: &PartitionId) -> Option<u32> {
         Some(self.hosts[place.node].placement_at(place.shard, partition)?.group.0)
     }
+}
 
-    /// The end of a partition's log at a node that takes itself for the leader.
-    fn end_at_leader(&self, place: ShardAddress, partition: &PartitionId) -> Option<i64> {
-        let host = &self.hosts[place.node];
-        let placement = host.placement_at(place.shard, partition)?;
-        let leader = host.held(placement.group).filter(|replica| replica.log.is_serving())?;
-        Some(leader.log.partitions.by_key(placement.key)?.log_end().0)
-    }
+/// The end of a partition's log at a node that takes itself for the leader.
+fn end_at_leader(host: &Host, placement: PartitionPlacement) -> Option<i64> {
+    let leader = host.held(placement.group).filter(|replica| replica.log.is_serving())?;
+    Some(leader.log.partitions.by_key(placement.key)?.log_end().0)
 }
