@@ -72,7 +72,7 @@ impl Fitting {
                 bytes
             }
             // The copy of a waiting move gets only such offers, and has no retention of its own.
-            // The log start frees space, so a full disk takes it too.
+            // A full disk cancels no move here, and takes the log start if that frees a file.
             Offer::Nothing => return Ok(Some(Fitting { records: Vec::new(), ..fitting })),
             _ => return Ok(None),
         };
