@@ -19,12 +19,10 @@ const DESCRIPTORS_OF_NODE: u64 = 128;
 /// The largest block that the allocator takes from its heap instead of mapping it. glibc allows no
 /// larger value.
 const KEPT_BLOCK_BYTES: usize = 32 << 20;
-/// The largest block from the allocator's heap on a node with tiered storage. The objects for the
-/// bucket are larger and pass through several threads, each of which would keep its peak of memory.
-const KEPT_BLOCK_BYTES_WITH_BUCKET: usize = 2 << 20;
-/// How much freed memory each thread keeps on a node with tiered storage. The objects for the
-/// bucket are built from smaller blocks, which reuse this memory.
-const KEPT_BYTES_WITH_BUCKET: usize = 8 << 20;
+/// How much freed memory stays at the end of each heap on a node with tiered storage, and the
+/// largest block in a heap. The objects for the bucket pass through about ten threads, and each
+/// has its own heap. With a higher limit, each heap would keep its thread's peak.
+const KEPT_BYTES_WITH_BUCKET: usize = 2 << 20;
 /// The nanoseconds that are added to the time slice of a thread of low priority, so that a shard
 /// with the normal slice preempts that thread. Any amount above zero has this effect.
 const SLICE_BEYOND_NANOS: u64 = 100_000;
@@ -118,18 +116,19 @@ pub fn keep_large_blocks() {
 
 /// Like [`keep_large_blocks`], with another limit for the freed memory that the allocator keeps.
 pub(crate) fn keep_freed_memory(bytes: usize, has_bucket: bool) {
-    let block = if has_bucket { KEPT_BLOCK_BYTES_WITH_BUCKET } else { KEPT_BLOCK_BYTES };
     let bytes = if has_bucket { KEPT_BYTES_WITH_BUCKET.min(bytes) } else { bytes };
     // SAFETY: mallopt changes two numbers of the allocator; no other thread runs yet.
     unsafe {
-        libc::mallopt(libc::M_MMAP_THRESHOLD, block.min(bytes) as i32);
+        libc::mallopt(libc::M_MMAP_THRESHOLD, KEPT_BLOCK_BYTES.min(bytes) as i32);
         libc::mallopt(libc::M_TRIM_THRESHOLD, bytes as i32);
     }
 }
 
-/// Gives the free pages of all heaps back to the system. By itself, the allocator only shrinks a
-/// heap from its end, so one small block there holds all pages below it. The call locks one heap
-/// after the other, so a thread of low priority must not make it.
+/// Gives the free pages between the blocks of each heap back to the system. By itself, the
+/// allocator only shrinks a heap from its end, so one small block there holds all pages below it.
+/// The end of a thread's heap stays, up to the limit of [`keep_freed_memory`].
+///
+/// The call locks one heap after the other, so a thread of low priority must not make it.
 pub(crate) fn return_freed_memory() {
     // SAFETY: no memory is passed, and the allocator only touches its free blocks.
     unsafe { libc::malloc_trim(0) };
