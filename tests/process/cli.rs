@@ -1,8 +1,10 @@
 //! Tests the program as people and scripts use it: its help, messages and exit codes.
 
 use std::io::Write;
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, TcpListener};
 use std::process::{Command, Output};
+
+use hutong_testkit::ClosedPort;
 
 fn hutong(args: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_hutong")).args(args).output().unwrap()
@@ -166,10 +168,8 @@ fn no_command_shows_help_on_standard_error() {
 
 #[test]
 fn an_unreachable_broker_is_named() {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-    // Nobody listens on the client's port, and nobody else gets it while the client uses it.
-    let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-    let address = client.local_addr().unwrap().to_string();
+    let closed = ClosedPort::reserve();
+    let address = closed.address().to_string();
     for args in [
         ["topic", "list", "--bootstrap", &address].as_slice(),
         &["topic", "describe", "a", "--bootstrap", &address],
@@ -253,10 +253,8 @@ fn the_doctor_speaks_json_and_leaves_nothing_behind() {
 
 #[test]
 fn a_command_goes_to_the_cluster_that_counts_and_names_the_others() {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-    // Nobody listens on the ports of these clients.
-    let clients = [(); 3].map(|()| TcpStream::connect(listener.local_addr().unwrap()).unwrap());
-    let [typed, filed, set] = clients.each_ref().map(|it| it.local_addr().unwrap().to_string());
+    let closed = [(); 3].map(|()| ClosedPort::reserve());
+    let [typed, filed, set] = closed.each_ref().map(|port| port.address().to_string());
     // The file is a pipe, which can be read only once.
     let run = |line: &str, variables: &[(&str, &str)], text: &str| {
         let (input, mut pipe) = std::io::pipe().unwrap();

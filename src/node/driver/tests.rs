@@ -27,7 +27,7 @@ use hutong_core::shard::peers::visit::Formation;
 use hutong_protocol::limits::{FRAME_BYTES_MAX, MemorySizes};
 use hutong_protocol::model::ids::{ListenerId, NodeId, RaftGroupId, ShardId};
 use hutong_protocol::model::release::FeatureLevel;
-use hutong_testkit::{TempDir, with_length};
+use hutong_testkit::{ClosedPort, TempDir, with_length};
 
 const SEGMENT_BYTES: u64 = 32 << 20;
 /// How long a test waits for the shard. Only a shard that hangs takes this long, however busy the
@@ -222,7 +222,8 @@ fn the_core_can_dial_others_beside_all_the_clients_it_may_have() {
 fn a_dial_that_fails_says_why_once() {
     let shard = EchoShard::start(Durability::Dsync, 10);
     let mut client = shard.connect();
-    let gone = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let closed = ClosedPort::reserve();
+    let gone = closed.address().port();
     // The name is too long, so no name server is asked.
     let no_name = "n".repeat(70);
     for (host, why) in [("127.0.0.1", "refused"), (no_name.as_str(), "")] {

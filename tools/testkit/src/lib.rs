@@ -6,6 +6,7 @@
 //! protocols. `server` is for the tests that need a real process.
 
 pub mod admin;
+mod closed_port;
 mod cluster;
 mod dice;
 mod disk;
@@ -21,6 +22,7 @@ mod temp_dir;
 pub mod transactions;
 mod wire;
 
+pub use closed_port::ClosedPort;
 pub use cluster::clients::{Call, Outcome, PATIENCE_MS};
 pub use cluster::mending::GroupCopy;
 pub use cluster::{Cluster, START_MS};

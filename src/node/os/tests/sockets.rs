@@ -8,6 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future::{poll_fn, poll_once, yield_now};
+use hutong_testkit::ClosedPort;
 
 use super::{backends, run, run_on};
 use crate::os::executor::{let_io_in, sleep, spawn_blocking, spawn_local};
@@ -91,8 +92,9 @@ fn a_socket_carries_more_than_it_takes_at_once() {
 #[test]
 fn to_connect_in_vain_ends_in_an_error() {
     run(|| async {
-        let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap();
-        let refused = Stream::connect(free, Duration::from_secs(10)).await.err().unwrap();
+        let closed = ClosedPort::reserve();
+        let refused =
+            Stream::connect(closed.address(), Duration::from_secs(10)).await.err().unwrap();
         assert_eq!(refused.kind(), std::io::ErrorKind::ConnectionRefused);
         // A listener whose queue is full doesn't answer.
         let full = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();

@@ -1,6 +1,5 @@
 //! Every error is reported in one line with an exit code, and what was measured before is kept.
 
-use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -9,13 +8,8 @@ use nix::unistd::Pid;
 
 use crate::common::{LOAD, Scratch, Server, complaints, json, load};
 use hutong_hlog::log::LogReader;
+use hutong_testkit::ClosedPort;
 use hutong_testkit::server::kill_with_test;
-
-/// An address where nobody listens.
-fn nobody() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    listener.local_addr().unwrap().to_string()
-}
 
 /// Starts a long run, and waits until its log has a request.
 fn measuring(sink: &Server, pace: [&str; 2]) -> Child {
@@ -36,7 +30,8 @@ fn measuring(sink: &Server, pace: [&str; 2]) -> Child {
 
 #[test]
 fn the_file_of_properties_names_the_broker() {
-    let (scratch, address) = (Scratch::default(), nobody());
+    let (scratch, closed) = (Scratch::default(), ClosedPort::reserve());
+    let address = closed.address();
     let file = scratch.file("client.properties");
     std::fs::write(&file, format!("bootstrap.servers={address}\n")).unwrap();
     for command in ["produce", "consume", "e2e", "commits", "heartbeats", "handshakes"] {
@@ -47,7 +42,8 @@ fn the_file_of_properties_names_the_broker() {
 
 #[test]
 fn a_broker_that_cant_be_reached() {
-    let address = nobody();
+    let closed = ClosedPort::reserve();
+    let address = closed.address().to_string();
     for command in ["produce", "consume", "e2e"] {
         let output = load(&[command, "--brokers", &address]);
         assert_eq!(output.status.code(), Some(1));
@@ -60,7 +56,8 @@ fn a_broker_that_cant_be_reached() {
 #[test]
 fn a_log_that_cant_be_written() {
     // The error must come before any broker is needed.
-    let address = nobody();
+    let closed = ClosedPort::reserve();
+    let address = closed.address().to_string();
     for (path, why) in [("/no/such/folder/a", "there is no such folder"), ("/", "it is a folder")] {
         let output = load(&["produce", "--brokers", &address, "--hlog", path]);
         assert_eq!(output.status.code(), Some(1));
