@@ -342,12 +342,17 @@ impl Journal {
         self.prepare_segments();
     }
 
+    /// Whether a segment, or a part of one, was requested and isn't answered yet.
+    pub(crate) fn is_making_segment(&self) -> bool {
+        self.segments.is_creating()
+    }
+
     /// Whether no write is under way and no segment is being made.
     pub fn is_at_rest(&self) -> bool {
         self.flush.in_flight() == 0
             && self.repairs.is_empty()
             && self.outputs.is_empty()
-            && !self.segments.is_creating()
+            && !self.is_making_segment()
     }
 
     /// Gives up the whole journal, and begins anew with segment `first`. `copy` brings the new

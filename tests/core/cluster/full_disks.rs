@@ -113,3 +113,23 @@ fn a_snapshot_that_stands_still_does_not_keep_the_leaders_disk_full() {
         cluster.assert_tails_agree();
     }
 }
+
+#[test]
+fn a_node_leads_again_when_the_entries_that_needed_another_segment_were_cut_off() {
+    let mut cluster = Cluster::with_topic_and(3, |_, config| config.segment_bytes = 256 << 10);
+    let value = vec![7; 100_000];
+    cluster.fill_with(0, -1, &value, 0..1);
+    cluster.fill_disk(0, true);
+    cluster.cut_off(0, true);
+    // The second of these records begins a segment, so the journal asks for another one.
+    cluster.fill_with(0, 1, &value, 1..3);
+    cluster.run_ms(5000);
+    cluster.assert_said(0, "no disk space for segment");
+    cluster.cut_off(0, false);
+    cluster.run_ms(5000);
+    cluster.assert_said(0, "were cut off");
+    cluster.fill_disk(0, false);
+    cluster.run_ms(20_000);
+    assert!(cluster.leads(0), "{:#?}", cluster.log_of(0));
+    cluster.fill_with(0, -1, &value, 1..9);
+}

@@ -215,9 +215,12 @@ impl Log {
         }
         let is_due = self.space.retry.is_some_and(|retry| retry <= now);
         if is_due {
-            self.space.retry = Some(now + SPACE_RETRY);
-            self.space.wants_part = true;
             self.journal.prepare_segments();
+            // A journal whose end was cut off may no longer need that segment. Then no answer
+            // would ever come to end the lack of space.
+            let lacks_segment = self.journal.is_making_segment();
+            self.space.retry = lacks_segment.then(|| now + SPACE_RETRY);
+            self.space.wants_part = lacks_segment;
         }
         is_due
     }
