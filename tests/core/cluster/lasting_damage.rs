@@ -426,6 +426,28 @@ fn a_slow_fetch_gets_the_records_of_a_lost_entry_that_have_come_meanwhile() {
 }
 
 #[test]
+fn a_slow_fetch_is_not_failed_by_a_lost_entry_that_has_left_the_journal_meanwhile() {
+    let mut cluster = cluster(1, 5 * (64 << 10));
+    cluster.create_topic("rare", 1);
+    put_into(&mut cluster, "rare", "first", Some(b"value"));
+    cluster.fill(0, -1, 0..4);
+    // Without this entry's header, the reader of "rare" can't trust the entries behind it.
+    let position = cluster.position_of(0, 2);
+    cluster.rot(0, position, 100);
+    cluster.fill(0, -1, 4..75);
+    put_into(&mut cluster, "rare", "second", Some(b"value"));
+    // The index forgets the second record's place meanwhile, so its reader begins at the first.
+    cluster.fill(0, -1, 75..120);
+    cluster.hang(0, |output| matches!(output, Output::ReadJournal { segment: SegmentId(6), .. }));
+    let fetch = cluster.send_fetch(0, "rare", 1, 0);
+    cluster.run_coarsely_ms(75_000);
+    assert!(cluster.first_segment(0) > 0 && fetch.take(&mut cluster).is_none());
+    cluster.hang(0, |_| false);
+    cluster.run_ms(100);
+    assert_eq!(cluster.fetched(&fetch, 1), Some(Outcome::At(2)), "{:#?}", cluster.log_of(0));
+}
+
+#[test]
 fn the_intact_batches_of_a_block_are_saved_if_the_other_node_has_none_of_it() {
     let mut cluster = settled_on_two(100);
     rot_batch(&mut cluster, 0, 1, 80);

@@ -143,9 +143,7 @@ impl Progress {
     /// Notes that a part can't get past the damaged entry at this position.
     pub(super) fn fail_at(&mut self, at: usize, position: Position) {
         self.parts[at].error = ErrorCode::KAFKA_STORAGE_ERROR;
-        if !self.parts[at].has_resumed {
-            self.damaged.push((at, position));
-        }
+        self.damaged.push((at, position));
     }
 
     /// Lets the failed parts read on whose partitions no longer need the damaged entry. Other nodes
@@ -156,14 +154,11 @@ impl Progress {
             let part = &mut self.parts[at];
             let Some(group) = part.group_id.and_then(|id| groups.get(id)) else { return false };
             let Some(partition) = group.log.partitions.by_key(part.asked.key) else { return false };
-            let is_needed = partition.oldest_position().is_some_and(|oldest| oldest <= position);
-            if !is_needed && let Some(reader) = &mut part.reader {
-                reader.forget_place();
-                part.error = ErrorCode::NONE;
-                part.has_resumed = true;
+            let resumes = part.resume_behind(position, partition);
+            if resumes {
                 self.behind.put(at, group.log.id, position, self.behind.reading().is_none());
             }
-            is_needed
+            !resumes
         });
     }
 
@@ -191,8 +186,9 @@ pub struct FetchPartition {
     pub lacks: Option<Position>,
     /// The position of the last damaged journal entry for whose repair the partition has waited.
     pub lacked: Option<Position>,
-    /// Whether the part has read on after it had failed. It does so once, so that the job ends.
-    pub has_resumed: bool,
+    /// The last damaged entry behind which the part has read on. It only does so again for a later
+    /// one, so that the job ends.
+    pub resumed_behind: Option<Position>,
     /// Whether a block is being read from the disk for this partition.
     pub needs_block: bool,
     /// Whether the partition's next block must come from the bucket.
@@ -218,7 +214,7 @@ impl FetchPartition {
             preferred_replica: -1,
             lacks: None,
             lacked: None,
-            has_resumed: false,
+            resumed_behind: None,
             needs_block: false,
             is_cold: false,
             held_at: None,
@@ -241,7 +237,7 @@ impl FetchPartition {
             preferred_replica: -1,
             lacks: None,
             lacked: None,
-            has_resumed: false,
+            resumed_behind: None,
             needs_block: false,
             is_cold: false,
             held_at: None,
@@ -286,6 +282,18 @@ impl FetchPartition {
         let cursor = cursors.remove(&(key, offset));
         self.reader = Some(Box::new(PartitionReader::new(key, Goal::Batches, offset, cursor)));
         Some(end)
+    }
+
+    /// Lets the part look its next records up again, if its partition no longer needs the damaged
+    /// entry at this position. Returns whether it reads on.
+    pub(super) fn resume_behind(&mut self, damage: Position, partition: &Partition) -> bool {
+        let is_needed = partition.oldest_position().is_some_and(|oldest| oldest <= damage);
+        let resumes = !is_needed && self.resumed_behind < Some(damage);
+        let Some(reader) = self.reader.as_mut().filter(|_| resumes) else { return false };
+        reader.forget_place();
+        self.error = ErrorCode::NONE;
+        self.resumed_behind = Some(damage);
+        true
     }
 }
 

@@ -217,6 +217,11 @@ impl RecordSource {
             }
             Step::Damaged(Cursor { position, previous_crc }) => {
                 let offset = reader.next_offset();
+                // The reader may have passed the damage long ago, before the journal was settled
+                // beyond it.
+                if part.resume_behind(position, partition) {
+                    return progress.behind.put(id.part, group.log.id, position, true);
+                }
                 let by = FoundBy::Consumer { offset, key: part.asked.key };
                 let (repairs, outputs) = (&mut *context.repairs, &mut *context.outputs);
                 let comes = repairs.damaged(group, position, previous_crc, by, outputs);
