@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
-use crate::base::{Event, Fault, MS, SECOND, ShardAddress, lie};
+use crate::base::{Event, Fault, MS, SECOND, ShardAddress, lie, peer_frames};
 use crate::machine::BASE_PORT;
 use crate::machine::access::FIRST_LISTENER;
 use crate::world::World;
@@ -197,7 +197,7 @@ impl Network {
         let other = link.ends[1 - side].state;
         let to = link.ends[1 - side].place;
         world.trace.event(world.now, &[31, id, side as u64, bytes.len() as u64], || {
-            format!("  link {id}: {place:?} -> {to:?} {}", lie::describe(&bytes))
+            format!("  link {id}: {place:?} -> {to:?} {}", peer_frames::describe(&bytes))
         });
         world.trace.bytes(&bytes);
         if other != State::Gone {
@@ -251,6 +251,10 @@ impl Network {
             (Parcel::Bytes(frames), State::Open) => {
                 sent = sender_is_open.then_some(frames.len());
                 let frames = lie::on_the_way(world.lie, world.has_links_down(), frames);
+                if let Some(process) = &mut world.hosts[receiver.node].node {
+                    let told = peer_frames::newest_catalog(&frames);
+                    process.heard_catalog = process.heard_catalog.max(told);
+                }
                 Input::Frames { connection, frames }
             }
             (Parcel::Closed, State::Open | State::Closing) => {

@@ -4,14 +4,14 @@
 use bytes::Bytes;
 
 use crate::base::ids::PartitionId;
+use crate::base::peer_frames::{REJECT_AT, TYPE_AT, frames, request};
 use hutong_core::shard::message::ShardMessage;
 use hutong_core::shard::peers::wire::Request;
 use hutong_core::transactions::{Envelope, Message};
-use hutong_protocol::duplex::{self, Frame, Frames, HEAD_BYTES, Kind};
+use hutong_protocol::duplex;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::BatchHeader;
 use hutong_protocol::kafka::share::Verdict;
-use hutong_protocol::limits::FRAME_BYTES_MAX;
 use hutong_protocol::model::ack_level::AckLevel;
 use hutong_protocol::model::ids::RaftGroupId;
 
@@ -213,9 +213,6 @@ pub enum Lie {
     ReportsOldLoads,
 }
 
-/// Offsets in a Raft message: its type, and whether it refuses a request.
-const TYPE_AT: usize = 0;
-const REJECT_AT: usize = 1;
 /// Raft's type for the answer to a candidate.
 const VOTE_RESPONSE: u8 = 6;
 
@@ -284,56 +281,6 @@ pub fn heard(lie: Lie, code: ErrorCode) -> ErrorCode {
 pub fn owned(lie: Lie, last: &mut Vec<PartitionId>, owns: Vec<PartitionId>) -> Vec<PartitionId> {
     let before = std::mem::replace(last, owns.clone());
     if lie == Lie::GivesTwice && before.len() > 1 { before } else { owns }
-}
-
-/// Splits bytes into frames. Nodes only send complete frames.
-fn frames(bytes: &[u8]) -> impl Iterator<Item = Frame<'_>> {
-    let mut frames = Frames::new(bytes, FRAME_BYTES_MAX);
-    std::iter::from_fn(move || frames.cut().expect("a node sends frames"))
-}
-
-/// The request in a frame, if it is one.
-fn request<'a>(frame: &Frame<'a>) -> Option<Request<'a>> {
-    let is_request = frame.kind == Kind::Request;
-    is_request.then(|| Request::decode(frame.payload).expect("a node sends requests"))
-}
-
-/// Describes frames between two nodes, for people who read a trace.
-pub fn describe(bytes: &[u8]) -> String {
-    let names = frames(bytes).map(|frame| match request(&frame) {
-        None => "answer".to_string(),
-        Some(Request::Raft { group, message, .. }) => {
-            let number = |at: usize| {
-                let word = message[at..].first_chunk().expect("a message has all its numbers");
-                u64::from_le_bytes(*word)
-            };
-            let term = number(2);
-            let index = number(18);
-            let commit = number(26);
-            let refused = if message[REJECT_AT] == 1 { " refused" } else { "" };
-            let name = match message[TYPE_AT] {
-                3 => "append",
-                4 => "appended",
-                5 => "vote?",
-                6 => "vote",
-                7 => "snapshot",
-                8 => "heartbeat",
-                9 => "alive",
-                13 => "transfer",
-                14 => "now",
-                17 => "would vote?",
-                18 => "would vote",
-                _ => "raft",
-            };
-            let bytes = HEAD_BYTES + frame.payload.len();
-            format!("{name}{refused} g{group} t{term} i{index} c{commit} {bytes}B")
-        }
-        Some(request) => match request.kind() {
-            Some(kind) => format!("{kind:?}").to_lowercase(),
-            None => "hello".to_string(),
-        },
-    });
-    names.collect::<Vec<_>>().join(", ")
 }
 
 /// The confirmation that a coordinator gets for an outcome, which then never reaches the group

@@ -4,7 +4,7 @@
 //! `events` is the queue of future events, and `trace` records past ones. `ids` names shards and
 //! partitions. `lie` lists the planted bugs, and `move_lies` plants those of moves. `report` has
 //! the results of a run. `tiers` is the part of a plan that concerns tiered storage. `lasting`
-//! names the faults that don't pass by themselves.
+//! names the faults that don't pass by themselves. `peer_frames` reads what nodes send each other.
 
 mod events;
 mod ids;
@@ -12,6 +12,7 @@ mod lasting;
 pub mod lie;
 pub mod move_lies;
 mod options;
+pub mod peer_frames;
 mod plan;
 mod random;
 mod report;

@@ -91,8 +91,8 @@ impl Checker<'_> {
 
     /// Whether a partition must accept records now. With more than three nodes, a majority of its
     /// Raft group may be cut off from the majority of group 0, and so can't get a new catalog. Such
-    /// a replica only has to accept records if it already serves, knows the topic, and hears of no
-    /// newer catalog. A partition that is sealed for its move waits for the catalog.
+    /// a replica only has to accept records if it already serves, knows the topic, and has heard
+    /// of no newer catalog. A partition that is sealed for its move waits for the catalog.
     pub fn owes_progress(&self, partition: &PartitionId) -> bool {
         let consensus = &self.checks.consensus;
         let Some(group) = consensus.group_of(partition) else { return false };
@@ -102,6 +102,8 @@ impl Checker<'_> {
             let has_catalog = host.is_ready()
                 && host.running().all(|running| running.shard.catalog().partition(key).is_some())
                 && host.catalog_version() == self.newest_catalog_near(node)
+                // News also comes over a link that works in one direction, or has failed since.
+                && host.node.as_ref().is_some_and(|it| it.heard_catalog <= host.catalog_version())
                 && !host.held(RaftGroupId(group)).is_some_and(is_sealed);
             self.reaches_majority(node, RaftGroupId(group))
                 && (has_catalog || self.reaches_majority(node, CATALOG_GROUP))

@@ -36,6 +36,8 @@ pub struct Node {
     pub mesh: BTreeMap<(u16, u16), MessageQueue>,
     /// Whether it was told to stop.
     pub stopping: bool,
+    /// The version of the newest catalog of which other nodes have told it.
+    pub heard_catalog: Option<u64>,
 }
 
 /// The things that a process starts with, apart from the disk.
@@ -208,7 +210,7 @@ impl Node {
                 last_read_at: 0,
             });
         }
-        Ok(Node { shards: running, mesh: BTreeMap::new(), stopping: false })
+        Ok(Node { shards: running, mesh: BTreeMap::new(), stopping: false, heard_catalog: None })
     }
 
     /// The shard that runs a group.
