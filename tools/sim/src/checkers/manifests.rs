@@ -27,6 +27,9 @@ impl Checker<'_> {
         ShardAddress { node, shard }: ShardAddress,
     ) -> Result<(), String> {
         let host = &mut self.hosts[node];
+        // The check of a damaged group reads all its blocks, which is too much for each turn.
+        let is_idle = |group: &_| !host.work.values().any(|work| work.may_report_damage(*group));
+        host.unchecked.extend(host.intact_but_busy.extract_if(.., is_idle));
         let Some(process) = host.node.as_ref().filter(|_| !host.unchecked.is_empty()) else {
             return Ok(());
         };
@@ -64,7 +67,7 @@ impl Checker<'_> {
         }
         if was_damaged && is_whole {
             if host.work.values().any(|work| work.may_report_damage(id)) {
-                self.hosts[node].unchecked.insert(id);
+                self.hosts[node].intact_but_busy.insert(id);
                 return Ok(());
             }
             self.hosts[node].disk.dense.damaged.remove(&id);

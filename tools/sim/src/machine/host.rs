@@ -72,6 +72,9 @@ pub struct Host {
     pub work: BTreeMap<u64, Work>,
     /// The groups whose files have changed since `checkers/manifests` has seen them.
     pub unchecked: BTreeSet<RaftGroupId>,
+    /// The damaged groups whose blocks were all found intact, while work was under way that may
+    /// still report the damage. They are checked again when that work is over.
+    pub intact_but_busy: BTreeSet<RaftGroupId>,
     /// When damage to dense files was last found to be over.
     pub dense_repaired_at: u64,
     /// No shard takes a turn before this time.
