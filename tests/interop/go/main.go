@@ -38,6 +38,7 @@ type interop struct {
 	// The records sent to each partition. A record's index is the offset that it must get.
 	sent           map[int32][]sentRecord
 	firstTimestamp int64
+	sessions       sessionWatch
 }
 
 func main() {
@@ -139,6 +140,7 @@ func (t *interop) run(ctx context.Context) error {
 		{"delete-records", t.deleteRecords},
 		{"add-partitions", t.addPartitions},
 		{"delete-topic", t.deleteTopic},
+		{"fetch-sessions", func(context.Context) error { return t.sessions.err() }},
 	} {
 		if err := t.step(ctx, step.name, step.do); err != nil {
 			return err
@@ -313,6 +315,7 @@ func (t *interop) consume(ctx context.Context, start int64, from ...int32) error
 	client, err := kgo.NewClient(
 		kgo.SeedBrokers(t.bootstrap),
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{t.topic: assigned}),
+		kgo.WithLogger(&t.sessions),
 	)
 	if err != nil {
 		return err
@@ -446,13 +449,14 @@ func (t *interop) join(group, protocol string) (*member, error) {
 		kgo.ConsumeTopics(t.topic),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.DisableAutoCommit(),
-		kgo.SessionTimeout(6*time.Second),
+		kgo.SessionTimeout(6 * time.Second),
 		kgo.HeartbeatInterval(time.Second),
 		kgo.OnPartitionsAssigned(func(_ context.Context, _ *kgo.Client, got map[string][]int32) {
 			m.owns.Add(count(got))
 		}),
 		kgo.OnPartitionsRevoked(lost),
 		kgo.OnPartitionsLost(lost),
+		kgo.WithLogger(&t.sessions),
 	}
 	if protocol == "consumer" {
 		options = append(options, kgo.ServerSideBalancer(), kgo.Balancers(kgo.StickyBalancer()))
