@@ -32,6 +32,7 @@ class Figure:
 
 FIGURES = {
     "memory": Figure("MiB of memory", 0.05),
+    "buffers": Figure("MiB of buffers among the memory", None),
     "descriptors": Figure("descriptors", 0.05),
     "sockets": Figure("sockets among the descriptors", None),
     "disk": Figure("MiB of disk beside live records", 0.05),

@@ -10,7 +10,7 @@ from pathlib import Path
 
 JUDGE = Path(__file__).with_name("growth.py")
 TWO_HOURS = 7200
-LEVELS = {"memory": 200, "descriptors": 90, "sockets": 40, "disk": 500, "series": 3000, "bucket": 400}
+LEVELS = {"memory": 200, "buffers": 120, "descriptors": 90, "sockets": 40, "disk": 500, "series": 3000, "bucket": 400}
 JUDGED = {
     "memory": "MiB of memory",
     "descriptors": "descriptors",
