@@ -149,6 +149,12 @@ test_secrets() {
     says 'login .* is refused' kubectl logs -l job-name --all-containers --prefix --ignore-errors
     as_written rescue=true
     prints kept in_pod consume kept --until-end
+    step "secrets: the rescue works whichever node is the controller"
+    deploy --set rescue=true
+    for pod in 0 1 2; do
+        kubectl exec "hutong-$pod" -- hutong user password admin --new-password-file /etc/hutong/admin/password
+    done
+    deploy --set rescue=false
     refused 'Connection refused' in_pod topic list --command-config /dev/null --bootstrap 127.0.0.1:19092
     step "secrets: certificates of other CAs"
     own_secret tls

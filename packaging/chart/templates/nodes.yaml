@@ -4,6 +4,9 @@
 {{- if and $outside .Values.open }}{{ fail "outside.domain needs TLS, which an open node doesn't have" }}{{ end }}
 {{- $rescue := .Values.rescue }}
 {{- if and $rescue .Values.open }}{{ fail "rescue is for a lost password, and an open node has none" }}{{ end }}
+{{- /* A node forwards changes to a controller that lacks the client's listener. With one name for all pods, the node
+  would send the client to the controller's loopback address instead, which leads back to the same pod. */}}
+{{- $rescueListener := "RESCUE-$(NODE)" }}
 {{- $serve := .Values.serve | default dict | deepCopy }}
 {{- if $rescue }}
 {{- $_ := list (get $serve "super-users") "User:ANONYMOUS" | compact | join ";" | set $serve "super-users" }}
@@ -119,7 +122,7 @@ spec:
             - --shards={{ .Values.shards }}
             - --metrics=0.0.0.0:9644
             - --listeners=INSIDE://0.0.0.0:9092{{ if $outside }},OUTSIDE://0.0.0.0:9443{{ end }}
-              {{- if $rescue }},PLAINTEXT://127.0.0.1:19092{{ end }}
+              {{- if $rescue }},{{ $rescueListener }}://127.0.0.1:19092{{ end }}
             - --advertised-listeners=INSIDE://{{ $host }}{{ include "hutong.domain" . }}:9092
               {{- if $outside }},OUTSIDE://s{shard}.{{ $host }}{{ $outside }}:{{ .Values.outside.port }}{{ end }}
             {{- if .Values.open }}
@@ -127,6 +130,7 @@ spec:
             - --insecure
             {{- else }}
             - --listener-security-protocol-map=INSIDE:SASL_SSL{{ if $outside }},OUTSIDE:SASL_SSL{{ end }}
+              {{- if $rescue }},{{ $rescueListener }}:PLAINTEXT{{ end }}
             - --ssl-certificate=/etc/hutong/tls/tls.crt
             - --ssl-key=/etc/hutong/tls/tls.key
             - --peer-certificate=/etc/hutong/peer/tls.crt
