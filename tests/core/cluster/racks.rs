@@ -92,6 +92,28 @@ fn a_follower_that_is_elected_during_a_fetch_calls_no_offset_out_of_range_that_i
 }
 
 #[test]
+fn a_node_that_loses_its_replica_during_a_fetch_sends_the_consumer_to_the_leader() {
+    let mut cluster = Cluster::with_topic_and(3, |node, config| {
+        (config.rack, config.journal_cache_bytes) = (RACKS[node].into(), 16 << 10);
+    });
+    cluster.create_topic("old", 1);
+    (0..20).for_each(|_| _ = cluster.produce_value(0, "old", -1, &[0; 8000]));
+    cluster.fill(0, -1, 0..3);
+    cluster.run_ms(100);
+    cluster.hang(1, |output| matches!(output, Output::ReadJournal { .. }));
+    // The first partition has records in the cache, and the second waits for the disk.
+    let mut request = from("b", 2);
+    request.topics.extend(fetch_from("old", &[(0, 0)]).topics);
+    let call = cluster.send(1, 12, &request);
+    cluster.change(0, Change::Remove { node: NodeId(1) }).expect("it is accepted");
+    cluster.run_ms(8000);
+    assert_eq!(cluster.said(1, "was deleted here"), 1);
+    cluster.hang(1, |_| false);
+    let answer = call.answer(&mut cluster);
+    assert_eq!(seen(&answer.responses[0].partitions[0]), TO_LEADER);
+}
+
+#[test]
 fn only_the_leader_says_that_an_offset_is_out_of_range() {
     let mut cluster = cluster();
     cluster.delete_records(0, "t", 1);
