@@ -109,6 +109,8 @@ counts! {
         reliefs: "offers to full disks",
         /// How often a check found a replica still damaged because of a block of dead letters.
         damaged_letters: "checks that met damaged dead letters",
+        /// The same for topics that are still there although a client has asked to delete them.
+        damaged_doomed: "checks that met damage in topics to be deleted",
         segments_removed: "segments removed",
         /// Acknowledged assignments and commits of members of consumer groups.
         assignments: "group assignments",

@@ -56,8 +56,11 @@ impl Checker<'_> {
             match self.find_loss(node, group, partition, was_damaged) {
                 Some(_) if was_damaged => {
                     is_whole = false;
-                    let has_letters = self.history(partition.key).is_none();
-                    self.report.counts.damaged_letters += u64::from(has_letters);
+                    let placed = self.checks.consensus.placement.ids.get(&partition.key);
+                    let topic = placed.and_then(|(topic, _)| self.topics.by_id(topic));
+                    let counts = &mut self.report.counts;
+                    counts.damaged_letters += u64::from(topic.is_none());
+                    counts.damaged_doomed += u64::from(topic.is_some_and(|topic| topic.doomed));
                 }
                 Some(loss) => {
                     return Err(wrong(format!("partition key {}: {loss}", partition.key)));
@@ -96,9 +99,10 @@ impl Checker<'_> {
     ) -> Option<String> {
         let (key, dense) = (partition.key, &self.hosts[node].disk.dense);
         let history = self.history(key).map(|(_, history)| history);
-        // The topic of dead letters has no history, but its damage must be repaired as well.
-        let (topic, _) = self.checks.consensus.placement.ids.get(&key)?;
-        if history.is_none() && (!reads_blocks || self.topics.by_id(topic).is_some()) {
+        // The topic of dead letters has no history, and nor has a topic whose deletion a client has
+        // asked for. As long as the catalog has them, their damage must be repaired as well.
+        let catalog = self.checks.consensus.placement.catalog()?;
+        if history.is_none() && (!reads_blocks || catalog.was_deleted(key)) {
             return None;
         }
         // After a crash, a node may have forgotten a log start for which it has removed files. But

@@ -189,6 +189,15 @@ fn damage_to_dead_letters_is_seen() {
     });
 }
 
+/// A topic stays if its deletion fails. Its damage must not count as repaired either.
+#[test]
+#[ignore = "rare events take many seeds; tests/full runs it"]
+fn damage_to_a_topic_that_was_to_be_deleted_is_seen() {
+    pass_and_count(Options { mirror: true, moves: true, ..nodes(3) }, &[671_069], 200, |report| {
+        [(report.counts.damaged_doomed, "damage in topics to be deleted")].into_iter()
+    });
+}
+
 #[test]
 fn seeds_with_racks_pass_and_read_from_followers() {
     pass_and_count(Options { racks: true, ..nodes(6) }, &[1], 40, |report| report.racks.named());
