@@ -99,10 +99,15 @@ impl Checker<'_> {
     ) -> Option<String> {
         let (key, dense) = (partition.key, &self.hosts[node].disk.dense);
         let history = self.history(key).map(|(_, history)| history);
-        // The topic of dead letters has no history, and nor has a topic whose deletion a client has
-        // asked for. As long as the catalog has them, their damage must be repaired as well.
-        let catalog = self.checks.consensus.placement.catalog()?;
-        if history.is_none() && (!reads_blocks || catalog.was_deleted(key)) {
+        // The topic of dead letters has no history, but its damage must be repaired as well. The
+        // same holds for a topic whose deletion a client has asked for, while the catalog has it.
+        let placement = &self.checks.consensus.placement;
+        let (topic, _) = placement.ids.get(&key)?;
+        let is_deleted = || {
+            self.topics.by_id(topic).is_some()
+                && placement.catalog().is_some_and(|catalog| catalog.was_deleted(key))
+        };
+        if history.is_none() && (!reads_blocks || is_deleted()) {
             return None;
         }
         // After a crash, a node may have forgotten a log start for which it has removed files. But
