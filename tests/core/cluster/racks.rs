@@ -22,6 +22,16 @@ fn cluster() -> Cluster {
     cluster
 }
 
+/// The topic `t` is empty. The first records of the topic `old` are no longer in any cache.
+fn cluster_with_old_records() -> Cluster {
+    let mut cluster = Cluster::with_topic_and(3, |node, config| {
+        (config.rack, config.journal_cache_bytes) = (RACKS[node].into(), 16 << 10);
+    });
+    cluster.create_topic("old", 1);
+    (0..20).for_each(|_| _ = cluster.produce_value(0, "old", -1, &[0; 8000]));
+    cluster
+}
+
 fn from(rack: &str, offset: i64) -> FetchRequest {
     fetch_from("t", &[(0, offset)]).with_rack_id(text(rack))
 }
@@ -70,11 +80,7 @@ fn a_consumer_is_sent_to_its_rack_at_any_moment() {
 
 #[test]
 fn a_follower_that_is_elected_during_a_fetch_calls_no_offset_out_of_range_that_it_has_by_then() {
-    let mut cluster = Cluster::with_topic_and(3, |node, config| {
-        (config.rack, config.journal_cache_bytes) = (RACKS[node].into(), 16 << 10);
-    });
-    cluster.create_topic("old", 1);
-    (0..20).for_each(|_| _ = cluster.produce_value(0, "old", -1, &[0; 8000]));
+    let mut cluster = cluster_with_old_records();
     cluster.run_ms(100);
     cluster.cut_off(1, true);
     cluster.fill(0, -1, 0..3);
@@ -93,24 +99,28 @@ fn a_follower_that_is_elected_during_a_fetch_calls_no_offset_out_of_range_that_i
 
 #[test]
 fn a_node_that_loses_its_replica_during_a_fetch_sends_the_consumer_to_the_leader() {
-    let mut cluster = Cluster::with_topic_and(3, |node, config| {
-        (config.rack, config.journal_cache_bytes) = (RACKS[node].into(), 16 << 10);
-    });
-    cluster.create_topic("old", 1);
-    (0..20).for_each(|_| _ = cluster.produce_value(0, "old", -1, &[0; 8000]));
-    cluster.fill(0, -1, 0..3);
-    cluster.run_ms(100);
-    cluster.hang(1, |output| matches!(output, Output::ReadJournal { .. }));
-    // The first partition has records in the cache, and the second waits for the disk.
-    let mut request = from("b", 2);
-    request.topics.extend(fetch_from("old", &[(0, 0)]).topics);
-    let call = cluster.send(1, 12, &request);
-    cluster.change(0, Change::Remove { node: NodeId(1) }).expect("it is accepted");
-    cluster.run_ms(8000);
-    assert_eq!(cluster.said(1, "was deleted here"), 1);
-    cluster.hang(1, |_| false);
-    let answer = call.answer(&mut cluster);
-    assert_eq!(seen(&answer.responses[0].partitions[0]), TO_LEADER);
+    for has_session in [false, true] {
+        let mut cluster = cluster_with_old_records();
+        cluster.fill(0, -1, 0..3);
+        cluster.run_ms(100);
+        let mut request = from("b", 2);
+        if has_session {
+            let id = cluster.call(1, 12, &request.clone().with_session_epoch(0)).session_id;
+            assert_ne!(id, 0);
+            request = request.with_session_id(id).with_session_epoch(1);
+        }
+        cluster.hang(1, |output| matches!(output, Output::ReadJournal { .. }));
+        // The first partition has records in the cache, and the second waits for the disk.
+        request.topics.extend(fetch_from("old", &[(0, 0)]).topics);
+        let call = cluster.send(1, 12, &request);
+        cluster.change(0, Change::Remove { node: NodeId(1) }).expect("it is accepted");
+        cluster.run_ms(8000);
+        assert_eq!(cluster.said(1, "was deleted here"), 1);
+        cluster.hang(1, |_| false);
+        let first = &call.answer(&mut cluster).responses[0];
+        let told = (first.topic.as_str(), seen(&first.partitions[0]));
+        assert_eq!(told, ("t", TO_LEADER), "with a session: {has_session}");
+    }
 }
 
 #[test]

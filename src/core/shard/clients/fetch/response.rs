@@ -123,12 +123,12 @@ pub(crate) fn partition_header(
     let is_led_here = || group().is_some_and(|group| group.log.is_serving());
     let is_in_range = || partition.is_some_and(|partition| part.is_in_range_of(partition));
     let placement = || context.catalog.placement(part.asked.key);
-    match part.error {
+    let error = match part.error {
         // This node has given up its replica while the fetch waited, so it can't tell the ends.
-        ErrorCode::NONE if partition.is_none() => {
-            header.error = ErrorCode::NOT_LEADER_OR_FOLLOWER;
-            header.current_leader = placement().and_then(|at| context.cluster.other_leader_of(at));
-        }
+        ErrorCode::NONE if partition.is_none() => ErrorCode::NOT_LEADER_OR_FOLLOWER,
+        error => error,
+    };
+    match error {
         ErrorCode::NONE => {
             header.records_bytes = part.reader.as_ref().map_or(0, |reader| reader.answer_bytes());
         }
