@@ -127,6 +127,11 @@ impl Run {
         if round > 1 {
             repairs::all_repaired(&self.world.hosts)?;
         }
+        // The layout tells which nodes the next audit can do without. It names the new members of a
+        // group as soon as a balance begins, and an operator may balance this late.
+        if round == 2 && self.world.is_cluster() {
+            self.world.groups_have_moved()?;
+        }
         // A new leader repeats the outcomes whose confirmations weren't recorded.
         self.world.checker().transactions_at_rest()
     }

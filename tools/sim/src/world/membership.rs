@@ -384,11 +384,11 @@ impl World {
         Ok(())
     }
 
-    /// Checks that every group has exactly the members and the leader that the layout demands.
+    /// Checks that every group has a leader, and exactly the members that the layout demands.
     ///
     /// # Errors
     /// The first group for which that isn't so.
-    fn layout_followed(&self) -> Result<(), String> {
+    pub fn groups_have_moved(&self) -> Result<(), String> {
         let layout = self.layout();
         for group in groups_in(layout) {
             let holders = layout.holders(group);
@@ -401,8 +401,21 @@ impl World {
                     "membership: group {group} shall be held by {holders:?}, and is by {members:?}"
                 ));
             }
-            let (leader, first) = (led.log.replica.node(), layout.first(group));
-            if first != Some(leader) {
+        }
+        Ok(())
+    }
+
+    /// Checks that every group has exactly the members and the leader that the layout demands.
+    ///
+    /// # Errors
+    /// The first group for which that isn't so.
+    fn layout_followed(&self) -> Result<(), String> {
+        self.groups_have_moved()?;
+        let layout = self.layout();
+        for group in groups_in(layout) {
+            let leader = self.serving(group).map(|led| led.log.replica.node());
+            let first = layout.first(group);
+            if first != leader {
                 return Err(format!(
                     "membership: group {group} shall be led by {first:?}, and is by {leader:?}"
                 ));

@@ -200,7 +200,9 @@ fn damage_to_a_topic_that_was_to_be_deleted_is_seen() {
 
 #[test]
 fn seeds_with_racks_pass_and_read_from_followers() {
-    pass_and_count(Options { racks: true, ..nodes(6) }, &[1], 40, |report| report.racks.named());
+    // In the second seed, a balance begins just before the audit without a rack.
+    let seeds = [1, 47_073];
+    pass_and_count(Options { racks: true, ..nodes(6) }, &seeds, 40, |report| report.racks.named());
     // A run with transactions is brief, and has no audit without a rack.
     pass_and_count(Options { racks: true, ..transactions(3) }, &[1, 4], 40, |report| {
         report.racks.named().filter(|(_, name)| !name.starts_with("audits"))
