@@ -28,7 +28,7 @@ pub fn raise_level(bootstrap: &str) {
         let ran = ask(bootstrap, "cluster upgrade");
         let is_late = ran.err.contains("haven't marked their data directories in time");
         if !is_late {
-            ran.expect(0, "the cluster is at level 5 now");
+            ran.expect(0, "the cluster is at level 6 now");
         }
         !is_late
     });
@@ -80,7 +80,7 @@ fn a_cluster_rises_to_the_newest_level_under_load_and_its_nodes_start_again_ther
         wait_for_records(&running, RECORDS);
     }
     let said = ask(&all, "cluster status").said();
-    assert!(said.contains("level 5\n") && !said.contains("hutong cluster upgrade"), "{said}");
+    assert!(said.contains("level 6\n") && !said.contains("hutong cluster upgrade"), "{said}");
     finish_whole(running);
 }
 

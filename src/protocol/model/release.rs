@@ -15,7 +15,7 @@ use super::ids::display_as_number;
 pub const NAME: &str = env!("CARGO_PKG_VERSION");
 
 /// The newest version of the peer protocol that this program speaks.
-pub const PEER_PROTOCOL: u16 = 11;
+pub const PEER_PROTOCOL: u16 = 12;
 
 /// The oldest version of the peer protocol that this program still speaks. Nodes of this version
 /// know no other, and close connections that name one.
@@ -93,7 +93,7 @@ impl FeatureLevel {
     pub const PARTITION_MOVES: FeatureLevel = FeatureLevel(5);
 
     /// The newest level that this program supports.
-    pub const NEWEST: FeatureLevel = FeatureLevel(5);
+    pub const NEWEST: FeatureLevel = FeatureLevel(6);
 
     /// The first release that supports the level.
     pub fn release(self) -> &'static str {
@@ -103,6 +103,7 @@ impl FeatureLevel {
             3 => "0.3.0",
             4 => "0.4.0",
             5 => "0.5.0",
+            6 => "0.6.0",
             _ => "a later one than this",
         }
     }

@@ -47,6 +47,8 @@ impl Releases {
         let is_newest = plan.lasting.cuts_links() && random.chance(70)
             || plan.moves_partitions && random.chance(70);
         let formed = match lot {
+            // The release of level 5 already handles failed links, moves and buckets.
+            70..88 => FeatureLevel(5),
             _ if is_newest => FeatureLevel::NEWEST,
             ..88 if plan.bucket.is_some() => FeatureLevel::NEWEST,
             0..30 if !needs_second => FeatureLevel::FIRST,
@@ -72,6 +74,7 @@ fn release_of(level: FeatureLevel) -> Release {
         2 => Release { name: "second".into(), protocol: 8, level },
         3 => Release { name: "third".into(), protocol: 9, level },
         4 => Release { name: "fourth".into(), protocol: 10, level },
+        5 => Release { name: "fifth".into(), protocol: 11, level },
         _ => Release::without_levels(),
     }
 }
