@@ -65,6 +65,13 @@ impl Members {
         self.voters.contains(&node) || self.learners.contains(&node)
     }
 
+    /// Whether the group has exactly these different nodes as voters, and no learners.
+    pub fn are(&self, voters: &[NodeId]) -> bool {
+        self.learners.is_empty()
+            && self.voters.len() == voters.len()
+            && voters.iter().all(|node| self.voters.contains(node))
+    }
+
     /// The members after one change.
     pub fn after(&self, step: Step) -> Members {
         let mut voters: BTreeSet<NodeId> = self.voters.iter().copied().collect();

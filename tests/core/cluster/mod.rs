@@ -367,7 +367,7 @@ fn who_is_forgotten_before_it_has_heard_that_it_is_out_hears_it_all_the_same() {
 }
 
 #[test]
-fn who_has_no_catalog_any_more_still_hands_over_what_only_it_holds() {
+fn a_node_that_leaves_keeps_the_catalog_until_it_has_handed_over_what_only_it_holds() {
     let mut cluster = Cluster::start(3);
     let change = Change::AddGroups { count: 1, copies: 1 };
     cluster.change(0, change).expect("a group is added");
@@ -383,9 +383,7 @@ fn who_has_no_catalog_any_more_still_hands_over_what_only_it_holds() {
     cluster.run_ms(1000);
     cluster.restart(0);
     cluster.run_ms(3000);
-    assert_eq!(held(&cluster), [1, 1, 1], "it has let go of group 0 only");
-    // After this restart, the node knows its groups only from their journals, and has no layout of
-    // its own.
+    assert_eq!(held(&cluster), [2, 1, 1], "also through a restart");
     cluster.kill(0);
     cluster.restart(0);
     cluster.run_ms(1000);

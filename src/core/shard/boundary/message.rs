@@ -11,7 +11,7 @@ use kafka_protocol::messages::describe_quorum_response::PartitionData;
 
 use crate::metadata::{Applied, CatalogError, Command};
 use crate::shard::boundary::endpoints::Endpoints;
-use crate::shard::boundary::news::{CatalogMark, InSync, Overview, ShardReport};
+use crate::shard::boundary::news::{CatalogMark, InSync, MembersTold, Overview, ShardReport};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::position::Term;
 use hutong_protocol::model::time::Wallclock;
@@ -63,6 +63,8 @@ pub enum ShardMessage {
     Overview(Box<Overview>),
     /// A group has other replicas in sync now.
     InSync(InSync),
+    /// A group's leader has told of other members, or of a later layout.
+    Members { group: RaftGroupId, told: MembersTold },
     /// To shard 0: the sizes of the groups that the sender leads.
     Report(ShardReport),
     /// Encoded messages about transactions, for the leader of a group that runs on the receiver.
@@ -119,6 +121,7 @@ impl ShardMessage {
             | ShardMessage::NewerCatalog(_)
             | ShardMessage::Overview(_)
             | ShardMessage::InSync(_)
+            | ShardMessage::Members { .. }
             | ShardMessage::MustLinger
             | ShardMessage::Leaves { .. }
             | ShardMessage::HasTransactions => 0,

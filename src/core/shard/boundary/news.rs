@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::metadata::layout::loads::PartitionLoad;
+use crate::replica::Members;
 use crate::shard::boundary::input::DiskSpace;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::position::{Position, Term};
@@ -33,6 +34,16 @@ pub struct InSync {
     pub group: RaftGroupId,
     pub term: Term,
     pub nodes: Vec<NodeId>,
+}
+
+/// The members of a group, as its leader reports them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MembersTold {
+    /// The epoch of the layout that the leader follows.
+    pub epoch: u64,
+    /// The term in which the sender leads the group.
+    pub term: Term,
+    pub members: Members,
 }
 
 /// The size of a group, as its leader reports it.

@@ -8,6 +8,7 @@
 //! - `confirmations`: has a majority confirm that the catalog is current
 //! - `catalog_lag`: notices that the catalog stays behind that of another node
 //! - `links`: which nodes run, and which of them don't reach each other
+//! - `members`: the members that each group really has
 //! - `reports`: the sizes and the traffic of all groups
 //! - `partition_traffic`: finds the busiest partitions of this shard
 //! - `traffic_window`: finds the shards that stay overloaded
@@ -20,7 +21,7 @@ use crate::metadata::layout::{Layout, LayoutNode};
 use crate::shard::boundary::config::{NodeAddress, ShardConfig};
 use crate::shard::boundary::endpoints::SHARD_IN_HOST;
 use crate::shard::boundary::message::{Leader, Node, ShardMessage};
-use crate::shard::boundary::news::{InSync, Overview};
+use crate::shard::boundary::news::{InSync, MembersTold, Overview};
 use crate::shard::boundary::output::Output;
 use hutong_protocol::limits::GROUPS_MAX;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, ShardId};
@@ -34,6 +35,7 @@ mod catalog_partitions;
 pub mod changes;
 pub(crate) mod confirmations;
 pub(crate) mod links;
+mod members;
 pub(crate) mod partition_traffic;
 mod repeats;
 mod replicas;
@@ -48,6 +50,8 @@ pub struct Cluster {
     cluster_id: String,
     /// All nodes of the cluster, in ascending order.
     members: Vec<NodeId>,
+    /// The epoch of the layout that this shard follows.
+    epoch: u64,
     /// The nodes that should hold each group, according to the layout. The first should lead it.
     holders: Vec<Vec<NodeId>>,
     /// The known addresses of the nodes.
@@ -65,6 +69,8 @@ pub struct Cluster {
     leaders: Vec<Option<Leader>>,
     /// The replicas that are in sync, as the leader of each group has last told them.
     in_sync: BTreeMap<RaftGroupId, InSync>,
+    /// The members of each group, as its leader has last told them.
+    told_members: BTreeMap<RaftGroupId, MembersTold>,
     pub overview: Overview,
     /// Groups that this node led until recently, and whose new leader isn't known yet.
     resigned: BTreeSet<RaftGroupId>,
@@ -102,7 +108,9 @@ impl Cluster {
             shard_hosts: BTreeMap::new(),
             leaders: vec![None; config.groups as usize],
             holders: formed.groups.into_iter().map(|place| place.nodes).collect(),
+            epoch: formed.epoch,
             in_sync: BTreeMap::new(),
+            told_members: BTreeMap::new(),
             overview: Overview::default(),
             has_transactions: false,
             has_leavers: false,
@@ -123,6 +131,8 @@ impl Cluster {
 
     /// Follows a new layout.
     pub fn follow(&mut self, layout: &Layout) {
+        self.carry_members_over(layout);
+        self.epoch = layout.epoch;
         self.members = layout.nodes.keys().copied().collect();
         for (id, node) in &layout.nodes {
             let known = self.addresses.iter_mut().find(|known| known.node == *id);

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::metadata::Layout;
 use crate::shard::boundary::endpoints::Endpoints;
-use crate::shard::boundary::news::CatalogMark;
+use crate::shard::boundary::news::{CatalogMark, MembersTold};
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::hello::{Hello, VISITOR};
 use crate::shard::peers::kinds::{Answer, RequestKind, Senders};
@@ -15,7 +15,7 @@ use crate::shard::peers::repair_wire::{self, JournalPlace, JournalQuestion};
 use crate::shard::peers::settled_wire::{SettledAnswer, SettledQuestion};
 use crate::shard::peers::snapshot_wire::{Offer, PartHead, Standing};
 use crate::shard::peers::visit::Visit;
-use crate::shard::peers::wire::{self, MembersTold, NotUnderstood, Request};
+use crate::shard::peers::wire::{self, NotUnderstood, Request};
 use crate::shard::peers::{Peers, hello};
 use hutong_protocol::duplex::{Frame, Frames, Kind};
 use hutong_protocol::limits::FRAME_BYTES_MAX;

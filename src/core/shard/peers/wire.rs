@@ -6,7 +6,7 @@
 
 use crate::metadata::Layout;
 use crate::replica::Members;
-use crate::shard::boundary::news::CatalogMark;
+use crate::shard::boundary::news::{CatalogMark, MembersTold};
 use crate::shard::peers::fields::{PeerFields, PeerReads, nodes, put_nodes, put_text};
 use crate::shard::peers::hello::{Hello, Refusal};
 use crate::shard::peers::kinds::RequestKind;
@@ -414,16 +414,6 @@ pub fn marked(payload: &[u8]) -> Result<Result<FeatureLevel, String>, NotUnderst
         0 => Ok(Err(reader.text()?)),
         level => Ok(Ok(FeatureLevel(level))),
     }
-}
-
-/// The members of a group, as its leader reports them.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MembersTold {
-    /// The epoch of the layout that the leader follows.
-    pub epoch: u64,
-    /// The term in which the sender leads the group.
-    pub term: Term,
-    pub members: Members,
 }
 
 /// Appends the answer to `Members`. It is empty if this node doesn't lead the group.

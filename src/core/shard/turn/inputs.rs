@@ -121,6 +121,7 @@ impl Shard {
             ShardMessage::NewerCatalog(mark) => self.on_catalog_mark(mark, now.time),
             ShardMessage::Overview(overview) => self.follow_overview(*overview, now.time),
             ShardMessage::InSync(in_sync) => _ = self.learn_in_sync(&in_sync),
+            ShardMessage::Members { group, told } => _ = self.cluster.learn_members(group, &told),
             ShardMessage::Report(report) => self.on_report(from, report, now.time),
             ShardMessage::HasTransactions => self.cluster.has_transactions = true,
             ShardMessage::MustLinger => self.cluster.must_linger = true,

@@ -20,6 +20,8 @@ use crate::replica::members::Step;
 use crate::shard::Shard;
 use crate::shard::boundary::config::{NodeAddress, ShardConfig};
 use crate::shard::boundary::input::IoFailure;
+use crate::shard::boundary::message::ShardMessage;
+use crate::shard::boundary::news::MembersTold;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::cluster::Cluster;
@@ -30,7 +32,7 @@ use crate::shard::log::marker::marker;
 use crate::shard::peers::Peers;
 use crate::shard::peers::snapshot_wire::Standing;
 use crate::shard::peers::visit::BALANCE_FROM;
-use crate::shard::peers::wire::{self, MembersTold};
+use crate::shard::peers::wire;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::follow::ReceivedAnswer;
 use crate::shard::replication::groups::RaftGroups;
@@ -132,6 +134,7 @@ impl Shard {
     /// Makes the members of the groups led here match the layout, and asks about groups that this
     /// node may no longer belong to. Called with every tick of Raft's clock.
     pub(crate) fn tend_members(&mut self, now: Now) {
+        self.holding().note_members();
         self.holding().change_members();
         self.holding().check_for_leavers();
         if self.holdings.next_ask <= now.time {
@@ -215,10 +218,17 @@ impl Holding<'_> {
     }
 
     fn create_if_missing(&mut self, layout: &Layout, group: RaftGroupId) {
-        // A group is only created once the shard has the catalog, since only that knows which
-        // partitions the group has.
-        let is_wanted =
-            self.control.has_catalog() && layout.holders(group).contains(&self.config.node);
+        let node = self.config.node;
+        let is_holder = layout.holders(group).contains(&node);
+        let is_wanted = match group {
+            // A node that is being removed may have dropped group 0 while it was away, and be
+            // taken in again to serve its other groups.
+            CATALOG_GROUP => {
+                is_holder || self.cluster.current_members(group).is_some_and(|told| told.has(node))
+            }
+            // Only the catalog knows which partitions a group has.
+            _ => is_holder && self.control.has_catalog(),
+        };
         if is_wanted && self.groups.get(group).is_none() && self.holdings.creating.insert(group) {
             let born = layout.groups[group.0 as usize].born.clone();
             let checkpoint = Checkpoint::before_all(Members::formed(born));
@@ -297,8 +307,11 @@ impl Holding<'_> {
         let Some(layout) = self.control.layout() else { return };
         let peers = &self.peers;
         for group in self.groups.iter_mut().filter(|group| group.log.is_serving()) {
-            let wanted = layout.holders(group.log.id);
             let members = group.log.replica.group_members();
+            let wanted = match group.log.id {
+                CATALOG_GROUP => &self.cluster.catalog_voters(layout, members),
+                id => layout.holders(id),
+            };
             if wanted.is_empty() || group.log.changes_members() {
                 continue;
             }
@@ -312,36 +325,56 @@ impl Holding<'_> {
                 if members.voters.iter().any(goes) && members.voters.iter().any(is_empty) {
                     continue;
                 }
-                // A node needs the catalog for as long as it leads other groups.
-                let mut leaders =
-                    self.cluster.all_leaders().filter(|(id, _)| !layout.is_given_up(*id));
-                if group.log.id == CATALOG_GROUP
-                    && leaders.any(|(_, leader)| goes(&leader.node) && has_all(leader.node))
-                {
-                    continue;
-                }
                 let next = members.after(step);
                 group.log.control.push(ControlItem::Members(next));
                 *self.again = true;
-            } else if !wanted.contains(&node) {
-                // Only this node is left to be removed, so it hands over its lead first.
+            } else if !layout.holders(group.log.id).contains(&node) {
+                // A leader never removes itself, so it hands over its lead first.
                 self.leadership.check_soon();
             }
         }
     }
 
+    /// Notes the members of the groups that are led here.
+    pub(super) fn note_members(&mut self) {
+        for index in self.groups.indexes() {
+            let log = &self.groups.at(index).log;
+            let (group, members) = (log.id, log.replica.group_members());
+            if self.cluster.current_members(group) != Some(members)
+                && let Some(told) = self.members_to_tell(group)
+            {
+                self.spread_members(group, &told);
+            }
+        }
+    }
+
+    fn spread_members(&mut self, group: RaftGroupId, told: &MembersTold) {
+        if self.cluster.learn_members(group, told) {
+            let message = ShardMessage::Members { group, told: told.clone() };
+            self.cluster.tell_shards(&message, self.outputs);
+        }
+    }
+
+    /// Asks the leaders about the groups that aren't known to be in place, and about those that
+    /// this node may no longer belong to.
     fn ask_for_members(&mut self) {
         let node = self.config.node;
         let layout = self.control.layout();
-        for index in self.groups.indexes() {
-            let held = self.groups.at(index);
-            let group = held.log.id;
-            let shall_hold = layout.is_some_and(|layout| layout.holders(group).contains(&node));
-            if (!shall_hold || !held.hears_leader())
-                && !self.holdings.leaving.contains(&group)
-                && let Some(leader) = self.cluster.leading(group)
-                && leader.node != node
-            {
+        let shall_hold = |group| layout.is_some_and(|layout| layout.holders(group).contains(&node));
+        let held = self.groups.iter().filter(|held| !self.holdings.leaving.contains(&held.log.id));
+        let doubted = held.filter(|held| !shall_hold(held.log.id) || !held.hears_leader());
+        let mut groups = BTreeSet::from_iter(doubted.map(|held| held.log.id));
+        if let Some(layout) = layout {
+            // Group 0 may take a node that is being removed in again without a new layout.
+            let may_return = |group| {
+                group == CATALOG_GROUP && layout.nodes.contains_key(&node) && !shall_hold(group)
+            };
+            let own = groups_of_shard(layout, self.cluster.shard(), self.config.shards);
+            let own = own.into_iter().filter(|group| !layout.is_given_up(*group));
+            groups.extend(own.filter(|id| !self.cluster.is_in_place(*id) || may_return(*id)));
+        }
+        for group in groups {
+            if let Some(leader) = self.cluster.leading(group).filter(|leader| leader.node != node) {
                 self.peers.ask_members(leader.node, group);
             }
         }
@@ -377,21 +410,33 @@ impl Holding<'_> {
         *self.again = true;
     }
 
-    /// A node asks whether it still belongs to a group that is led here.
+    /// A node asks for the members of a group.
     pub(super) fn tell_members(&mut self, group: RaftGroupId, reply: ReplyTo) {
-        let layout = self.control.layout();
-        let led = self.groups.get(group).filter(|group| group.log.is_serving());
-        let told = led.zip(layout).map(|(group, layout)| MembersTold {
-            epoch: layout.epoch,
-            term: group.log.replica.term(),
-            members: group.log.replica.group_members().clone(),
-        });
+        let told = self.members_to_tell(group);
         self.peers.answer(reply, |out| wire::put_members(told.as_ref(), out));
+    }
+
+    /// The members of a group, if it is led here.
+    fn members_to_tell(&self, group: RaftGroupId) -> Option<MembersTold> {
+        let led = self.groups.get(group).filter(|group| group.log.is_serving())?;
+        Some(MembersTold {
+            epoch: self.control.layout()?.epoch,
+            term: led.log.replica.term(),
+            members: led.log.replica.group_members().clone(),
+        })
     }
 
     /// The leader of a group says who its members are.
     pub(super) fn on_members(&mut self, group: RaftGroupId, told: &MembersTold) {
         let node = self.config.node;
+        self.spread_members(group, told);
+        if group == CATALOG_GROUP
+            && self.groups.get(group).is_none()
+            && self.holdings.retry_at.is_none()
+            && let Some(layout) = self.control.layout().cloned()
+        {
+            self.create_if_missing(&layout, group);
+        }
         let Some(layout) = self.control.layout() else { return };
         let Some(held) = self.groups.get_mut(group) else { return };
         let version = held.log.replica.group_members().version;

@@ -1,0 +1,89 @@
+//! The members that each group really has, as its leader has last told them.
+//!
+//! The layout only says which nodes should hold a group, and a copy may take hours. So whatever
+//! depends on where the records are goes by these members. A shard asks the leader of each of its
+//! groups until the members match the layout (`turn/layout`), and tells the other shards. At rest,
+//! no message is sent.
+
+use crate::metadata::layout::{Layout, NodeState};
+use crate::replica::Members;
+use crate::shard::boundary::news::MembersTold;
+use crate::shard::cluster::Cluster;
+use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};
+
+impl Cluster {
+    /// The members of a group as a leader has last told them. They are kept while the group has no
+    /// leader. `None` if no leader has told them since this node's start.
+    pub fn members_of(&self, group: RaftGroupId) -> Option<&Members> {
+        self.told_members.get(&group).map(|told| &told.members)
+    }
+
+    /// The members of a group, if its latest leader has told them while it followed the present
+    /// layout. That leader adds no node which the layout doesn't name.
+    pub(crate) fn current_members(&self, group: RaftGroupId) -> Option<&Members> {
+        let told = self.told_members.get(&group)?;
+        let is_current = told.epoch >= self.epoch && Some(told.term) >= self.last_term(group);
+        is_current.then_some(&told.members)
+    }
+
+    /// Whether a group is known to have the members that the layout demands.
+    pub(crate) fn is_in_place(&self, group: RaftGroupId) -> bool {
+        self.current_members(group).is_some_and(|members| members.are(self.holders(group)))
+    }
+
+    /// Notes what a leader has told of its group, unless something later is known. Returns whether
+    /// it is new.
+    pub(crate) fn learn_members(&mut self, group: RaftGroupId, told: &MembersTold) -> bool {
+        let rank = |told: &MembersTold| (told.term, told.members.version, told.epoch);
+        let is_new = self.told_members.get(&group).is_none_or(|known| rank(known) < rank(told));
+        if is_new {
+            self.told_members.insert(group, told.clone());
+        }
+        is_new
+    }
+
+    /// A group that is in place stays so if the very next layout leaves it alone. So a group
+    /// without a leader doesn't hold up the removal of a node that it doesn't have.
+    pub(super) fn carry_members_over(&mut self, next: &Layout) {
+        if next.epoch != self.epoch + 1 {
+            return;
+        }
+        for group in next.group_ids() {
+            if self.is_in_place(group)
+                && let Some(told) = self.told_members.get_mut(&group)
+                && told.members.are(next.holders(group))
+            {
+                told.epoch = told.epoch.max(next.epoch);
+            }
+        }
+    }
+
+    /// The nodes that group 0 should have as voters now. A node can't serve without the catalog, so
+    /// one that is being removed stays until the other groups are done with it.
+    pub(crate) fn catalog_voters(&self, layout: &Layout, members: &Members) -> Vec<NodeId> {
+        let stays = |node: NodeId| {
+            let is_voter = members.voters.contains(&node);
+            let mut others = layout
+                .group_ids()
+                .filter(|group| *group != CATALOG_GROUP && !layout.is_given_up(*group));
+            others.any(|group| match self.runs(node) {
+                true => self
+                    .current_members(group)
+                    .map_or(is_voter, |members| members.voters.contains(&node)),
+                // A dead voter weakens group 0, so it only stays for a group that waits for it.
+                false => is_voter && self.waits_for(group, node),
+            })
+        };
+        let leaving = layout.nodes.iter().filter(|(_, node)| node.state == NodeState::Leaving);
+        let leaving = leaving.map(|(id, _)| *id).filter(|id| stays(*id));
+        layout.holders(CATALOG_GROUP).iter().copied().chain(leaving).collect()
+    }
+
+    /// Whether a node is a voter of a group whose running voters are no majority.
+    fn waits_for(&self, group: RaftGroupId, node: NodeId) -> bool {
+        self.members_of(group).is_some_and(|Members { voters, .. }| {
+            let running = voters.iter().filter(|voter| self.runs(**voter));
+            voters.contains(&node) && 2 * running.count() <= voters.len()
+        })
+    }
+}
