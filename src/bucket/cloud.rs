@@ -1,5 +1,6 @@
 //! Puts, gets, lists and deletes objects in a cloud's object store, each request with a timeout.
 
+use std::collections::HashSet;
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
 
@@ -95,9 +96,15 @@ impl Cloud {
     pub async fn list(&self, folder: &str) -> Result<Vec<Listed>, Failure> {
         let mut objects = self.client()?.store.list(Some(&self.path(folder)));
         let mut listed = Vec::new();
+        let mut seen = HashSet::new();
         loop {
             let next = within(REQUEST_TIMEOUT, async { objects.try_next().await.map_err(failure) });
             let Some(object) = next.await.map_err(not_missing)? else { return Ok(listed) };
+            // Pages that lead in a circle repeat their objects. If they have none, the wait for the
+            // next object times out.
+            if !seen.insert(object.location.clone()) {
+                return Err(Failure::incomplete_listing("the store repeats its pages"));
+            }
             let name = object.location.as_ref().strip_prefix(&self.setup.remote.prefix);
             // The web consoles of clouds make an empty object for a folder itself. Such an object
             // is left out of the listing.

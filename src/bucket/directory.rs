@@ -66,13 +66,14 @@ impl Directory {
     }
 
     pub async fn list(&self, folder: &str) -> Result<Vec<Listed>, Failure> {
+        let identity = self.run(0, Identity::of).await?;
         let mut listed = Vec::new();
         let mut folders = vec![PathBuf::from(folder)];
         while let Some(next) = folders.pop() {
             // A folder that this user may not read is skipped, unless it may have Hutong's objects.
             // These must never seem to be missing.
             let name = next.to_string_lossy().into_owned();
-            let is_foreign = name != folder && !name.split('/').next().is_some_and(is_owner);
+            let is_foreign = name != folder && !is_own(&next);
             let found = self.run(0, move |root| match read_folder(root, &next) {
                 Err(error) if error.kind() != ErrorKind::PermissionDenied => Err(error),
                 Err(_) if is_foreign => Ok(Default::default()),
@@ -82,6 +83,11 @@ impl Directory {
             let (files, below) = found.await?.unwrap_or_default();
             listed.extend(files);
             folders.extend(below);
+        }
+        // A file that vanishes during a listing counts as deleted. But all files vanish when their
+        // file system is unmounted.
+        if self.run(0, Identity::of).await? != identity {
+            return Err(Failure::incomplete_listing("the directory was unmounted or replaced"));
         }
         Ok(listed)
     }
@@ -119,10 +125,26 @@ impl Directory {
     }
 }
 
-/// Whether a folder in the root is named like a cluster's owner number, below which the cluster's
-/// objects lie. `core/packs` defines these names, but this crate doesn't depend on the core.
-fn is_owner(folder: &str) -> bool {
-    folder.len() == 16 && u64::from_str_radix(folder, 16).is_ok()
+/// Tells the bucket's directory from another one at the same path, such as an empty mount point.
+#[derive(PartialEq, Eq)]
+struct Identity {
+    device: u64,
+    inode: u64,
+}
+
+impl Identity {
+    fn of(root: &Path) -> io::Result<Identity> {
+        // Only a look inside the directory makes an automounter mount it.
+        let metadata = fs::metadata(root.join("."))?;
+        Ok(Identity { device: metadata.dev(), inode: metadata.ino() })
+    }
+}
+
+/// Whether a path lies in the folder of the claims, or in one that is named like a cluster's owner
+/// number. `core/packs` defines these names, but this crate doesn't depend on the core.
+fn is_own(path: &Path) -> bool {
+    let top = path.iter().next().unwrap_or_default().to_string_lossy();
+    top == "claims" || (top.len() == 16 && u64::from_str_radix(&top, 16).is_ok())
 }
 
 fn is_absent(error: &io::Error) -> bool {
@@ -208,8 +230,12 @@ fn read_folder(root: &Path, folder: &Path) -> io::Result<(Vec<Listed>, Vec<PathB
                 bytes: metadata.len(),
                 modified_ms: metadata.mtime() * 1000 + metadata.mtime_nsec() / 1_000_000,
             }),
-            Err(error) if is_absent(&error) => {}
-            Err(error) => return Err(error),
+            Err(error) if !is_absent(&error) => return Err(error),
+            // Hutong's objects may lie behind this link, on a file system that isn't mounted.
+            Err(_) if is_own(&path) && root.join(&path).is_symlink() => {
+                return Err(io::Error::other(format!("{} is a broken link", path.display())));
+            }
+            Err(_) => {}
         }
     }
     Ok((files, folders))

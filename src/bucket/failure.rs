@@ -38,6 +38,10 @@ impl Failure {
         Failure::Missing("the object ends before the wanted bytes do".into())
     }
 
+    pub(crate) fn incomplete_listing(cause: &str) -> Failure {
+        Failure::Away(format!("the listing is incomplete, since {cause}: check the store"))
+    }
+
     /// Puts `subject` before the failure's message, and makes one line of limited length from both.
     pub(crate) fn after(mut self, subject: &str) -> Failure {
         let (Failure::Missing(why)

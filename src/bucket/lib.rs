@@ -4,8 +4,8 @@
 //! An `address` names a `directory` or an object store in a `cloud`. The library `object_store`
 //! signs requests with the `credentials` of one source, and `transport` sends them. Each request
 //! has a timeout, and its `failure` tells an absent object from a store that refuses or is
-//! unreachable. An `upload` only times out if its bytes stop moving. `listing` hides the objects
-//! whose keys the library can't parse.
+//! unreachable. An `upload` only times out if its bytes stop moving. `listing` refuses the pages
+//! that would end a listing early, and hides the objects whose keys the library can't parse.
 
 #![forbid(unsafe_code)]
 
@@ -155,6 +155,7 @@ impl Bucket {
     }
 
     /// Lists all objects in and below a folder, sorted by name. The folder "" is the whole bucket.
+    /// A listing is complete, or it is a failure.
     pub fn list(&self, folder: &str) -> Result<Vec<Listed>, Failure> {
         self.retry(Verb::List, |shared| shared.list(folder.trim_end_matches('/').into()))
     }

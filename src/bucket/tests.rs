@@ -11,6 +11,8 @@ use super::*;
 
 const KEYS: &str = "AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=SECRET\nAWS_SESSION_TOKEN=SECRET\n\
                     AZURE_STORAGE_CONNECTION_STRING='AccountName=a;SharedAccessSignature=s=SECRET'";
+const GOOGLE_KEY: &str =
+    r#"{"private_key":"","private_key_id":"","client_email":"","disable_oauth":true}"#;
 
 fn parse(text: &str) -> Result<Address, String> {
     Address::parse(text, &Options::default())
@@ -136,8 +138,7 @@ fn only_an_absent_object_is_missing() {
 #[test]
 fn google_tells_an_absent_object_too() {
     let key = tempfile::NamedTempFile::new().unwrap().into_temp_path();
-    let text = r#"{"private_key":"","private_key_id":"","client_email":"","disable_oauth":true}"#;
-    fs::write(&key, text).unwrap();
+    fs::write(&key, GOOGLE_KEY).unwrap();
     let (url, _) = mock(|_| (404, "<Code>NoSuchKey</Code>".into()));
     let env = format!("GOOGLE_APPLICATION_CREDENTIALS={}", key.display());
     let bucket = open(&format!("gs://a-b_c.d?endpoint={url}"), &env);
@@ -171,9 +172,134 @@ fn foreign_keys_are_left_out_of_a_listing() {
         let time = "<LastModified>2001-01-01T00:00:00Z</LastModified>";
         format!("<Contents><Key>{key}</Key><Size>1</Size>{time}</Contents>")
     });
-    let (url, _) = mock(move |_| (200, format!("<Result>{}</Result>", rows.concat())));
+    let page = format!("<ListBucketResult>{}</ListBucketResult>", rows.concat());
+    let (url, _) = mock(move |_| (200, page.clone()));
     let listed = open(&format!("s3://b/p?endpoint={url}"), KEYS).list("").unwrap();
     assert_eq!(Vec::from_iter(listed.iter().map(|object| &object.name)), ["b'", "f"]);
+}
+
+/// A page of a listing with one object. `end` has the elements that say how the listing goes on.
+fn page(scheme: &str, key: &str, end: &str) -> String {
+    if scheme == "az" {
+        let properties = "<Last-Modified>Mon, 01 Jan 2001 00:00:00 GMT</Last-Modified>\
+                          <Content-Length>1</Content-Length><Content-Type>a/b</Content-Type>";
+        let blob = format!("<Blob><Name>{key}</Name><Properties>{properties}</Properties></Blob>");
+        let start = "\u{feff}<?xml version=\"1.0\"?><EnumerationResults ContainerName=\"b\">";
+        return format!("{start}<Blobs>{blob}</Blobs>{end}</EnumerationResults>");
+    }
+    let time = "<LastModified>2001-01-01T00:00:00Z</LastModified>";
+    let object = format!("<Contents><Key>{key}</Key><Size>1</Size>{time}</Contents>");
+    format!(
+        "<?xml version=\"1.0\"?>\n<ListBucketResult xmlns=\"x\">{end}{object}</ListBucketResult>"
+    )
+}
+
+/// A page with one object that leads to the page with this token.
+fn page_before(scheme: &str, key: &str, token: &str) -> String {
+    let end = match scheme {
+        "az" => format!("<NextMarker>{token}</NextMarker>"),
+        _ => format!(
+            "<IsTruncated>true</IsTruncated><NextContinuationToken>{token}</NextContinuationToken>"
+        ),
+    };
+    page(scheme, key, &end)
+}
+
+/// Lists a store that answers with these pages, and then repeats the last one.
+fn list_pages(scheme: &str, pages: &[&str]) -> Result<Vec<String>, Failure> {
+    let key = tempfile::NamedTempFile::new().unwrap().into_temp_path();
+    fs::write(&key, GOOGLE_KEY).unwrap();
+    let env = format!("{KEYS}\nGOOGLE_APPLICATION_CREDENTIALS={}", key.display());
+    let pages = Vec::from_iter(pages.iter().map(|page| page.to_string()));
+    let (url, _) = mock(move |number| (200, pages[number.min(pages.len() - 1)].clone()));
+    let listed = open(&format!("{scheme}://b?endpoint={url}"), &env).list("")?;
+    Ok(listed.into_iter().map(|object| object.name).collect())
+}
+
+const ERROR_PAGE: &str = "<Error><Code>InternalError</Code><Message>SECRET</Message></Error>";
+
+#[test]
+fn a_listing_follows_its_pages_and_asks_again_for_a_bad_one() {
+    for scheme in ["s3", "gs", "az"] {
+        let first = page_before(scheme, "a", "1");
+        let end =
+            if scheme == "az" { "<NextMarker />" } else { "<IsTruncated>false</IsTruncated>" };
+        for last in [page(scheme, "b", end), page(scheme, "b", "")] {
+            assert_eq!(list_pages(scheme, &[&first, &last]).unwrap(), ["a", "b"], "{last}");
+        }
+        let last = page(scheme, "b", end);
+        assert_eq!(list_pages(scheme, &[&first, ERROR_PAGE, &last]).unwrap(), ["a", "b"]);
+        let renamed =
+            last.replace("ListBucketResult", "ListObjectsV2Output").replace("false", "False");
+        assert_eq!(list_pages(scheme, &[&renamed]).unwrap(), ["b"]);
+    }
+}
+
+#[test]
+fn a_listing_that_is_incomplete_is_a_failure() {
+    let check = |scheme: &str, second: &str, words: &str| {
+        let listed = list_pages(scheme, &[&page_before(scheme, "a", "1 +="), second]);
+        fails(listed, "Away", words);
+    };
+    // The cases run side by side, since the library pauses before it asks for a page again.
+    std::thread::scope(|scope| {
+        for scheme in ["s3", "gs", "az"] {
+            let whole = page(scheme, "b", "");
+            let truncated = "<IsTruncated>true</IsTruncated>";
+            let mut cases = vec![
+                (ERROR_PAGE.into(), "in place of a page"),
+                ("<html><body>Welcome</body></html>".into(), "in place of a page"),
+                (page(scheme, "b", ERROR_PAGE), "in place of a page"),
+                (String::new(), "cut off"),
+                (whole[..whole.rfind('<').unwrap()].into(), "cut off"),
+                (page(scheme, "b", truncated), "no token"),
+                (page_before(scheme, "b", "1 +="), "names itself"),
+                (page_before(scheme, "a", "2"), "repeats its pages"),
+            ];
+            if scheme != "az" {
+                cases.push((page_before(scheme, "b", ""), "no token"));
+                cases.push((page(scheme, "b", "<NextMarker>b</NextMarker>"), "no token"));
+            }
+            for (second, words) in cases {
+                scope.spawn(move || check(scheme, &second, words));
+            }
+        }
+    });
+}
+
+#[test]
+fn a_broken_link_hides_no_claim_from_the_listing_of_a_directory() {
+    let root = tempfile::tempdir().unwrap();
+    let bucket = open(&format!("file://{}", root.path().display()), "");
+    bucket.put("claims/old", "1".into()).unwrap();
+    std::os::unix::fs::symlink("unmounted", root.path().join("foreign")).unwrap();
+    assert_eq!(bucket.list("").unwrap().len(), 1);
+    std::os::unix::fs::symlink("unmounted", root.path().join("claims/new")).unwrap();
+    fails(bucket.list("claims"), "Away", "claims/new is a broken link");
+}
+
+#[test]
+fn a_directory_that_is_replaced_during_its_listing_is_a_failure() {
+    let parent = tempfile::tempdir().unwrap();
+    let root = parent.path().join("root");
+    fs::create_dir_all(root.join("claims")).unwrap();
+    // With one thread, the file operations run in the order in which they were begun.
+    let runtime = Builder::new_current_thread().max_blocking_threads(1).enable_all().build();
+    let (runtime, directory) = (runtime.unwrap(), Directory::new(&root));
+    let unmount = move || {
+        fs::rename(&root, root.with_file_name("unmounted")).unwrap();
+        fs::create_dir(&root).unwrap();
+    };
+    let listed = runtime.block_on(async {
+        let (resume, held) = mpsc::channel::<()>();
+        tokio::task::spawn_blocking(move || held.recv());
+        let mut listing = std::pin::pin!(directory.list(""));
+        assert!(futures_lite::future::poll_once(&mut listing).await.is_none());
+        tokio::task::spawn_blocking(unmount);
+        drop(resume);
+        listing.await
+    });
+    fails(listed, "Away", "unmounted or replaced");
 }
 
 /// Requests must do without conditional headers, a signed `Accept-Encoding` and bulk deletes, since

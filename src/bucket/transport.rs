@@ -29,7 +29,7 @@ use object_store::client::{
 use hutong_tls::client::{ClientSettings, ClientTls};
 
 use super::failure::{Failure, REQUEST_TIMEOUT, timeout_for, within};
-use super::listing;
+use super::listing::PageRequest;
 use super::upload::{UNSEEN_BYTES, Upload, while_moving};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -90,8 +90,8 @@ impl Transport {
             })
             .await;
         }
-        if is_store && let Some(tags) = listing::tags(&uri) {
-            return listing::without_foreign_keys(response, tags).await;
+        if is_store && let Some(page) = PageRequest::of(&uri) {
+            return page.checked(response).await;
         }
         // Some stores answer a request for a range with the status 200 instead of 206. The library
         // still checks that the range is the requested one.

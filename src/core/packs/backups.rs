@@ -60,6 +60,8 @@ pub struct Ranking<'a> {
     /// The backups whose claims could be read, the newest first.
     pub readable: Vec<&'a ClaimName>,
     pub unreadable: Vec<Unreadable>,
+    /// The backups whose claims were listed, but weren't there when they were read.
+    gone: Vec<&'a ClaimName>,
     generations: BTreeMap<&'a str, Generation>,
 }
 
@@ -86,6 +88,7 @@ pub(super) struct Ranker<'a> {
     lineages: BTreeMap<u64, Lineage>,
     readable: Vec<Candidate<'a>>,
     unreadable: Vec<Unreadable>,
+    gone: Vec<&'a ClaimName>,
     generations: BTreeMap<&'a str, Generation>,
 }
 
@@ -111,11 +114,12 @@ impl<'a> Ranker<'a> {
             lineages: BTreeMap::new(),
             readable: Vec::new(),
             unreadable: Vec::new(),
+            gone: Vec::new(),
             generations: BTreeMap::new(),
         }
     }
 
-    /// Adds a backup with the result of reading its claim. A deleted backup is left out.
+    /// Adds a backup with the result of reading its claim.
     pub fn add(&mut self, name: &'a ClaimName, reading: &Reading) {
         match reading {
             Reading::Held(held) => self.add_readable(name, Progress::of(&held.last_entries)),
@@ -123,7 +127,10 @@ impl<'a> Ranker<'a> {
                 self.note_generation(name);
                 self.unreadable.push(Unreadable { name: name.clone(), why: why.clone() });
             }
-            Reading::Gone => {}
+            Reading::Gone => {
+                self.note_generation(name);
+                self.gone.push(name);
+            }
         }
     }
 
@@ -154,6 +161,7 @@ impl<'a> Ranker<'a> {
         Ranking {
             readable: self.readable.iter().rev().map(|backup| backup.name).collect(),
             unreadable: self.unreadable,
+            gone: self.gone,
             generations: self.generations,
         }
     }
@@ -193,8 +201,8 @@ pub struct Choice {
 /// Chooses the backup for a restore: the newest one whose name starts with `beginning`.
 ///
 /// # Errors
-/// If no backup matches, the newest one can't be read, or the matching backups belong to different
-/// clusters.
+/// If no backup matches, the newest one can't be read or has vanished, or the matching backups
+/// belong to different clusters.
 pub fn choose(bucket: &mut dyn Claims, beginning: &str) -> Result<Choice, Halt> {
     let all = bucket.list()?;
     let found = rank(bucket, &all, |name| name.text.starts_with(beginning), |_, _| ())?;
@@ -226,6 +234,14 @@ pub fn choose(bucket: &mut dyn Claims, beginning: &str) -> Result<Choice, Halt> 
             "the newest backup can't be read ({why}): to do without its last records, take the \
              one before it with --backup {}",
             newest.text
+        )));
+    }
+    // A backup is deleted when a newer one is complete, which the listing may be too early to show.
+    if let Some(gone) = found.gone.iter().rfind(|gone| !found.seems_older(gone, newest)) {
+        return Err(Halt(format!(
+            "{bucket} lists the backup {}, but doesn't have it: try again, or to do without its \
+             last records, take the one before it with --backup {}",
+            gone.text, newest.text
         )));
     }
     Ok(Choice { name: newest.clone(), passed_over: found.unreadable })

@@ -19,6 +19,8 @@ struct Memory {
     objects: Objects,
     now_ms: i64,
     damaged: Vec<ClaimName>,
+    /// The claims that listings show, and that reads don't find.
+    vanished: Vec<ClaimName>,
     /// The journal entries that each backup can prove to have had, by the backup's name.
     journals: BTreeMap<String, Vec<Chain>>,
     reads: usize,
@@ -39,6 +41,7 @@ impl Claims for Memory {
         self.reads += 1;
         Ok(match self.claims.iter().find(|(name, _)| name == wanted) {
             None => Reading::Gone,
+            Some(_) if self.vanished.contains(wanted) => Reading::Gone,
             Some(_) if self.damaged.contains(wanted) => Reading::Unreadable("it is damaged".into()),
             Some((_, held)) => Reading::Held(held.clone()),
         })
@@ -210,6 +213,17 @@ fn a_restore_passes_over_a_damaged_claim_only_if_that_is_older() {
     let Halt(why) = backups::choose(bucket, "").unwrap_err();
     assert!(why.ends_with(&format!("--backup {}", middle.text)), "{why}");
     assert_eq!(backups::choose(bucket, &middle.text).unwrap().passed_over, []);
+}
+
+#[test]
+fn a_restore_passes_over_a_vanished_claim_only_if_that_is_older() {
+    let bucket = &mut Memory::default();
+    let [old, middle, newest] = [10, 20, 30].map(|index| bucket.back_up(index, 2));
+    bucket.vanished = vec![old];
+    assert_eq!(backups::choose(bucket, "").unwrap().name, newest);
+    bucket.vanished = vec![newest];
+    let Halt(why) = backups::choose(bucket, "").unwrap_err();
+    assert!(why.ends_with(&format!("--backup {}", middle.text)), "{why}");
 }
 
 #[test]
