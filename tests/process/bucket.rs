@@ -1,5 +1,7 @@
 //! Runs the manual's page on buckets and the commands around one, with a directory as the bucket.
 
+mod slow_store;
+
 use crate::broker::{Broker, Scratch, free_ports};
 use crate::full_disk::SmallDisk;
 use crate::program::{Ran, ask, block, shell};

@@ -143,6 +143,10 @@ pub fn check_alone(
 /// no claim holds. Only claims and objects of the owner of `own`, and of the owners that it has
 /// adopted, are deleted. `own` is a claim that was just written, and `objects` were just listed.
 ///
+/// The settings `grace_ms` and `backs_up` must have been current at some moment after `own` was
+/// written (`BucketFacts::confirmed_after`). A claim's age is measured up to `own`, so no claim is
+/// deleted that was within the grace time when that was raised.
+///
 /// Packs can't be restored without a backup. So the newest intact automatic backup always stays,
 /// unless automatic backups are off (`backs_up` is false) and the cluster has no pack.
 ///

@@ -28,7 +28,8 @@ use hutong_core::shard::boundary::bucket::BucketEvent;
 use hutong_core::shard::peers::visit::Visit;
 use hutong_protocol::model::release::FeatureLevel;
 
-/// How long another node may take to answer a backup's request. Its disk may be very busy.
+/// How long another node may take to answer a backup's request, or to confirm the settings. Its
+/// disk may be very busy.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The pause after a failed backup or garbage collection doubles with each failure in a row, at
@@ -155,13 +156,33 @@ impl Rounds {
             report_lost_packs(&found, &held, &objects)?;
             let claims = &mut ClaimsIn(bucket);
             collector::check_alone(claims, owner, &held, &before)?;
-            collector::collect(claims, &name, &objects, config.grace_ms, config.backs_up)?;
+            // The round may have taken long, and its settings may have been changed meanwhile.
+            let BucketConfig { grace_ms, backs_up, .. } = self.confirmed_settings()?;
+            collector::collect(claims, &name, &objects, grace_ms, backs_up)?;
             Ok(())
         });
         match (backed_up.context("no backup was made"), collected) {
             (Err(backup), Err(collector)) => bail!("{backup:#}. Besides, {collector:#}"),
             (backed_up, collected) => backed_up.and(collected),
         }
+    }
+
+    /// Waits for evidence that this node's settings have all changes that were made before this
+    /// call, and returns them.
+    fn confirmed_settings(&self) -> Result<BucketConfig> {
+        let shard = OwnShard::of(&self.node, 0);
+        let (asked_at, began) = (shard.facts()?.at, Instant::now());
+        while began.elapsed() < TIMEOUT {
+            tell(&self.node.shards[0], BucketEvent::WantsEvidence);
+            if let Some(config) = shard.facts()?.confirmed_after(asked_at) {
+                return Ok(config);
+            }
+            std::thread::sleep(TICK);
+        }
+        bail!(
+            "nothing is deleted there, because no majority of the nodes confirms this node's \
+             settings: check the other nodes and the network"
+        )
     }
 
     /// Makes an automatic backup, and logs the damage that it has found in earlier backups.

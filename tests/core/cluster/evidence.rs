@@ -1,5 +1,6 @@
 //! Tests that a node deletes nothing by settings which may have changed without its knowledge.
 
+use hutong_core::shard::boundary::bucket::BucketEvent;
 use hutong_protocol::kafka::record_batch;
 use hutong_testkit::requests::fetch_from;
 use hutong_testkit::{Cluster, Outcome};
@@ -55,6 +56,28 @@ fn an_old_limit_of_size_deletes_nothing() {
 fn an_old_cleanup_policy_compacts_nothing() {
     let settings = [("cleanup.policy", "compact"), ("max.compaction.lag.ms", "1000")];
     assert_old_setting_deletes_nothing(&settings, "delete");
+}
+
+#[test]
+fn the_collector_gets_no_grace_time_that_may_have_been_raised() {
+    let mut cluster = Cluster::with_topic(3);
+    cluster.configure(None, "hutong.bucket.grace.ms", "1000");
+    cluster.run_coarsely_ms(11_000);
+    cluster.cut_off(2, true);
+    cluster.set(None, "hutong.bucket.grace.ms", "604800000").unwrap();
+    let facts = |cluster: &Cluster| cluster.shard(2).unwrap().bucket_facts().unwrap();
+    let before = facts(&cluster);
+    assert_eq!(before.config.grace_ms, 1000);
+    let ask_for = |cluster: &mut Cluster, seconds| {
+        (0..5 * seconds).find_map(|_| {
+            cluster.tell_of_bucket(2, BucketEvent::WantsEvidence);
+            cluster.run_ms(200);
+            facts(cluster).confirmed_after(before.at).map(|config| config.grace_ms)
+        })
+    };
+    assert_eq!(ask_for(&mut cluster, 2), None);
+    cluster.cut_off(2, false);
+    assert_eq!(ask_for(&mut cluster, 5), Some(604_800_000));
 }
 
 #[test]

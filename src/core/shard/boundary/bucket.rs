@@ -50,6 +50,8 @@ pub enum BucketEvent {
     /// The bucket now has the first claim of a new owner, which has this id. The leader of group 0
     /// records that id as the cluster's owner.
     NewOwner(u64),
+    /// The garbage collector waits for a confirmation that the shard's settings are current.
+    WantsEvidence,
     /// An encoded request (`Visit`) from the node's automatic backup, which needs no connection and
     /// no login.
     Visit(Vec<u8>),

@@ -5,6 +5,7 @@ use crate::shard::Shard;
 use crate::shard::peers::hello::Hello;
 use hutong_protocol::model::ids::CATALOG_GROUP;
 use hutong_protocol::model::release::FeatureLevel;
+use hutong_protocol::model::time::Time;
 
 /// The cluster as a shard sees it.
 #[derive(Clone, Debug)]
@@ -12,10 +13,24 @@ pub struct BucketFacts {
     pub hello: Hello,
     pub layout: Layout,
     pub level: FeatureLevel,
+    /// The settings may be out of date, so nothing may be deleted by them. See
+    /// [`BucketFacts::confirmed_after`].
     pub config: BucketConfig,
     /// Only the shard with group 0 knows the owner, and whether this node leads that group.
     pub owner: Option<u64>,
     pub is_controller: bool,
+    /// When the shard's last turn began, by its steady clock.
+    pub at: Time,
+    /// The moment at which the shard's catalog was current, by its newest evidence.
+    confirmed_at: Option<Time>,
+}
+
+impl BucketFacts {
+    /// The settings, if there is evidence that they have all changes up to some moment after the
+    /// facts of the time `earlier` were told. `BucketEvent::WantsEvidence` asks for that evidence.
+    pub fn confirmed_after(&self, earlier: Time) -> Option<BucketConfig> {
+        self.confirmed_at.is_some_and(|at| at > earlier).then_some(self.config)
+    }
 }
 
 impl Shard {
@@ -31,6 +46,8 @@ impl Shard {
             config: catalog.broker_config().bucket,
             owner: first.and_then(|group| group.log.stores.packs.owner),
             is_controller: first.is_some_and(|group| group.log.is_serving()),
+            at: self.clocks.own.time,
+            confirmed_at: self.gate.evidence(self.clocks.own).map(|evidence| evidence.at()),
         })
     }
 }

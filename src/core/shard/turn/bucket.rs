@@ -70,6 +70,7 @@ impl Shard {
                     });
                 }
             }
+            BucketEvent::WantsEvidence => self.want_evidence(now.time),
             BucketEvent::Visit(bytes) => {
                 if let Ok(visit) = Visit::decode(&bytes) {
                     self.obey_backup(&visit, OWN_BACKUP, now);
