@@ -1,5 +1,6 @@
 //! Tests the broker's side of a mirror: runs with gaps in journals, dense files and snapshots.
 
+use crate::cluster::failed_links::lone_partition_on;
 use crate::cluster::settled::bring_back;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::mirror::{Excerpt, MIRROR_ACKS};
@@ -9,8 +10,9 @@ use hutong_protocol::kafka::record_batch::{
 };
 use hutong_protocol::model::MIRROR_SOURCE;
 use hutong_protocol::model::release::FeatureLevel;
-use hutong_testkit::requests::{commit, committed, fetch_from, produce};
-use hutong_testkit::{Cluster, Outcome};
+use hutong_testkit::requests::{commit, committed, fetch_from, produce, produce_batch};
+use hutong_testkit::{Call, Cluster, Outcome};
+use kafka_protocol::messages::ProduceRequest;
 
 const FIRST: i64 = 9_000_000_000;
 
@@ -149,6 +151,38 @@ fn a_topic_takes_a_mirror_or_producers_and_no_mirror_behind_a_producer() {
     // This is how a new leader sees it whose catalog is behind.
     cluster.configure(Some("t"), MIRROR_SOURCE, "elsewhere");
     assert_eq!(send(&mut cluster, excerpt(8, &[8], 9)), ErrorCode::OFFSET_OUT_OF_RANGE);
+}
+
+#[test]
+fn a_leader_that_has_missed_a_promotion_deletes_nothing_for_the_mirror() {
+    let cluster = &mut Cluster::start(3);
+    let settings = [(MIRROR_SOURCE, "elsewhere"), ("retention.ms", "-1")];
+    let partition = lone_partition_on(cluster, 2, &settings);
+    let send = |cluster: &mut Cluster, bytes, timeout_ms| {
+        let request = produce_batch("t", partition, bytes).with_acks(MIRROR_ACKS);
+        cluster.send(2, 9, &request.with_timeout_ms(timeout_ms))
+    };
+    let code = |cluster: &mut Cluster, call: Call<ProduceRequest>| {
+        let answer = call.within(cluster, 10_000).expect("the mirror gets an answer");
+        ErrorCode(answer.responses[0].partition_responses[0].error_code)
+    };
+    for bytes in [excerpt(0, &[0, 1, 2, 3], 9), excerpt(1, &[], 0)] {
+        let call = send(cluster, bytes, 1000);
+        assert_eq!(code(cluster, call), ErrorCode::NONE);
+    }
+    // The node's last evidence covers all records, but is older than the promotion.
+    cluster.run_coarsely_ms(11_000);
+    cluster.cut_off(2, true);
+    cluster.set(Some("t"), MIRROR_SOURCE, "").unwrap();
+    let call = send(cluster, excerpt(2, &[], 0), 500);
+    assert_eq!(code(cluster, call), ErrorCode::REQUEST_TIMED_OUT);
+    let call = send(cluster, excerpt(3, &[], 0), 10_000);
+    cluster.run_ms(100);
+    cluster.cut_off(2, false);
+    assert_eq!(code(cluster, call), ErrorCode::INVALID_REQUIRED_ACKS);
+    cluster.run_ms(3000);
+    let answer = cluster.call(2, 12, &fetch_from("t", &[(partition, 3)]));
+    assert_eq!(answer.responses[0].partitions[0].log_start_offset, 1);
 }
 
 #[test]

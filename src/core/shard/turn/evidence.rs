@@ -25,6 +25,17 @@ impl Shard {
         }
     }
 
+    /// Lets the deletions of mirrors go on that have their evidence, and asks for evidence for the
+    /// others. They need no timer: they only wait in a cluster, where Raft's clock causes turns.
+    #[cold]
+    pub(super) fn tend_mirror_trims(&mut self, now: Now) {
+        let confirmed = self.gate.evidence(now).map(|evidence| evidence.at());
+        self.again |= self.produce().release_mirror_trims(confirmed, now.time);
+        if self.produce.has_mirror_trims() {
+            self.want_evidence(now.time);
+        }
+    }
+
     /// On shard 0: continues the round in which the voters of group 0 confirm that the catalog is
     /// current. All applied commands must have been sent to the other shards by now, so that those
     /// get the commands before the confirmation.

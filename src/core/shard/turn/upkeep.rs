@@ -20,6 +20,9 @@ impl Shard {
     pub(crate) fn expire(&mut self, now: Now) {
         self.admin_requests.expire(now.time, &mut self.connections);
         self.producer_ids.expire(now.time, &mut self.connections);
+        if self.produce.has_mirror_trims() {
+            self.tend_mirror_trims(now);
+        }
         if self.level.next_deadline().is_some() {
             self.upgrade().expire_rise(now.time);
         }

@@ -37,7 +37,11 @@ pub(super) struct Checked {
 impl Checked {
     /// A plain batch for this partition that waits until it is durable.
     #[inline(always)]
-    fn at(group: GroupIndex, partition: PartitionSlot, placement: &PartitionPlacement) -> Self {
+    pub(super) fn at(
+        group: GroupIndex,
+        partition: PartitionSlot,
+        placement: &PartitionPlacement,
+    ) -> Self {
         Checked {
             group,
             partition,

@@ -5,6 +5,7 @@
 //!
 //! - `checks`: whether a batch may be queued, and where
 //! - `transactional`, `mirror`: the requests of transactions and of mirrors
+//! - `mirror_trims`: a mirror's deletions, which wait for evidence
 //! - `deleted_topics`: producers that go on in a topic that has replaced a deleted one
 //! - `answers`: encodes the responses
 
@@ -23,6 +24,7 @@ use crate::shard::clients::produce::answers::{
 };
 use crate::shard::clients::produce::checks::Checked;
 use crate::shard::clients::produce::deleted_topics::DeletedTopics;
+use crate::shard::clients::produce::mirror_trims::MirrorTrim;
 use crate::shard::clients::transactions::Refusals;
 use crate::shard::cluster::Cluster;
 use crate::shard::log::outcome::{Appended, ProduceOutcome};
@@ -32,7 +34,7 @@ use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::kafka::api::PRODUCE_INDEX;
 use hutong_protocol::kafka::decode_error::DecodeError;
 use hutong_protocol::kafka::header::RequestHeader;
-use hutong_protocol::kafka::mirror::MIRROR_ACKS;
+use hutong_protocol::kafka::mirror::{FROM_BYTES, MIRROR_ACKS};
 use hutong_protocol::kafka::produce::{
     PRODUCE_TOPIC_IDS_FROM, PRODUCE_VERSION_MIN, ProduceRequest, set_throttle_time,
 };
@@ -45,6 +47,7 @@ pub mod answers;
 pub(crate) mod checks;
 pub mod deleted_topics;
 mod mirror;
+mod mirror_trims;
 mod transactional;
 
 /// The parts of the shard that a Produce request needs.
@@ -68,6 +71,8 @@ pub struct ProduceState {
     last_topic: u32,
     pub(crate) deleted_topics: DeletedTopics,
     pub(crate) refused: RefusedBatches,
+    /// The deletions of mirrors that wait for evidence.
+    mirror_trims: Vec<MirrorTrim>,
     /// How many bytes were decompressed in this turn to count records.
     pub(crate) decompressed_bytes: u64,
     /// How much waits in the queues of all groups. It is only used while requests are accepted.
@@ -286,14 +291,26 @@ impl<'a> Produce<'a> {
                 &partition,
                 &mut bytes_left,
             ) {
-                Ok((_, checked)) => {
+                Ok((topic, checked)) => {
                     let answer = if silent {
                         ProduceAnswer::None
                     } else {
                         ProduceAnswer::Multi { request: slot, part }
                     };
                     let records = partition.records.unwrap_or_default();
-                    self.enqueue(now.time, wanted, frame, records, checked, answer);
+                    if MIRROR && records.len() == FROM_BYTES {
+                        self.hold_mirror_trim(MirrorTrim {
+                            topic: topic.id,
+                            partition: partition.partition as usize,
+                            key: checked.key,
+                            excerpt: frame.slice(records),
+                            arrived: now.time,
+                            deadline: now.time.after_ms(wanted.wait_ms),
+                            answer,
+                        });
+                    } else {
+                        self.enqueue(now.time, wanted, frame, records, checked, answer);
+                    }
                 }
                 Err(outcome) => {
                     failed = true;

@@ -32,6 +32,7 @@ pub(super) fn place(log: &mut Log, workspace: &mut Workspace, number: usize, now
     let (from, all) = split(&excerpt).expect("only excerpts that were checked are queued");
     let from = Offset(from);
     let partition = log.partitions.get(slot).expect("it was just seen");
+    // An excerpt without batches has waited for its evidence in `clients/produce/mirror_trims`.
     if all.is_empty() {
         if from > partition.high_watermark() {
             return MISFIT;
