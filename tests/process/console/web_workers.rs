@@ -214,6 +214,49 @@ fn a_success_counts_when_its_body_is_complete() {
 }
 
 #[test]
+fn an_answer_counts_although_it_comes_before_a_large_job_is_read() {
+    const BYTES: usize = 900_000;
+    let (broker, app) = (Broker::start(1, &[]), App::at(0));
+    // With loopback's large segments, the kernels would take the whole request at once.
+    setsockopt(&app.0, sockopt::TcpMaxSeg, &1460).unwrap();
+    setsockopt(&app.0, sockopt::RcvBuf, &16_384).unwrap();
+    let at = &broker.address();
+    produce(at, "t", "x".repeat(BYTES) + "\n");
+    let mut worker = worker(at, app.port(), "--until-end");
+    let answer_early = |status: u16| {
+        let mut stream = wait_for("a request comes", PATIENCE, || {
+            let (socket, _) = app.0.accept().ok()?;
+            socket.set_read_timeout(Some(PATIENCE)).unwrap();
+            (socket.peek(&mut [0]).ok()? > 0).then_some(socket)
+        });
+        let answer = format!("HTTP/1.1 {status} So\r\nContent-Length: 0\r\n\r\n");
+        stream.write_all(answer.as_bytes()).unwrap();
+        stream
+    };
+    (0..2).for_each(|_| drop(answer_early(429)));
+    let _never_read = answer_early(429);
+    let request = Request::read(answer_early(200)).expect("the job is sent behind its success");
+    assert_eq!((request.body.len(), request.header("hutong-delivery")), (BYTES, Some("1")));
+    worker.ends_with(0);
+}
+
+#[test]
+fn a_success_with_a_folded_header_or_a_chunk_extension_accepts_its_job() {
+    let (broker, app) = (Broker::start(1, &[]), App::at(0));
+    let at = &broker.address();
+    produce(at, "t", "a\nb\n");
+    let mut worker = worker(at, app.port(), "--until-end");
+    let folded = "Policy: a;\r\n b\r\nContent-Length: 0\r\n\r\n";
+    let extended =
+        "Transfer-Encoding: chunked\r\n\r\n2;sum=0123456789abcdef0123\r\nok\r\n0\r\n\r\n";
+    for (job, rest) in [("a", folded), ("b", extended)] {
+        let answer = format!("HTTP/1.1 200 OK\r\nConnection: close\r\n{rest}");
+        app.next().is(job, 1).stream.write_all(answer.as_bytes()).unwrap();
+    }
+    worker.ends_with(0);
+}
+
+#[test]
 fn the_login_is_decoded_and_the_type_and_a_date_to_retry_count() {
     let (broker, app) = (Broker::start(1, &[]), App::at(0));
     let at = &broker.address();
@@ -274,16 +317,18 @@ fn over_https_a_job_waits_for_a_certificate_that_is_trusted() {
         let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
         Arc::new(config.with_single_cert(chain, key.try_into().unwrap()).unwrap())
     });
-    produce(at, "t", "a\n");
+    // The job needs many TLS records.
+    let job = "a".repeat(600_000);
+    produce(at, "t", format!("{job}\n"));
     let line = format!("consume t --queue g --post https://127.0.0.1:{} --count 1", app.port());
     let mut worker = Tool::start_with(at, &line, |it| it.env("SSL_CERT_FILE", &file));
     let request = app.next_by(|socket| {
         let config = if worker.said().contains("certificate") { &trusted } else { &unknown };
         StreamOwned::new(ServerConnection::new(Arc::clone(config)).unwrap(), socket)
     });
-    request.is("a", 1).answer(200);
+    request.is(&job, 1).answer(200);
     worker.ends_with(0);
-    worker.wait_for_words("certificate");
+    worker.wait_for_words("name that CA with SSL_CERT_FILE");
 }
 
 #[test]

@@ -58,7 +58,7 @@ impl<'a> Runner<'a> {
             topic: &args.topics[0],
             printer: Mutex::new(Printer::new(args)?),
             exec: args.exec.as_deref().map(exec).transpose()?,
-            post: args.post.as_ref().map(|url| Post::new(board, url, args)),
+            post: args.post.as_ref().map(|url| Post::new(board, url, args)).transpose()?,
             logged: Mutex::default(),
         })
     }

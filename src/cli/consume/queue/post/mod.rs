@@ -1,9 +1,11 @@
 //! Posts a record to the endpoint of `--post`, and watches the endpoint's port.
 //!
-//! - `url` parses the URL, `request` sends a record, and `retry_after` reads that header of the
-//!   answer
-//! - `pool` keeps connections, and `socket` makes them
+//! - `url` parses the URL, and `request` encodes a record
+//! - `answer` reads the response, and `retry_after` that header of it
+//! - `pool` keeps connections, `connection` makes them, and `socket` moves their bytes
 
+mod answer;
+mod connection;
 mod pool;
 pub mod request;
 mod retry_after;
@@ -15,8 +17,7 @@ use std::sync::{Mutex, MutexGuard};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
-use ureq::config::Config;
+use anyhow::{Result, anyhow, ensure};
 use ureq::http::HeaderValue;
 
 use super::board::Board;
@@ -25,12 +26,13 @@ use super::task::{Ending, Outcome, Task};
 use crate::cli::complain;
 use crate::cli::consume::ConsumeArgs;
 use crate::cli::limits::POST_HEADER_BYTES_MAX;
+use answer::Answer;
+use connection::{CONNECT_TIMEOUT, Connection};
 use hutong_client::connection::dial;
 use hutong_client::records::retry::{RetryTimeout, TICK};
-use hutong_tls::https::agent_for;
+use hutong_tls::client::{ClientSettings, ClientTls};
+use hutong_tls::mistakes::is_mistake;
 use pool::Pool;
-use request::Answer;
-use socket::CONNECT_TIMEOUT;
 use url::Url;
 
 /// How often the worker tries to connect to the endpoint's port while the port is down, and while
@@ -43,19 +45,27 @@ pub struct Post<'a> {
     url: &'a Url,
     content_type: HeaderValue,
     timeout: Duration,
-    config: Config,
+    tls: Option<ClientTls>,
     pool: Mutex<Pool>,
 }
 
+/// Why a request has got no answer.
+enum Failure {
+    /// The endpoint hasn't got the request.
+    Unsent(anyhow::Error),
+    Unanswered(std::io::Error),
+}
+
 impl<'a> Post<'a> {
-    pub fn new(board: &'a Board, url: &'a Url, args: &ConsumeArgs) -> Post<'a> {
-        // The client ignores proxy settings, as it does for loopback: a proxy that is meant for
-        // downloads must not get the jobs.
-        let config = agent_for(&url.target.to_string(), true, CONNECT_TIMEOUT).config().clone();
+    pub fn new(board: &'a Board, url: &'a Url, args: &ConsumeArgs) -> Result<Post<'a>> {
+        let settings = ClientSettings { resumes: true, ..Default::default() };
+        let tls = url.has_tls().then(|| ClientTls::new(&settings)).transpose().map_err(|_| {
+            anyhow!("this system trusts no CA: name the endpoint's CA with SSL_CERT_FILE")
+        })?;
         let usual = if args.json { "application/json" } else { "application/octet-stream" };
         let content_type = args.content_type.clone().unwrap_or(HeaderValue::from_static(usual));
         let timeout = args.job_timeout.unwrap_or(Duration::MAX);
-        Post { board, url, content_type, timeout, config, pool: Mutex::default() }
+        Ok(Post { board, url, content_type, timeout, tls, pool: Mutex::default() })
     }
 
     fn pool(&self) -> MutexGuard<'_, Pool> {
@@ -69,27 +79,45 @@ impl<'a> Post<'a> {
             let why = "its key and headers are too large for HTTP: --json puts them in the body";
             return Outcome::new(Ending::Abandoned, why);
         }
-        let server = &self.url.server;
-        let agent = self.pool().begin(lease, || socket::agent(&self.config, server));
-        let answer = request::send(&agent, self.url, &self.content_type, task);
+        let mut connection = self.pool().begin(lease);
+        let answer = self.send(&mut connection, task);
+        let reusable = connection.filter(|connection| {
+            answer.as_ref().is_ok_and(|answer| answer.keeps_connection) && connection.is_idle()
+        });
         // An HTTP response without a length seems complete when the worker itself closes the
         // connection to abort the request. So the connection pool is asked whether it has aborted
         // it.
-        let was_cut_off = !self.pool().end(answer.is_ok());
+        let was_cut_off = !self.pool().end(answer.is_ok(), reusable);
         let outcome = match answer {
             _ if was_cut_off && lease.is_lost() => return Outcome::new(Ending::Abandoned, LOST),
-            Err(error) if socket::is_unsent(&error) => {
-                Outcome::new(Ending::Unreached, format!("no connection: {}", error.into_io()))
+            Err(Failure::Unsent(error)) => {
+                Outcome::new(Ending::Unreached, format!("no connection: {error:#}"))
             }
             _ if was_cut_off => return Outcome::new(Ending::Failed, TIMED_OUT),
             Ok(answer) => return outcome_of(&answer),
-            Err(error) => {
-                let why = format!("{server} gave no complete answer: {}", error.into_io());
+            Err(Failure::Unanswered(error)) => {
+                let why = format!("{} gave no complete answer: {error}", self.url.server);
                 Outcome::new(Ending::Unanswered, why)
             }
         };
         self.try_port();
         outcome
+    }
+
+    /// Sends a record on a connection, which is opened first if there is none.
+    fn send(&self, connection: &mut Option<Connection>, task: &Task) -> Result<Answer, Failure> {
+        let open = || Connection::open(&self.url.server, self.tls.as_ref());
+        let opened = connection.take().map_or_else(open, Ok).map_err(Failure::Unsent)?;
+        let connection = connection.insert(opened);
+        if !self.pool().watch(connection) {
+            return Err(Failure::Unsent(anyhow!("connecting took longer than --job-timeout")));
+        }
+        let request = request::encode(self.url, &self.content_type, task);
+        connection.exchange(request).map_err(|error| match is_mistake(&error) {
+            // A server may report a failed TLS handshake only after the client has begun to send.
+            true => Failure::Unsent(error.into()),
+            false => Failure::Unanswered(error),
+        })
     }
 
     /// Until the worker ends, aborts requests that time out or lose their locks, and closes idle
@@ -169,7 +197,7 @@ impl<'a> Post<'a> {
     }
 }
 
-fn outcome_of(&Answer { status, retry_after }: &Answer) -> Outcome {
+fn outcome_of(&Answer { status, retry_after, .. }: &Answer) -> Outcome {
     let ending = match status {
         200..300 => Ending::Accepted,
         400 | 422 => Ending::Rejected,

@@ -2,12 +2,13 @@
 //! ones that are kept for the next request.
 
 use std::collections::HashMap;
+use std::net::{Shutdown, TcpStream};
+use std::sync::Arc;
 use std::thread::{self, ThreadId};
 use std::time::{Duration, Instant};
 
-use ureq::Agent;
-
 use super::super::lease::Lease;
+use super::connection::Connection;
 
 /// How long an idle connection is kept. Servers close idle connections after two seconds or more,
 /// and a request must not be sent just as that happens.
@@ -16,49 +17,62 @@ const IDLE_MAX: Duration = Duration::from_secs(1);
 /// has waited this long for its first response, idle connections older than this are closed.
 const TURN: Duration = Duration::from_millis(100);
 
-/// An HTTP client with a single connection, so that its request can be aborted without affecting
-/// other requests.
-struct Client {
-    agent: Agent,
+struct Idle {
+    connection: Connection,
     made: Instant,
-    /// When the connection's last response arrived. `None` before the first response.
-    answered: Option<Instant>,
+    /// When the connection's last response arrived.
+    answered: Instant,
 }
 
 struct Request {
-    client: Client,
+    /// The socket whose shutdown aborts the request. `None` until the request has a connection.
+    stream: Option<Arc<TcpStream>>,
+    /// When the connection was made, if an earlier request has left it.
+    reused_since: Option<Instant>,
     lease: Lease,
     began: Instant,
 }
 
 #[derive(Default)]
 pub struct Pool {
-    idle: Vec<Client>,
+    idle: Vec<Idle>,
     requests: HashMap<ThreadId, Request>,
 }
 
 impl Pool {
-    /// Takes an idle or a new HTTP client for the calling thread's request.
-    pub fn begin(&mut self, lease: &Lease, new_agent: impl FnOnce() -> Agent) -> Agent {
+    /// Begins the calling thread's request. Returns an idle connection for it, if there is one.
+    pub fn begin(&mut self, lease: &Lease) -> Option<Connection> {
         self.close_idle();
-        let began = Instant::now();
-        let new = || Client { agent: new_agent(), made: began, answered: None };
-        let client = self.idle.pop().unwrap_or_else(new);
-        let agent = client.agent.clone();
-        self.requests
-            .insert(thread::current().id(), Request { client, lease: lease.clone(), began });
-        agent
+        let idle = std::iter::from_fn(|| self.idle.pop()).find(|idle| idle.connection.is_idle());
+        let request = Request {
+            stream: None,
+            reused_since: idle.as_ref().map(|idle| idle.made),
+            lease: lease.clone(),
+            began: Instant::now(),
+        };
+        self.requests.insert(thread::current().id(), request);
+        idle.map(|idle| idle.connection)
     }
 
-    /// Returns the calling thread's HTTP client to the pool. The result is false if the pool has
-    /// aborted the request.
-    pub fn end(&mut self, is_answered: bool) -> bool {
+    /// Notes the connection of the calling thread's request. Returns false if the pool has aborted
+    /// the request meanwhile.
+    pub fn watch(&mut self, connection: &Connection) -> bool {
+        let Some(request) = self.requests.get_mut(&thread::current().id()) else { return false };
+        request.stream = Some(connection.stream());
+        true
+    }
+
+    /// Ends the calling thread's request, and keeps its connection if that is `reusable`. Returns
+    /// false if the pool has aborted the request.
+    pub fn end(&mut self, is_answered: bool, reusable: Option<Connection>) -> bool {
         let Some(request) = self.requests.remove(&thread::current().id()) else { return false };
-        if is_answered {
-            self.idle.push(Client { answered: Some(Instant::now()), ..request.client });
-        } else {
+        if !is_answered {
             // After one connection has failed, the server has probably closed the idle ones too.
             self.idle.clear();
+        }
+        if let Some(connection) = reusable {
+            let made = request.reused_since.unwrap_or(request.began);
+            self.idle.push(Idle { connection, made, answered: Instant::now() });
         }
         true
     }
@@ -68,20 +82,21 @@ impl Pool {
         let is_over =
             |request: &Request| request.lease.is_lost() || request.began.elapsed() >= timeout;
         for (_, request) in self.requests.extract_if(|_, request| is_over(request)) {
-            request.client.agent.shutdown();
+            if let Some(stream) = request.stream {
+                // This only fails if the connection has ended anyway.
+                let _ = stream.shutdown(Shutdown::Both);
+            }
         }
     }
 
     /// Closes the idle connections that the server may close soon, or that may keep a
     /// single-threaded server from serving a new connection.
     pub fn close_idle(&mut self) {
-        let is_waiting = |request: &Request| {
-            request.client.answered.is_none() && request.began.elapsed() >= TURN
-        };
+        let is_waiting =
+            |request: &Request| request.reused_since.is_none() && request.began.elapsed() >= TURN;
         let may_block = self.requests.values().any(is_waiting);
-        self.idle.retain(|client| {
-            client.answered.is_some_and(|at| at.elapsed() < IDLE_MAX)
-                && (!may_block || client.made.elapsed() < TURN)
+        self.idle.retain(|idle| {
+            idle.answered.elapsed() < IDLE_MAX && (!may_block || idle.made.elapsed() < TURN)
         });
     }
 }

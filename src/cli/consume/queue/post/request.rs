@@ -1,21 +1,10 @@
 //! A record as an HTTP request.
 
-use std::io;
-use std::time::Duration;
-
-use ureq::Agent;
 use ureq::http::HeaderValue;
 
 use super::super::task::Task;
-use super::retry_after;
-use super::socket::CONNECT_TIMEOUT;
 use super::url::Url;
-use hutong_client::records::{Record, now_ms};
-
-pub struct Answer {
-    pub status: u16,
-    pub retry_after: Option<Duration>,
-}
+use hutong_client::records::Record;
 
 /// The HTTP headers for a record's timestamp, key and headers, which the request's body lacks. All
 /// of the record's own headers go into one HTTP header, so they keep their case and their order,
@@ -38,28 +27,25 @@ pub fn fields(record: &Record<'_>) -> impl Iterator<Item = (&'static str, String
     all.into_iter().filter_map(|(name, value)| Some((name, value?)))
 }
 
-/// Sends a record in a POST request. A 2xx status is only a success if the whole response body
-/// arrives (RFC 9112, section 8), since an application may send its status first, and then do the
-/// work.
-pub fn send(
-    agent: &Agent,
-    url: &Url,
-    content_type: &HeaderValue,
-    task: &Task,
-) -> Result<Answer, ureq::Error> {
-    let config = agent.post(url.target.clone()).config().timeout_global(None);
-    let mut request =
-        config.timeout_connect(Some(CONNECT_TIMEOUT)).build().content_type(content_type);
+/// The bytes of the POST request for a record.
+pub fn encode(url: &Url, content_type: &HeaderValue, task: &Task) -> Vec<u8> {
+    let path = url.target.path_and_query().map_or("/", |path| path.as_str());
+    let mut request = format!("POST {path} HTTP/1.1\r\n").into_bytes();
+    let mut header = |name: &str, value: &[u8]| {
+        request.extend([name.as_bytes(), b": ", value, b"\r\n"].concat());
+    };
+    header("host", url.host().as_bytes());
+    header("user-agent", b"hutong");
+    header("accept", b"*/*");
+    header("content-type", content_type.as_bytes());
+    header("content-length", task.input.len().to_string().as_bytes());
     if let Some(authorization) = &url.authorization {
-        request = request.header("Authorization", authorization);
+        header("authorization", authorization.as_bytes());
     }
     for (name, value) in &task.fields {
-        request = request.header(format!("Hutong-{name}"), value);
+        header(&format!("hutong-{}", name.to_lowercase()), value.as_bytes());
     }
-    let (head, body) = request.send(&task.input[..])?.into_parts();
-    if head.status.is_success() {
-        io::copy(&mut body.into_reader(), &mut io::sink()).map_err(io::Error::other)?;
-    }
-    let retry_after = retry_after::pause(&head.headers, now_ms() / 1000);
-    Ok(Answer { status: head.status.as_u16(), retry_after })
+    request.extend(b"\r\n");
+    request.extend(&task.input);
+    request
 }

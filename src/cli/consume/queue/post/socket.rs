@@ -1,24 +1,19 @@
-//! The TCP connection to the endpoint of `--post`. A job may take any time, so only TCP keepalive
-//! can tell a slow server from one that has vanished. The HTTP library's own sockets have no
-//! options for keepalive.
+//! The TCP socket to the endpoint of `--post`.
+//!
+//! It receives while it sends, since a server may answer before it has read the request, and then
+//! close the connection or stop reading (RFC 9112, section 9.5). A job may take any time, so only
+//! TCP keepalive can tell a slow server from one that has vanished.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::TcpStream;
+use std::os::fd::AsFd;
 use std::sync::Arc;
-use std::time::Duration;
 
+use bytes::{Buf, Bytes};
+use nix::errno::Errno;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{setsockopt, sockopt};
-use ureq::config::Config;
-use ureq::http::Uri;
-use ureq::unversioned::resolver::{ResolvedSocketAddrs, Resolver};
-use ureq::unversioned::transport::{
-    Buffers, ConnectionDetails, Connector, LazyBuffers, NextTimeout, RustlsConnector, Transport,
-};
-use ureq::{Agent, Error};
 
-use hutong_client::connection::{Endpoint, dial};
-
-pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The seconds of silence after which TCP sends its first keepalive probe.
 const KEEPALIVE_IDLE: u32 = 10;
 /// The seconds between two keepalive probes.
@@ -31,164 +26,131 @@ const DEAD_MS: u32 = 1000 * (KEEPALIVE_IDLE + KEEPALIVE_PROBES * KEEPALIVE_INTER
 /// retransmissions applies.
 const WINDOW_BYTES: usize = 32 << 10;
 
-/// An HTTP client whose connections go to `server`, and use TCP keepalive.
-pub fn agent(config: &Config, server: &Endpoint) -> Agent {
-    let connector = Dial(server.clone()).chain(RustlsConnector::default());
-    Agent::with_parts(config.clone(), Unsent(connector), NoLookup)
-}
-
-/// Whether a request has failed before it had a connection.
-pub fn is_unsent(error: &Error) -> bool {
-    // All TLS errors have the kind `InvalidData`. A server may report a failed handshake only after
-    // the client has begun to send.
-    matches!(error, Error::Io(error)
-        if matches!(error.kind(), ErrorKind::NotConnected | ErrorKind::InvalidData))
-}
-
-/// Wraps a connector, and gives all its errors the kind `NotConnected`, which [`is_unsent`]
-/// recognizes.
-#[derive(Debug)]
-struct Unsent<C>(C);
-
-impl<C: Connector> Connector for Unsent<C> {
-    type Out = C::Out;
-
-    fn connect(&self, details: &ConnectionDetails, _: Option<()>) -> Result<Option<C::Out>, Error> {
-        let unsent = |error: Error| io::Error::new(ErrorKind::NotConnected, error.into_io());
-        Ok(self.0.connect(details, None).map_err(unsent)?)
-    }
-}
-
-/// A resolver that resolves nothing, because the connector [`Dial`] looks the host up itself.
-#[derive(Debug)]
-struct NoLookup;
-
-impl Resolver for NoLookup {
-    fn resolve(&self, _: &Uri, _: &Config, _: NextTimeout) -> Result<ResolvedSocketAddrs, Error> {
-        Ok(self.empty())
-    }
-}
-
-#[derive(Debug)]
-struct Dial(Endpoint);
-
-impl Connector for Dial {
-    type Out = Socket;
-
-    fn connect(&self, details: &ConnectionDetails, _: Option<()>) -> Result<Option<Socket>, Error> {
-        let config = details.config;
-        let buffers = LazyBuffers::new(config.input_buffer_size(), config.output_buffer_size());
-        let socket = Socket::open(&self.0, buffers)?;
-        let handle = Arc::downgrade(&socket.stream);
-        (details.register_shutdown)(handle)?;
-        Ok(Some(socket))
-    }
-}
-
-#[derive(Debug)]
-struct Socket {
-    stream: Arc<TcpStream>,
-    buffers: LazyBuffers,
-    timeout: Option<Duration>,
-    /// How many bytes were sent since bytes were last received from the server.
-    unanswered: usize,
+pub struct Socket {
+    /// It is shared with the thread that may abort the request.
+    pub stream: Arc<TcpStream>,
+    /// The rest of the request, which the kernel hasn't taken yet.
+    unsent: Bytes,
+    /// Why the rest of the request can't be sent. The server may have answered all the same.
+    send_failure: Option<ErrorKind>,
 }
 
 impl Socket {
-    fn open(server: &Endpoint, buffers: LazyBuffers) -> io::Result<Socket> {
-        let stream = dial(server, CONNECT_TIMEOUT).map_err(io::Error::other)?;
+    pub fn new(stream: TcpStream) -> io::Result<Socket> {
         setsockopt(&stream, sockopt::KeepAlive, &true)?;
         setsockopt(&stream, sockopt::TcpKeepIdle, &KEEPALIVE_IDLE)?;
         setsockopt(&stream, sockopt::TcpKeepInterval, &KEEPALIVE_INTERVAL)?;
         setsockopt(&stream, sockopt::TcpKeepCount, &KEEPALIVE_PROBES)?;
-        setsockopt(&stream, sockopt::TcpUserTimeout, &DEAD_MS)?;
-        Ok(Socket {
-            stream: Arc::new(stream),
-            buffers,
-            timeout: Some(CONNECT_TIMEOUT),
-            unanswered: 0,
-        })
+        stream.set_nonblocking(true)?;
+        Ok(Socket { stream: Arc::new(stream), unsent: Bytes::new(), send_failure: None })
     }
 
-    fn set_timeout(&mut self, timeout: NextTimeout) -> io::Result<()> {
-        let timeout = timeout.not_zero().map(|after| *after);
-        if std::mem::replace(&mut self.timeout, timeout) != timeout {
-            self.stream.set_read_timeout(timeout)?;
-            self.stream.set_write_timeout(timeout)?;
+    /// Begins to send a request. Its rest is sent while the answer is read.
+    pub fn begin(&mut self, request: Bytes) -> io::Result<()> {
+        let dead_ms = if request.len() > WINDOW_BYTES { 0 } else { DEAD_MS };
+        setsockopt(&*self.stream, sockopt::TcpUserTimeout, &dead_ms)?;
+        self.unsent = request;
+        self.send_some();
+        Ok(())
+    }
+
+    /// Waits until the rest of the request is sent, or can't be.
+    pub fn finish_sending(&mut self) -> io::Result<()> {
+        while self.is_sending() {
+            self.wait_for(PollFlags::POLLOUT)?;
+            self.send_some();
         }
         Ok(())
     }
 
-    fn set_unanswered(&mut self, bytes: usize) -> io::Result<()> {
-        let is_large = bytes > WINDOW_BYTES;
-        let was_large = self.unanswered > WINDOW_BYTES;
-        self.unanswered = bytes;
-        if was_large != is_large {
-            let ms = if is_large { 0 } else { DEAD_MS };
-            setsockopt(&*self.stream, sockopt::TcpUserTimeout, &ms)?;
-        }
-        Ok(())
-    }
-}
-
-impl Transport for Socket {
-    fn buffers(&mut self) -> &mut dyn Buffers {
-        &mut self.buffers
+    /// Whether the last request was sent completely, and the server has neither closed the
+    /// connection nor sent any more.
+    pub fn is_idle(&self) -> bool {
+        self.unsent.is_empty()
+            && self.stream.peek(&mut [0]).is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
     }
 
-    fn transmit_output(&mut self, amount: usize, timeout: NextTimeout) -> Result<(), Error> {
-        self.set_timeout(timeout)?;
-        self.set_unanswered(self.unanswered + amount)?;
-        let sent = (&*self.stream).write_all(&self.buffers.output()[..amount]);
-        Ok(sent.map_err(as_timeout)?)
+    fn is_sending(&self) -> bool {
+        !self.unsent.is_empty() && self.send_failure.is_none()
     }
 
-    fn await_input(&mut self, timeout: NextTimeout) -> Result<bool, Error> {
-        self.set_timeout(timeout)?;
-        let amount = loop {
-            match (&*self.stream).read(self.buffers.input_append_buf()) {
-                Ok(amount) => break amount,
-                Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                // The error's kind is hidden, since the HTTP library would take a connection reset
-                // for the end of a body that has no length.
-                Err(error) => return Err(io::Error::other(as_timeout(error)).into()),
+    /// Sends as much as the kernel takes without waiting.
+    fn send_some(&mut self) {
+        while self.is_sending() {
+            match (&*self.stream).write(&self.unsent) {
+                Ok(sent) => self.unsent.advance(sent),
+                Err(error) if error.kind() == ErrorKind::WouldBlock => return,
+                Err(error) => self.send_failure = Some(error.kind()),
             }
-        };
-        self.buffers.input_appended(amount);
-        self.set_unanswered(0)?;
-        Ok(amount > 0)
+        }
     }
 
-    fn is_open(&mut self) -> bool {
-        let peeked = self.stream.set_nonblocking(true).and_then(|()| self.stream.peek(&mut [0]));
-        peeked.is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
-            && self.stream.set_nonblocking(false).is_ok()
+    fn wait_for(&self, events: PollFlags) -> io::Result<()> {
+        match poll(&mut [PollFd::new(self.stream.as_fd(), events)], PollTimeout::NONE) {
+            Ok(_) | Err(Errno::EINTR) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
     }
 }
 
-/// A socket reports its timeout as `WouldBlock`, which TLS would take for a reason to try again.
-fn as_timeout(error: io::Error) -> io::Error {
-    if error.kind() == ErrorKind::WouldBlock { ErrorKind::TimedOut.into() } else { error }
+impl Read for Socket {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        loop {
+            match ((&*self.stream).read(into), self.send_failure) {
+                (Err(error), _) if error.kind() == ErrorKind::WouldBlock => {}
+                // The kernel reports a reset only once. If a write got it, a read finds what looks
+                // like an orderly end. After a real one, writes fail with a broken pipe instead.
+                (Ok(0), Some(kind)) if kind != ErrorKind::BrokenPipe => return Err(kind.into()),
+                (read, _) => return read,
+            }
+            let room = if self.is_sending() { PollFlags::POLLOUT } else { PollFlags::empty() };
+            self.wait_for(PollFlags::POLLIN | room)?;
+            self.send_some();
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::net::TcpListener;
+    use std::net::{Shutdown, TcpListener};
 
     use nix::sys::socket::getsockopt;
 
     use super::*;
 
+    /// A socket, and the server's end of its connection.
+    fn connected() -> (Socket, TcpStream) {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        (Socket::new(stream).unwrap(), listener.accept().unwrap().0)
+    }
+
     #[test]
     fn a_silent_host_is_given_up_but_not_a_server_that_reads_a_large_request_late() {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let server =
-            Endpoint { host: "127.0.0.1".into(), port: listener.local_addr().unwrap().port() };
-        let mut socket = Socket::open(&server, LazyBuffers::new(1, 1)).unwrap();
+        let (mut socket, _server) = connected();
         assert!(getsockopt(&*socket.stream, sockopt::KeepAlive).unwrap());
-        for (unanswered, ms) in [(100, 30_000), (WINDOW_BYTES + 1, 0), (0, 30_000)] {
-            socket.set_unanswered(unanswered).unwrap();
+        for (bytes, ms) in [(100, 30_000), (WINDOW_BYTES + 1, 0), (100, 30_000)] {
+            socket.begin(vec![0; bytes].into()).unwrap();
             assert_eq!(getsockopt(&*socket.stream, sockopt::TcpUserTimeout), Ok(ms));
+        }
+    }
+
+    #[test]
+    fn an_early_answer_outlasts_a_failed_write_and_a_reset_is_not_its_end() {
+        for ends_in_order in [true, false] {
+            let (mut socket, mut server) = connected();
+            setsockopt(&*socket.stream, sockopt::SndBuf, &4096).unwrap();
+            socket.begin(vec![0; 16 << 20].into()).unwrap();
+            server.read_exact(&mut [0]).unwrap();
+            server.write_all(b"early").unwrap();
+            if ends_in_order {
+                server.shutdown(Shutdown::Write).unwrap();
+            }
+            drop(server);
+            socket.finish_sending().unwrap();
+            let mut answer = Vec::new();
+            assert_eq!(socket.read_to_end(&mut answer).is_ok(), ends_in_order);
+            assert!(answer == b"early" && !socket.is_idle());
         }
     }
 }

@@ -21,6 +21,21 @@ pub struct Url {
     pub server: Endpoint,
 }
 
+impl Url {
+    pub fn has_tls(&self) -> bool {
+        self.target.scheme_str() == Some("https")
+    }
+
+    /// The value of the header `Host`. It only has a port if that isn't the scheme's default.
+    pub fn host(&self) -> String {
+        let host = self.target.host().unwrap_or_default();
+        match (self.has_tls(), self.server.port) {
+            (true, 443) | (false, 80) => host.into(),
+            (_, port) => format!("{host}:{port}"),
+        }
+    }
+}
+
 impl FromStr for Url {
     type Err = &'static str;
 
@@ -82,6 +97,9 @@ mod tests {
             let sent = url.authorization.map(|header| STANDARD.decode(&header.as_bytes()[6..]));
             assert_eq!((&*url.target.to_string(), url.server.port), (target, port));
             assert_eq!(sent.transpose().unwrap().unwrap_or_default(), login.as_bytes());
+        }
+        for (text, host) in [("https://u@h:443", "h"), ("http://[::1]:443/", "[::1]:443")] {
+            assert_eq!(text.parse::<Url>().unwrap().host(), host);
         }
         for text in ["h:80", "ftp://h/", "http://:80/", "http://h:99999/", "http://h:x/"] {
             assert!(text.parse::<Url>().is_err(), "{text}");
