@@ -182,8 +182,9 @@ spec:
             - --peers=$(PEERS)
             - --wait-for-first-peer
             - --shards=2
-            - --metrics=0.0.0.0:9644
-            - --listeners=INSIDE://0.0.0.0:9092
+            # [::] takes connections by IPv6 and by IPv4, whichever the pod has.
+            - --metrics=[::]:9644
+            - --listeners=INSIDE://[::]:9092
             - --advertised-listeners=INSIDE://hutong-$(NODE).hutong.hutong.svc:9092
             - --listener-security-protocol-map=INSIDE:SASL_SSL
             - --ssl-certificate=/etc/hutong/tls/tls.crt
@@ -233,7 +234,7 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: hutong-secrets-1e1b3908
+  name: hutong-secrets-05929982
   namespace: "hutong"
   labels:
     app.kubernetes.io/name: hutong

@@ -1,7 +1,7 @@
 //! The Kafka listener through which the web UI connects its visitors to the cluster, and the rules
 //! on who may use it that way.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
@@ -120,7 +120,11 @@ impl Entrance {
     fn ip(&self) -> IpAddr {
         match self.bound[0].ip() {
             IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
-            IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Ipv6Addr::LOCALHOST.into(),
+            // A container with IPv6 turned off has no ::1, but a listener at [::] takes IPv4, too.
+            IpAddr::V6(Ipv6Addr::UNSPECIFIED) => match UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)) {
+                Ok(_) => Ipv6Addr::LOCALHOST.into(),
+                Err(_) => Ipv4Addr::LOCALHOST.into(),
+            },
             ip => ip,
         }
     }

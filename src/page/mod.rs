@@ -19,10 +19,11 @@ mod sessions;
 mod site;
 
 use std::io;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 
 use hutong_node::config::{Config, PageConfig};
 use hutong_node::http;
+use hutong_node::net::wildcard;
 use hutong_node::start::node::Started;
 
 /// Starts the web UI, unless it is turned off. If it can't start, the node logs a warning and runs
@@ -40,7 +41,7 @@ pub fn start(config: &Config, node: Started) {
 }
 
 fn serve(config: &Config, page: &PageConfig, node: Started) -> io::Result<SocketAddr> {
-    let listener = TcpListener::bind(page.address)?;
+    let listener = wildcard::listen(page.address)?;
     let address = listener.local_addr()?;
     let entrance = entrance::Entrance::new(config, node);
     http::start("page", listener, site::Page::new(page.clone(), entrance))?;

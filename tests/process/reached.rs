@@ -8,9 +8,10 @@ use kafka_protocol::messages::MetadataRequest;
 use nix::sys::resource::{Resource, setrlimit};
 
 use crate::broker::{PORT_TRIES, Scratch, free_ports, serve};
-use crate::program::HUTONG;
+use crate::console::{Tool, run};
+use crate::program::{HUTONG, ask};
 use crate::raw::{RawClient, one_record};
-use crate::waiting::{PATIENCE, wait_until};
+use crate::waiting::{PATIENCE, wait_for, wait_until};
 use hutong_testkit::or_skip;
 use hutong_testkit::server::{self, Log, Server};
 
@@ -53,6 +54,24 @@ fn both_loopback_addresses_lead_to_it_and_clients_are_told_what_is_advertised() 
         let told = [19092, 19093].map(|port| ("outside".to_string(), port));
         assert_eq!(brokers.collect::<Vec<_>>(), told, "{address}");
     }
+}
+
+#[test]
+fn a_listener_at_all_addresses_takes_both_families_and_knows_clients_by_their_own() {
+    let scratch = Scratch::new();
+    let (_served, port) = start(2, |port| {
+        two_shards(&scratch, &format!("--listen [::]:{port} --advertise 127.0.0.1 --insecure"))
+    });
+    if or_skip("IPv6", TcpListener::bind((Ipv6Addr::LOCALHOST, 0))).is_some() {
+        RawClient::connect(&format!("[::1]:{port}")).call(METADATA, &MetadataRequest::default());
+    }
+    let at = &format!("127.0.0.1:{port}");
+    run(at, "topic create t");
+    let _member = Tool::start(at, "consume t --group g");
+    let described = wait_for("the group has a member", PATIENCE, || {
+        Some(ask(at, "group describe g --json").out).filter(|told| told.contains("127.0.0.1"))
+    });
+    assert!(!described.contains("::ffff:"), "{described}");
 }
 
 #[test]

@@ -17,6 +17,12 @@ spec:
       ports: [{port: 9644}]
 {{- end }}
 {{- if .Values.outside.domain }}
+{{- /* Before Gateway API 1.5, only its experimental channel has a TLSRoute, and not as v1. */}}
+{{- $served := .Capabilities.APIVersions }}
+{{- $routeVersion := "gateway.networking.k8s.io/v1" }}
+{{- if and (not ($served.Has "gateway.networking.k8s.io/v1/TLSRoute")) ($served.Has "gateway.networking.k8s.io/v1alpha2/TLSRoute") }}
+{{- $routeVersion = "gateway.networking.k8s.io/v1alpha2" }}
+{{- end }}
 {{- range $node := until (int .Values.replicas) }}
 {{- $pod := print (include "hutong.name" $) "-" $node }}
 ---
@@ -29,7 +35,7 @@ spec:
   ports: [{port: 9443}]
 {{- with $.Values.outside.gateways }}
 ---
-apiVersion: gateway.networking.k8s.io/v1alpha2
+apiVersion: {{ $routeVersion }}
 kind: TLSRoute
 {{ include "hutong.metadata" (list $ (print "-" $node)) }}
 spec:

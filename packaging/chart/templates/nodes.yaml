@@ -120,8 +120,9 @@ spec:
             - --peers=$(PEERS)
             - --wait-for-first-peer
             - --shards={{ .Values.shards }}
-            - --metrics=0.0.0.0:9644
-            - --listeners=INSIDE://0.0.0.0:9092{{ if $outside }},OUTSIDE://0.0.0.0:9443{{ end }}
+            # [::] takes connections by IPv6 and by IPv4, whichever the pod has.
+            - --metrics=[::]:9644
+            - --listeners=INSIDE://[::]:9092{{ if $outside }},OUTSIDE://[::]:9443{{ end }}
               {{- if $rescue }},{{ $rescueListener }}://127.0.0.1:19092{{ end }}
             - --advertised-listeners=INSIDE://{{ $host }}{{ include "hutong.domain" . }}:9092
               {{- if $outside }},OUTSIDE://s{shard}.{{ $host }}{{ $outside }}:{{ .Values.outside.port }}{{ end }}

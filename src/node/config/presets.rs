@@ -26,14 +26,14 @@ impl RawConfig {
     }
 
     /// Fills the unset settings with the defaults for a container, in which a mapped port can't
-    /// reach the loopback address.
+    /// reach the loopback address. Its network may have IPv4, IPv6 or both.
     pub(super) fn for_container(mut self) -> RawConfig {
         if self.listen.is_none() && self.listeners.is_none() && self.peers.is_none() {
-            self.listen = Some("0.0.0.0:9092".into());
+            self.listen = Some("[::]:9092".into());
             if self.advertised_listeners.is_none() {
                 self.advertise.get_or_insert_with(|| "localhost".into());
             }
-            self.page.get_or_insert_with(|| format!("0.0.0.0:{PAGE_PORT}"));
+            self.page.get_or_insert_with(|| format!("[::]:{PAGE_PORT}"));
         }
         self.on_one_shard()
     }
@@ -74,7 +74,8 @@ mod tests {
         let config = |text| Config::new(raw(text).for_container(), &[0, 1]).unwrap();
         let plain = config("");
         assert_eq!((plain.shards, &plain.listeners[0].reach.advertise_host[..]), (1, "localhost"));
-        assert!(plain.page.unwrap().address.ip().is_unspecified());
+        assert_eq!(plain.listeners[0].reach.listen[0].to_string(), "[::]:9092");
+        assert_eq!(plain.page.unwrap().address.to_string(), "[::]:9088");
         assert_eq!(config("no-page = true").page, None);
         assert_eq!(config("advertise = 'b1'").listeners[0].reach.advertise_host, "b1");
         assert!(config("listen = '127.0.0.1:1'").page.unwrap().address.ip().is_loopback());

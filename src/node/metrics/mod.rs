@@ -19,6 +19,7 @@ use crate::bucket::link::NodeBucket;
 use crate::disk::budget::DiskBudget;
 use crate::http::{self, Answer, Request, Response, Site};
 use crate::mail::{Mailbox, Question, ShardMail};
+use crate::net::wildcard;
 use collect::Page;
 use lag::LastSeen;
 use queues::Queues;
@@ -63,7 +64,7 @@ pub struct NodeFacts {
 /// # Errors
 /// A message with the address, if it is in use or doesn't belong to this machine.
 pub fn bind(address: SocketAddr) -> Result<(TcpListener, SocketAddr)> {
-    let listener = TcpListener::bind(address).map_err(|error| {
+    let listener = wildcard::listen(address).map_err(|error| {
         anyhow!("can't serve metrics at {address}: {error}. Choose another address with --metrics")
     })?;
     let bound = listener.local_addr().context("the metrics socket has no address")?;

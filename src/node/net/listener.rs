@@ -17,6 +17,7 @@ use nix::sys::socket::{
 };
 
 use super::connection::Connection;
+use super::wildcard::bindable;
 use crate::driver::shard_io::ShardIo;
 use crate::os::executor::{let_io_in, sleep, spawn_local};
 use crate::os::socket::{Listener, Stream};
@@ -98,7 +99,7 @@ fn bind_rows(addresses: &[SocketAddr], shards: u16, chosen: bool) -> Result<Boun
     bound_sockets.sockets.resize_with(shards.into(), Vec::new);
     let mut not_here = None;
     for address in addresses {
-        match bind_row(*address, shards, chosen) {
+        match bind_row(bindable(*address), shards, chosen) {
             Ok((row, first)) => {
                 bound_sockets.addresses.push(first);
                 bound_sockets.sockets.iter_mut().zip(row).for_each(|(of_shard, socket)| {

@@ -1,6 +1,7 @@
 //! Accepts and dials connections, and moves their frames.
 //!
 //! - `listener`: accepts clients and other nodes
+//! - `wildcard`: lets `[::]` mean all addresses, also on a kernel without IPv6
 //! - `shared_port`: passes the clients of a listener with one port to the shards that they name
 //! - `connection`: reads frames from a client or another node, and writes the responses.
 //!   `connection/entrance` has the TLS handshake of an accepted connection
@@ -22,3 +23,4 @@ pub mod node_connection;
 pub mod shared_port;
 pub mod transport;
 pub mod unauthenticated;
+pub mod wildcard;

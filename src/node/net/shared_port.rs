@@ -121,7 +121,8 @@ impl Names {
         if let Some(lack) = io.lacks(client.socket().as_raw_fd(), 0, 0) {
             return io.turned_away(lack);
         }
-        let Ok(address) = client.socket().peer_addr().map(|peer| peer.ip()) else { return };
+        let Ok(peer) = client.socket().peer_addr() else { return };
+        let address = peer.ip().to_canonical();
         let (id, (alive, dropped)) = (io.next_connection(), flume::bounded(0));
         let must_go = strangers.borrow_mut().counted.add(address, id);
         strangers.borrow_mut().alive.insert(id, alive);

@@ -106,7 +106,10 @@ impl Connection {
     ) {
         let dialed = id.0 & DIALED_CONNECTION != 0;
         let transport: Transport = transport.into();
-        let address = transport.stream.socket().peer_addr().ok().map(|peer| peer.ip());
+        // A listener at `[::]` sees a client of IPv4 as `::ffff:10.0.0.7`. Quotas and limits name
+        // it `10.0.0.7`.
+        let peer = transport.stream.socket().peer_addr().ok();
+        let address = peer.map(|peer| peer.ip().to_canonical());
         let host = address.map_or(String::new(), |address| address.to_string());
         let on_trial = lack.map(|lack| Trial { until: io.clock.time() + TRIAL_TIMEOUT, lack });
         let connection = Rc::new(Connection {
