@@ -13,7 +13,7 @@ use super::notes::Notes;
 use super::partitions::Partitions;
 use super::relation::Relation;
 use super::stream::Flow;
-use super::survey::{DELETED, Ends, Pair, Part, State, Topic, mirrored};
+use super::survey::{DELETED, Ends, Pair, Part, State, Topic, count_promoted, mirrored};
 use super::{access, settings, writer};
 use crate::cluster::Key;
 use crate::command_line::UsageError;
@@ -98,6 +98,8 @@ pub struct Mirror {
     /// The index of the first topic whose settings the next round compares.
     next_topic: usize,
     started_ms: i64,
+    /// The topics whose promotion the mirror waits for, as of the last round.
+    unpromoted: BTreeSet<String>,
     /// The progress of each topic that should be copied.
     pub progress: Vec<Progress>,
     /// When the group offsets that were last copied had been read at the source, in milliseconds
@@ -124,6 +126,7 @@ impl Mirror {
             next_renewal: now,
             next_topic: 0,
             started_ms: now_ms(),
+            unpromoted: BTreeSet::new(),
             progress: Vec::new(),
             groups_at_ms: now_ms(),
             is_done: false,
@@ -156,6 +159,8 @@ impl Mirror {
         };
         match done {
             Err(error) if error.is::<UsageError>() => return Err(error),
+            // An operator may shut the source down as soon as the last topic is promoted.
+            Err(_) if self.are_all_promoted() => self.finish(),
             Err(error) => {
                 self.notes.tell(format!("{error:#}; trying again"));
                 self.not_before = Instant::now() + RETRY;
@@ -163,6 +168,33 @@ impl Mirror {
             Ok(()) => {}
         }
         Ok(true)
+    }
+
+    /// Whether the target says that all topics which the mirror knows of are promoted.
+    fn are_all_promoted(&mut self) -> bool {
+        !self.unpromoted.is_empty()
+            && count_promoted(&mut self.pair.target, &self.unpromoted)
+                .is_ok_and(|count| count == self.unpromoted.len())
+    }
+
+    /// Ends the mirror. The partitions of a promoted topic no longer count as stopped.
+    fn finish(&mut self) {
+        self.partitions.follow(&[]);
+        self.progress.clear();
+        self.is_done = true;
+    }
+
+    /// Notes the topics that wait for their promotion. Returns whether the last of them were
+    /// promoted since the previous round.
+    fn follow_promotions(&mut self, topics: &[Topic]) -> Result<bool> {
+        let unpromoted = topics.iter().filter(|topic| !topic.state.is_left());
+        let unpromoted = BTreeSet::from_iter(unpromoted.map(|topic| topic.name.to_string()));
+        // The target is asked, because `topics` lacks a promoted topic that the source has deleted.
+        let is_over = unpromoted.is_empty()
+            && !self.unpromoted.is_empty()
+            && count_promoted(&mut self.pair.target, &self.unpromoted)? > 0;
+        self.unpromoted = unpromoted;
+        Ok(is_over)
     }
 
     /// Reads the current topics of both clusters, and starts copying the partitions that aren't
@@ -182,6 +214,10 @@ impl Mirror {
         let wants_groups = self.options.groups && self.pending.is_none();
         let groups = wants_groups.then(|| Sides::read(&mut self.pair, &self.options.has_group));
         let topics = self.start_streams()?;
+        if self.follow_promotions(&topics)? {
+            self.finish();
+            return Ok(());
+        }
         let groups = self.notes.ok_or_warn(groups.transpose()).flatten();
         if self.follow_settings(&topics)? {
             // The target has got new partitions. The round starts over, so that no group's offsets
@@ -298,13 +334,8 @@ impl Mirror {
     }
 
     fn report(&mut self, topics: &[Topic]) {
-        let before = std::mem::take(&mut self.progress);
-        if topics.iter().all(|topic| topic.state.is_left()) {
-            let open = BTreeSet::from_iter(topics.iter().map(|topic| topic.name.as_str()));
-            self.is_done = before.iter().any(|progress| open.contains(progress.topic.as_str()));
-            if self.is_done {
-                return;
-            }
+        self.progress.clear();
+        if self.unpromoted.is_empty() {
             self.notes.tell("the source has no topic to copy; waiting for one".into());
         }
         let slots = &self.partitions.slots;

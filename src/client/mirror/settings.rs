@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Error, Result, bail};
+use kafka_protocol::messages::DescribeLogDirsRequest;
 
 use super::survey::{Pair, State, Topic};
 use crate::cluster::Cluster;
@@ -13,11 +14,13 @@ use crate::settings::{
     Described, Of, RESOURCES_PER_REQUEST, SOURCE_TOPIC, alter, validate, value_of, values,
 };
 use crate::topic::change::{NewTopic, add_partitions, create};
+use hutong_protocol::kafka::bucket_fields::BucketHealth;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::RECORD_BATCH_BYTES_MAX;
 use hutong_protocol::model::MIRROR_SOURCE;
 
 const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
+const TIERING: &str = "remote.storage.enable";
 
 /// The topic settings that are copied even if the source's topic only inherits them from its
 /// brokers, because the target's defaults may differ.
@@ -54,6 +57,7 @@ pub struct Followed {
 /// accept mirrored topics.
 pub fn follow(pair: &mut Pair, topics: &[&Topic], options: &str, dry: bool) -> Result<Followed> {
     let mut followed = Followed::default();
+    let mut tiered = Vec::new();
     for some in topics.chunks(RESOURCES_PER_REQUEST) {
         let names = Vec::from_iter(some.iter().map(|topic| Of::Topic(&topic.name)));
         let mut sources = values(&mut pair.source, &names, None)?;
@@ -64,7 +68,11 @@ pub fn follow(pair: &mut Pair, topics: &[&Topic], options: &str, dry: bool) -> R
                 let told = all.remove(name).context("the answer leaves them out").flatten();
                 told.with_context(|| format!("can't read its settings at the {side}"))
             };
-            let done = own(&mut sources, "source").and_then(|source: Vec<_>| match topic.state {
+            let source: Result<Vec<_>> = own(&mut sources, "source");
+            if source.as_ref().is_ok_and(|source| value_of(source, TIERING) == Some("true")) {
+                tiered.push(*topic);
+            }
+            let done = source.and_then(|source| match topic.state {
                 State::New | State::Deleted => {
                     followed.create(target, topic, &source, options, dry)
                 }
@@ -77,7 +85,17 @@ pub fn follow(pair: &mut Pair, topics: &[&Topic], options: &str, dry: bool) -> R
             }
         }
     }
+    followed.note_tiering(&mut pair.target, &tiered);
     Ok(followed)
+}
+
+/// Whether a cluster has a bucket. `None` if it doesn't say, as to a user who may not describe it.
+fn has_bucket(cluster: &mut Cluster) -> Option<bool> {
+    // Only the first shard of a node tells of the bucket, and the controller is one.
+    let request = DescribeLogDirsRequest::default().with_topics(Some(Vec::new()));
+    let answer = cluster.controller().ok()?.send(&request).ok()?;
+    let health = BucketHealth::of(answer.results.first()?);
+    Some(health.is_some_and(|health| !health.address.is_empty()))
 }
 
 /// Finds the mirrored topics whose settings would make the target keep or deliver other records
@@ -128,6 +146,26 @@ impl Followed {
             .push(format!("{setting} of topic {} is left behind: {why}", topic.name.as_str()));
     }
 
+    /// Notes that these topics, which the source tiers, won't be tiered by a target without a
+    /// bucket. Their setting is copied in any case.
+    fn note_tiering(&mut self, target: &mut Cluster, tiered: &[&Topic]) {
+        if tiered.is_empty() {
+            return;
+        }
+        let condition = match has_bucket(target) {
+            Some(true) => return,
+            Some(false) => "since",
+            None => "if",
+        };
+        self.notes.extend(tiered.iter().map(|topic| {
+            format!(
+                "topic {} has {TIERING}, but all its records will be on local disks {condition} \
+                 the target has no bucket: start its nodes with --bucket",
+                topic.name.as_str()
+            )
+        }));
+    }
+
     /// Returns the value that the target's topic should have for a setting of the source's topic,
     /// or `None` if it should inherit its default.
     fn wanted(&mut self, topic: &Topic, setting: &Described) -> Option<String> {
@@ -137,9 +175,6 @@ impl Followed {
         if name == MAX_MESSAGE_BYTES && is_large() {
             self.note(topic, name, "Hutong takes 16 MiB, and a larger batch stops its partition");
             return Some(RECORD_BATCH_BYTES_MAX.to_string());
-        }
-        if name == "remote.storage.enable" && value == "true" {
-            self.note(topic, name, "without --bucket, all records will be on local disks");
         }
         (is_own && name != MIRROR_SOURCE).then(|| value.to_owned())
     }

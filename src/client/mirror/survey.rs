@@ -1,6 +1,6 @@
 //! The topics of both clusters, and the ends of their partitions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use anyhow::{Context, Result};
@@ -177,6 +177,18 @@ pub(super) fn with_memory(
 pub fn remembers(target: &mut Cluster) -> Result<bool> {
     let (_, memory) = with_memory(target, Some(&[]))?;
     Ok(memory.is_some_and(|memory| memory.level >= FeatureLevel::MOVES))
+}
+
+/// Counts the topics among `names` that a target cluster has opened to producers, also if it has
+/// deleted them since. It needs no source.
+pub(super) fn count_promoted(target: &mut Cluster, names: &BTreeSet<String>) -> Result<usize> {
+    let (told, memory) = with_memory(target, None).context("can't ask the target")?;
+    let open =
+        told.topics.iter().filter(|topic| topic.error_code == 0 && source_of(topic).is_none());
+    let open = BTreeSet::from_iter(open.filter_map(|topic| Some(topic.name.as_ref()?.as_str())));
+    let was_promoted =
+        |name: &str| memory.as_ref().is_some_and(|memory| memory.promoted.contains_key(name));
+    Ok(names.iter().filter(|name| open.contains(name.as_str()) || was_promoted(name)).count())
 }
 
 impl Pair {

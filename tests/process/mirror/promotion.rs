@@ -1,10 +1,11 @@
 //! Tests what a promotion compares and mends, and what stays as it is afterwards.
 
 use kafka_protocol::messages::InitProducerIdRequest;
+use nix::sys::signal::Signal;
 use serde_json::Value;
 
 use super::{Sites, lines, wait_for_words, write};
-use crate::broker::Broker;
+use crate::broker::{Broker, Scratch};
 use crate::console::{Tool, consume, produce, run};
 use crate::disk::copy;
 use crate::nodes::Nodes;
@@ -281,4 +282,50 @@ fn a_forced_promotion_does_not_count_the_loss_of_a_source_that_has_gone_back() {
     sites.source.restart();
     write(&sites.source, "t", 50..52);
     sites.ask("promote t --force").expect(0, "20   unknown");
+}
+
+#[test]
+fn a_mirror_ends_with_its_last_promotion_whatever_becomes_of_the_source() {
+    for is_source_killed in [true, false] {
+        let mut sites = Sites::with(&["t", "u"]);
+        let mut mirror = sites.start("");
+        ["t", "u"].into_iter().for_each(|topic| sites.wait_until_equal(topic));
+        // The mirror must not see the promotion before the source has changed.
+        mirror.signal(Signal::SIGSTOP);
+        sites.ask("promote t u").expect(0, "promoted 2 topics");
+        run(&sites.target.address(), "topic delete u");
+        if is_source_killed {
+            sites.source.kill();
+        } else {
+            run(&sites.source.address(), "topic delete t u");
+        }
+        mirror.signal(Signal::SIGCONT);
+        assert!(mirror.ends_with(0).contains("all topics are promoted"));
+    }
+}
+
+#[test]
+fn a_mirror_without_its_source_waits_for_the_topics_that_are_still_copies() {
+    let mut sites = Sites::with(&["t", "u"]);
+    let mut mirror = sites.start("");
+    ["t", "u"].into_iter().for_each(|topic| sites.wait_until_equal(topic));
+    sites.ask("promote t").expect(0, "promoted 1 topic");
+    sites.source.kill();
+    wait_for_words(&mirror, "trying again");
+    run(&sites.target.address(), "mirror promote u --force");
+    assert!(mirror.ends_with(0).contains("all topics are promoted"));
+}
+
+#[test]
+fn a_check_only_warns_of_a_tiered_topic_if_the_target_has_no_bucket() {
+    let mut sites = Sites::with(&[]);
+    sites.source.with_topic("t", 1, &[("remote.storage.enable", "true")]);
+    sites.ask("check").expect(0, "on local disks since the target has no bucket");
+    let bucket = Scratch::new();
+    sites.target = Broker::small(2, &["--bucket", &format!("file://{}", bucket.path.display())]);
+    wait_until("the target tells of its bucket", LONG_PATIENCE, || {
+        ask(&sites.target.address(), "cluster status").said().contains("the bucket is")
+    });
+    let said = sites.ask("check").ok();
+    assert!(!said.contains("remote.storage.enable"), "{said}");
 }
