@@ -247,3 +247,47 @@ fn changes_that_overtake_each_other_are_all_made() {
         nodes.all.iter().all(|node| node.data_dir().join("group-8").exists())
     });
 }
+
+#[test]
+fn a_removal_is_cancelled_and_a_dead_node_costs_only_the_topics_that_are_named() {
+    let mut nodes = Nodes::start(3, &[]);
+    let all = nodes.bootstrap();
+    for (topic, node) in [("kept", 1), ("lost", 3), ("too", 3)] {
+        ask(&all, &format!("topic create {topic} --partitions 1 --replication-factor 1")).ok();
+        ask(&all, &format!("topic move {topic} --to-nodes {node}")).ok();
+    }
+    changed(&all, &["remove", "2", "--wait", "0"]);
+    assert!(changed(&all, &["remove", "2", "--cancel"]).starts_with("node 2 stays"));
+    assert!(refused(&all, &["remove", "2", "--cancel"]).contains("nothing to cancel"));
+    let told = changed(&all, &["balance"]);
+    assert!(told.contains("1 partition of topic lost, because an operator has chosen"), "{told}");
+
+    nodes.all[2].kill();
+    let remove = |topics: &str| cluster(&all, &["remove", "3", "--delete-topics", topics]);
+    wait_until("the node is missed", LONG_PATIENCE, || {
+        let status = cluster(&all, &["status"]).said();
+        status.contains("without a leader") && status.contains("node 3 is not reachable")
+    });
+    assert!(refused(&all, &["remove", "3"]).contains("name them with --delete-topics"));
+    for topics in ["lost", "kept,lost,too"] {
+        remove(topics).expect(1, "use --delete-topics lost,too");
+    }
+    remove("too,lost").expect(0, "node 3 removed");
+    let listed = ask(&all, "topic list").out;
+    assert!(
+        listed.contains("kept") && !listed.contains("lost") && !listed.contains("too"),
+        "{listed}"
+    );
+}
+
+#[test]
+fn the_status_advises_a_balance_only_for_topics_that_it_would_move() {
+    let nodes = Nodes::start(3, &[]);
+    let all = nodes.bootstrap();
+    ask(&all, "topic create orders --partitions 6").ok();
+    ask(&all, "topic move orders --to-group 1").ok();
+    let advises = || changed(&all, &["status"]).contains("orders; run 'hutong cluster balance'");
+    assert!(!advises());
+    ask(&all, "topic move orders --unpin").ok();
+    wait_until("the status advises a balance", LONG_PATIENCE, advises);
+}

@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::change::Cluster;
 use super::config;
 use super::found::{Found, Led, list};
-use hutong_client::connection::Connection;
-use hutong_client::topic::moves::places_at;
+use hutong_client::topic::moves::{list_at_seed, places_at};
 use hutong_core::metadata::layout::Layout;
 use hutong_core::metadata::layout::growth::Supply;
 use hutong_core::metadata::placement::JOURNALS_PER_NODE;
+use hutong_protocol::kafka::move_fields::{Listed, Listing};
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId};
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::text::printable;
@@ -27,6 +27,21 @@ const REPLICAS_USUAL: usize = 3;
 struct TopicSpread {
     partitions: usize,
     groups: BTreeSet<RaftGroupId>,
+    /// Whether a balance would move a partition now.
+    would_move: bool,
+    /// Whether some partition is pinned, or stays for another reason.
+    stays: bool,
+}
+
+impl TopicSpread {
+    /// Whether the advice to move the topic's partitions would help. `is_next_step` says whether
+    /// the cluster has the groups for that already.
+    fn may_move(&self, level: Option<FeatureLevel>, is_next_step: bool) -> bool {
+        match is_next_step && level >= Some(FeatureLevel::PARTITION_MOVES) {
+            true => self.would_move,
+            false => !self.stays,
+        }
+    }
 }
 
 type Topics = BTreeMap<String, TopicSpread>;
@@ -50,9 +65,10 @@ impl Cluster<'_> {
         }
         // If the topics can't be read, the rest of the status is still worth showing.
         let topics = self.topics().unwrap_or_default();
-        let supply = self.loads(found).ok().flatten().and_then(|told| told.supply);
+        let told = self.loads(found).ok().flatten();
+        let (loads, supply) = told.map(|told| (told.loads, told.supply)).unwrap_or_default();
         if layout.count_members() > 1 {
-            all.extend(of_racks(found, layout));
+            all.extend(of_racks(found, layout, loads.pinned));
             all.extend(of_catalog(layout, found.level, &topics));
         }
         all.extend(supply.as_ref().and_then(|supply| of_supply(supply, journals, &topics)));
@@ -77,12 +93,20 @@ impl Cluster<'_> {
 
     /// The topics that this login may describe.
     fn topics(&self) -> anyhow::Result<Topics> {
-        let mut seed = Connection::open_first_as(self.bootstrap, self.timeout, self.login)?;
+        let mut client = self.client()?;
         let mut topics = Topics::new();
-        for ((name, _), place) in places_at(&mut seed, &[])? {
+        for ((name, _), place) in places_at(client.any(), &[])? {
             let spread = topics.entry(printable(&name)).or_default();
             spread.partitions += 1;
             spread.groups.insert(place.group);
+        }
+        // A login that may not see the plan is given no advice that depends on it.
+        for ((name, _), listed) in list_at_seed(&mut client, Listing::Proposed).unwrap_or_default()
+        {
+            if let Some(spread) = topics.get_mut(&printable(&name)) {
+                spread.would_move |= matches!(listed, Listed::Proposed { .. });
+                spread.stays |= matches!(listed, Listed::Stays(_));
+            }
         }
         Ok(topics)
     }
@@ -110,7 +134,7 @@ fn of_journals(layout: &Layout, journals: usize, shards: usize, topics: &Topics)
     })
 }
 
-fn of_racks(found: &Found, layout: &Layout) -> Vec<String> {
+fn of_racks(found: &Found, layout: &Layout, pinned: BTreeSet<RaftGroupId>) -> Vec<String> {
     let without = found.nodes.iter().filter(|node| node.rack.is_none()).map(|node| node.id);
     let without = Vec::from_iter(without);
     if without.len() == found.nodes.len() {
@@ -127,7 +151,7 @@ fn of_racks(found: &Found, layout: &Layout) -> Vec<String> {
         .then(|| format!("these nodes have no rack: {}; start them with --rack", list(&without)));
     let is_known = without.is_empty() && layout.has_racks();
     let at_present = is_known.then(|| at_present(found));
-    lacking.into_iter().chain(layout.rack_warning().or(at_present)).collect()
+    lacking.into_iter().chain(layout.rack_warning(|| pinned).or(at_present)).collect()
 }
 
 /// A sentence on which racks the cluster can't lose at the moment, given the replicas that
@@ -169,7 +193,9 @@ fn named(topics: &Topics, is_meant: impl Fn(&TopicSpread) -> bool) -> Option<Str
 fn of_catalog(layout: &Layout, level: Option<FeatureLevel>, topics: &Topics) -> Option<String> {
     let are_spared = level.is_some_and(|level| layout.spares_catalog(level));
     let matters = are_spared || layout.count_members() > REPLICAS_USUAL;
-    let names = named(topics, |topic| matters && topic.groups.contains(&CATALOG_GROUP))?;
+    let names = named(topics, |topic| {
+        matters && topic.groups.contains(&CATALOG_GROUP) && topic.may_move(level, are_spared)
+    })?;
     let cure = match (are_spared, level >= Some(FeatureLevel::PARTITION_MOVES)) {
         (true, true) => "run 'hutong cluster balance'",
         (false, true) => "run 'hutong cluster add-groups', and then 'hutong cluster balance'",
@@ -203,13 +229,6 @@ fn of_topics(
 ) -> Option<String> {
     let nodes = layout.count_members();
     let shards = supply.map_or(0, |supply| supply.shards.min(supply.open + supply.lacking));
-    let names = named(topics, |topic| {
-        // Topics with another number of replicas only have a group for each node.
-        let is_usual =
-            |group: &RaftGroupId| layout.holders(*group).len() == nodes.min(REPLICAS_USUAL);
-        let width = if topic.groups.iter().any(is_usual) { shards as usize } else { 0 };
-        (1..topic.partitions.min(width.max(nodes))).contains(&topic.groups.len())
-    })?;
     let is_spared = |group: RaftGroupId| {
         group == CATALOG_GROUP && level.is_some_and(|level| layout.spares_catalog(level))
     };
@@ -220,6 +239,14 @@ fn of_topics(
         (Some(_), _) => "once the cluster has more groups, ".to_owned(),
         (None, lacking) => format!("run 'hutong cluster add-groups {lacking}', and "),
     };
+    let names = named(topics, |topic| {
+        // Topics with another number of replicas only have a group for each node.
+        let is_usual =
+            |group: &RaftGroupId| layout.holders(*group).len() == nodes.min(REPLICAS_USUAL);
+        let width = if topic.groups.iter().any(is_usual) { shards as usize } else { 0 };
+        (1..topic.partitions.min(width.max(nodes))).contains(&topic.groups.len())
+            && topic.may_move(level, first.is_empty())
+    })?;
     let cure = match level >= Some(FeatureLevel::PARTITION_MOVES) {
         true => "run 'hutong cluster balance'",
         false => "give them more partitions with 'hutong topic alter'",
@@ -240,7 +267,7 @@ mod tests {
         let layout = Layout::formed(3, &[1, 2, 3, 4].map(NodeId));
         let topic = |name: &str, partitions, groups: &[u32]| {
             let groups = groups.iter().copied().map(RaftGroupId).collect();
-            (name.to_owned(), TopicSpread { partitions, groups })
+            (name.to_owned(), TopicSpread { partitions, groups, ..TopicSpread::default() })
         };
         let topics = Topics::from([
             topic("old", 3, &[0, 1, 2]),
@@ -257,7 +284,11 @@ mod tests {
     #[test]
     fn a_topic_on_all_nodes_is_named_if_it_could_use_more_shards() {
         let layout = Layout::formed(13, &[1, 2, 3].map(NodeId));
-        let spread = TopicSpread { partitions: 48, groups: (1..=6).map(RaftGroupId).collect() };
+        let spread = TopicSpread {
+            partitions: 48,
+            groups: (1..=6).map(RaftGroupId).collect(),
+            ..TopicSpread::default()
+        };
         let topics = Topics::from([("t".to_owned(), spread)]);
         let said = |open| {
             let supply = Supply { shards: 12, open, lacking: 0, obstacle: None };

@@ -22,7 +22,9 @@ use hutong_protocol::model::release::FeatureLevel;
     about = "Spread leaders, replicas and partitions evenly over all racks and shards",
     long_about = "Spread leaders, replicas and partitions evenly over all racks and shards.\n\n\
                   It first shows what moves. Groups with partitions are weighed by their bytes and \
-                  their traffic, and small differences move nothing. Run this when some nodes are \
+                  their traffic, and small differences move nothing. No disk is filled beyond \
+                  80 %, and one that is over 85 % full gives replicas away. The replicas of a \
+                  group with a pinned partition stay. Run this when some nodes are \
                   fuller or busier than others, after an upgrade to level 3, and after a node was \
                   started with another rack or number of shards. \
                   All nodes must run. Clients lose no more than a retry. A replica that \
@@ -56,15 +58,18 @@ impl Cluster<'_> {
     /// to be emptied, and some shards would lead nothing.
     pub fn balance(&self, args: &BalanceArgs) -> anyhow::Result<()> {
         // Nothing moves in a cluster that can't be balanced now.
-        repeated(PAUSE, PASSING, || self.plan_balance())?;
+        let (first, ..) = repeated(PAUSE, PASSING, || self.plan_balance())?;
         let staying = spread::staying(&mut self.client()?)?;
-        let mut has_moves = self.spread_partitions(args)?;
-        if let Some(plan) = repeated(PAUSE, PASSING, || self.begin_balance(args.dry_run))? {
+        // Copies of partitions need room, so a crowded disk comes before all else.
+        let is_crowded = !args.dry_run && first.next.relieves_a_disk(&first.now, &first.loads);
+        let mut has_moves = is_crowded && self.spread_groups(args)?;
+        let mut spread = self.spread_partitions(args)?;
+        has_moves |= spread.has_moves;
+        if self.spread_groups(args)? {
             has_moves = true;
             if !args.dry_run {
-                self.wait(&args.wait, "all shards have their share", |found| plan.is_done(found))?;
                 // Shards that led nothing before may take partitions now.
-                self.spread_partitions(args)?;
+                spread = self.spread_partitions(args)?;
             }
         }
         // The plan takes the layout for granted, but a node may not lead all its groups yet.
@@ -76,7 +81,7 @@ impl Cluster<'_> {
                 self.wait_for_handovers(&args.wait)?;
             }
         }
-        print(&staying)?;
+        print(&(staying + &spread.without_room))?;
         if !has_moves {
             print("nothing to move: the groups are spread as evenly as they can be\n")?;
         }
@@ -90,9 +95,18 @@ impl Cluster<'_> {
         }
     }
 
-    /// Returns whether any partitions move.
-    fn spread_partitions(&self, args: &BalanceArgs) -> anyhow::Result<bool> {
-        spread::run(&mut self.client()?, args.dry_run, args.wait.wait)
+    fn spread_partitions(&self, args: &BalanceArgs) -> anyhow::Result<spread::Outcome> {
+        let (Plan { now, loads, .. }, ..) = repeated(PAUSE, PASSING, || self.plan_balance())?;
+        spread::run(&mut self.client()?, &now, &loads, args.dry_run, args.wait.wait)
+    }
+
+    /// Moves leaders and replicas, and waits for that. Returns whether any move.
+    fn spread_groups(&self, args: &BalanceArgs) -> anyhow::Result<bool> {
+        let plan = repeated(PAUSE, PASSING, || self.begin_balance(args.dry_run))?;
+        if let Some(plan) = plan.as_ref().filter(|_| !args.dry_run) {
+            self.wait(&args.wait, "all shards have their share", |found| plan.is_done(found))?;
+        }
+        Ok(plan.is_some())
     }
 
     /// A Kafka client for the cluster.
@@ -181,7 +195,7 @@ impl Plan {
     /// A table of each node's load before and after the moves, which says why they are made. It is
     /// empty if there are no partitions.
     fn loads_of_nodes(&self) -> String {
-        if self.loads.0.iter().all(|load| load.partitions == 0) {
+        if self.loads.groups.iter().all(|load| load.partitions == 0) {
             return String::new();
         }
         let rows = self.now.nodes.keys().map(|node| {
@@ -257,7 +271,7 @@ mod tests {
                      1 leader and 1 replica would move; nothing was changed\n";
         let mut plan = Plan { now, next, loads: Loads::default() };
         assert_eq!(plan.text(true), shown);
-        plan.loads = Loads(vec![GroupLoad { partitions: 2, ..GroupLoad::default() }; 4]);
+        plan.loads = Loads::of_groups(vec![GroupLoad { partitions: 2, ..GroupLoad::default() }; 4]);
         let shown = plan.text(true);
         assert!(
             shown.contains("\n1     6 -> 4  ") && shown.contains("\n2     6 -> 8  "),

@@ -15,9 +15,9 @@ use crate::cli::output::{plural, print};
 use crate::cli::progress::Progress;
 use hutong_client::connection::{ClientError, Endpoint};
 use hutong_client::login::Login;
+use hutong_core::metadata::layout::OVERTAKEN;
 use hutong_core::metadata::layout::balance::SHARDS_UNKNOWN;
-use hutong_core::metadata::layout::{BEING_REMOVED, OVERTAKEN};
-use hutong_core::shard::peers::visit::{Change, NO_MAJORITY, Visit};
+use hutong_core::shard::peers::visit::{Change, LEFT, NO_MAJORITY, Visit};
 use hutong_node::config::peers::Peer;
 use hutong_node::net::journal_client::JournalClient;
 use hutong_node::net::node_connection::NodeConnection;
@@ -67,27 +67,6 @@ pub struct AddArgs {
     pub(super) node: Peer,
     #[command(flatten)]
     pub(super) wait: WaitArgs,
-}
-
-#[derive(Debug, Args)]
-#[command(
-    about = "Remove a node, running or dead: others take its groups first",
-    long_about = "Remove a node, running or dead: others take its groups first.\n\n\
-                  Where there are too few nodes to take them, groups have fewer copies from then \
-                  on. Refused if a group would be left without a majority, or if what is in it is \
-                  only on nodes that are down: start these, or, if they are gone for good, delete \
-                  the topics that the refusal names. To replace a node whose \
-                  disk is lost, add one with a new number, then remove the old one. When it is \
-                  done the node can be stopped, and its data directory deleted; if this command \
-                  is stopped before, run it again.\n\n\
-                  Example:\n\n  hutong cluster remove 3"
-)]
-pub struct RemoveArgs {
-    /// The node's number
-    #[arg(value_name = "NODE")]
-    node: u32,
-    #[command(flatten)]
-    wait: WaitArgs,
 }
 
 #[derive(Debug, Args)]
@@ -256,41 +235,6 @@ impl Cluster<'_> {
         Ok((client.hello().node, client.hello().shard))
     }
 
-    /// Runs the command `hutong cluster remove`.
-    pub fn remove(&self, args: &RemoveArgs) -> anyhow::Result<()> {
-        let node = NodeId(args.node);
-        // The removed node itself isn't asked, because it drops the catalog before the change is
-        // complete.
-        let found = self.query_state()?;
-        // If a group had no leader before the change, the command doesn't wait for one.
-        let lost = found.leaderless();
-        let others = found.nodes.into_iter().filter(|other| other.id != node.0 as i32);
-        let others: Vec<Endpoint> = others.map(|other| other.address).collect();
-        let bootstrap = if others.is_empty() { self.bootstrap } else { &others };
-        let cluster = Cluster { bootstrap, ..*self };
-        match cluster.change(Change::Remove { node }) {
-            // An earlier command has begun to remove the node, but didn't wait for the end.
-            Err(error) if error.to_string().contains(BEING_REMOVED) => {}
-            removed => removed?,
-        }
-        print(&format!("decommissioning node {node}: other nodes take its groups\n"))?;
-        let is_out = |found: &Found| {
-            let without =
-                |led: &Led| led.replicas.iter().all(|replica| replica.node != node.0 as i32);
-            let mut led = found.groups.iter().filter(|group| !lost.contains(&group.group));
-            led.all(|group| group.led.as_ref().is_some_and(without))
-        };
-        if args.wait.wait == 0 {
-            return print(&format!(
-                "when 'hutong cluster status' shows it with no group, 'hutong cluster remove \
-                 {node}' again ends it\n"
-            ));
-        }
-        cluster.wait(&args.wait, "others have all it had", is_out)?;
-        cluster.change(Change::Forget { node })?;
-        print(&format!("node {node} removed: stop it, if it runs\n"))
-    }
-
     /// Runs the command `hutong cluster drain`.
     pub fn drain(&self, args: &DrainArgs) -> anyhow::Result<()> {
         let node = NodeId(args.node);
@@ -345,17 +289,22 @@ impl Cluster<'_> {
     }
 
     /// Asks a node to change the cluster's layout, and tries again after a temporary refusal.
-    fn change(&self, change: Change) -> anyhow::Result<()> {
-        let question = Visit::Change(change);
-        repeated(PAUSE, PASSING, || self.ask(&question))
+    pub(super) fn change(&self, change: Change) -> anyhow::Result<()> {
+        self.ask_patiently(&Visit::Change(change)).map(drop)
     }
 
-    /// Sends a request to the first bootstrap node that answers.
-    fn ask(&self, question: &Visit) -> anyhow::Result<()> {
+    /// Sends a request, and tries again after a temporary refusal.
+    pub(super) fn ask_patiently(&self, question: &Visit) -> anyhow::Result<Vec<u8>> {
+        repeated(PAUSE, PASSING, || self.ask(question))
+    }
+
+    /// Sends a request to the first bootstrap node that answers, and is still in the cluster.
+    fn ask(&self, question: &Visit) -> anyhow::Result<Vec<u8>> {
         let mut problem = anyhow!("no node was named");
         for at in self.bootstrap {
             match self.open(at).and_then(|mut node| node.visit(question.clone())) {
-                Ok(Ok(_)) => return Ok(()),
+                Ok(Ok(answer)) => return Ok(answer),
+                Ok(Err(why)) if why.contains(LEFT) => problem = anyhow!(why),
                 Ok(Err(why)) => bail!("{why}"),
                 Err(_) if is_refusal(&problem) => {}
                 Err(error) => problem = error,
@@ -426,6 +375,7 @@ pub(super) fn is_refusal(error: &anyhow::Error) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use hutong_core::metadata::layout::BEING_REMOVED;
 
     /// The outcome of a change and the number of requests for it, if the node refuses the first
     /// `refusals` requests.

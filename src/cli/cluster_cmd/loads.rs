@@ -23,7 +23,7 @@ pub(super) fn ask(node: &mut NodeConnection) -> anyhow::Result<Option<LoadsTold>
         return Ok(None);
     }
     let answer = node.visit(Visit::Loads)?.map_err(|why| anyhow!(why))?;
-    let told = LoadsTold::decode(&answer);
+    let told = LoadsTold::decode(&answer, node.hello.version);
     Ok(Some(told.with_context(|| format!("{} says nonsense", node.address()))?))
 }
 
@@ -49,7 +49,7 @@ impl Cluster<'_> {
             let problem = match told {
                 Ok((None, _)) => return Ok(None),
                 Ok((Some(LoadsTold { supply: Some(supply), loads }), found))
-                    if loads.0.len() == found.groups.len() && is_final(&found, &supply) =>
+                    if loads.groups.len() == found.groups.len() && is_final(&found, &supply) =>
                 {
                     return Ok(Some((found, supply)));
                 }

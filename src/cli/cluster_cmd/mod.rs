@@ -15,6 +15,7 @@ mod handovers;
 mod loads;
 pub(super) mod query;
 mod recover;
+mod remove;
 mod spread;
 mod upgrade;
 mod view;
@@ -24,7 +25,7 @@ use std::time::Duration;
 use anyhow::anyhow;
 use clap::{Args, Subcommand};
 
-use change::{AddArgs, AddGroupsArgs, Cluster, DrainArgs, RemoveArgs, TransferArgs};
+use change::{AddArgs, AddGroupsArgs, Cluster, DrainArgs, TransferArgs};
 
 use super::output::print_as;
 use hutong_client::cluster::Cluster as Client;
@@ -67,7 +68,7 @@ enum ClusterCommand {
     Config(config::ConfigArgs),
     Add(AddArgs),
     Grow(grow::GrowArgs),
-    Remove(RemoveArgs),
+    Remove(remove::RemoveArgs),
     Drain(DrainArgs),
     Transfer(TransferArgs),
     AddGroups(AddGroupsArgs),

@@ -12,27 +12,105 @@ use hutong_client::cluster::Cluster;
 use hutong_client::records::leaders::id_of;
 use hutong_client::topic::metadata;
 use hutong_client::topic::moves::{self, Moves, Partition, Place};
-use hutong_client::topic::sizes::Sizes;
+use hutong_client::topic::sizes::{Size, Sizes};
+use hutong_core::metadata::layout::Layout;
+use hutong_core::metadata::layout::loads::Loads;
+use hutong_core::metadata::layout::room::PLANNED_PERCENT;
 use hutong_protocol::kafka::move_fields::{Goal, Listed, Listing};
 use hutong_protocol::limits::MOVES_MAX;
+use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::text::printable;
 
-/// Shows the partitions that should move. Unless it is a dry run, it moves them, and waits for up
-/// to `wait` seconds. Returns whether there were any.
-pub(super) fn run(cluster: &mut Cluster, dry_run: bool, wait: u64) -> Result<bool> {
-    let plan = proposed(cluster)?;
+/// What became of the plan for partitions.
+#[derive(Default)]
+pub(super) struct Outcome {
+    pub has_moves: bool,
+    /// A line for each node that had no room for some of the copies.
+    pub without_room: String,
+}
+
+/// Shows the partitions that should move, and fit on the disks. Unless it is a dry run, it moves
+/// them, and waits for up to `wait` seconds.
+pub(super) fn run(
+    cluster: &mut Cluster,
+    layout: &Layout,
+    loads: &Loads,
+    dry_run: bool,
+    wait: u64,
+) -> Result<Outcome> {
+    let mut plan = proposed(cluster)?;
     if plan.is_empty() {
-        return Ok(false);
+        return Ok(Outcome::default());
     }
     let mut names = Vec::from_iter(plan.keys().map(|(name, _)| name.clone()));
     names.dedup();
     let topics = cluster.metadata(Some(&names))?.topics;
-    print(&preview(cluster, &plan, &topics, dry_run))?;
-    if dry_run {
-        return Ok(true);
+    let sizes = sizes_of(cluster, &plan, &topics);
+    let without_room = keep_fitting(&mut plan, &sizes, layout, loads);
+    if !plan.is_empty() {
+        print(&preview(&plan, &sizes, dry_run))?;
+        if !dry_run {
+            carry_out(cluster, &plan, &topics, wait)?;
+        }
     }
+    Ok(Outcome { has_moves: !plan.is_empty(), without_room })
+}
+
+fn sizes_of(
+    cluster: &mut Cluster,
+    plan: &Moves,
+    topics: &[MetadataResponseTopic],
+) -> BTreeMap<Partition, Size> {
+    let sizes = Sizes::of_all(cluster, topics);
+    let topics = BTreeMap::from_iter(topics.iter().map(|topic| (metadata::name(topic), topic)));
+    let size = |partition: &Partition| {
+        let (name, number) = partition;
+        Some((partition.clone(), sizes.of_partition(topics.get(name)?, *number)?))
+    };
+    plan.keys().filter_map(size).collect()
+}
+
+/// Takes the moves out of a plan whose copies would fill a disk, since the cluster would cancel
+/// them. Returns the lines that say so.
+fn keep_fitting(
+    plan: &mut Moves,
+    sizes: &BTreeMap<Partition, Size>,
+    layout: &Layout,
+    loads: &Loads,
+) -> String {
+    let room = |node: &NodeId| (*node, loads.room_of(*node, PLANNED_PERCENT));
+    let mut rooms = BTreeMap::from_iter(layout.nodes.keys().map(room));
+    let mut left_out = BTreeMap::<NodeId, usize>::new();
+    plan.retain(|partition, listed| {
+        let Listed::Proposed { to, .. } = listed else { return true };
+        let bytes = sizes.get(partition).map_or(0, |size| size.disk_bytes);
+        let takers = layout.holders(*to);
+        if let Some(full) = takers.iter().find(|node| rooms[node] < bytes) {
+            *left_out.entry(*full).or_default() += 1;
+            return false;
+        }
+        takers.iter().for_each(|node| _ = rooms.entry(*node).and_modify(|room| *room -= bytes));
+        true
+    });
+    let lines = left_out.into_iter().map(|(node, count)| {
+        format!(
+            "not moved to another Raft group: {}, because the disk of node {node} would be over \
+             {PLANNED_PERCENT} % full; run this command again when it has more room\n",
+            plural(count, "partition")
+        )
+    });
+    lines.collect()
+}
+
+/// Begins the moves of a plan, and waits for up to `wait` seconds.
+fn carry_out(
+    cluster: &mut Cluster,
+    plan: &Moves,
+    topics: &[MetadataResponseTopic],
+    wait: u64,
+) -> Result<()> {
     let mut by_topic = BTreeMap::<_, Vec<_>>::new();
-    for ((topic, number), listed) in &plan {
+    for ((topic, number), listed) in plan {
         if let Listed::Proposed { to, .. } = listed {
             by_topic.entry(topic).or_default().push(Goal::Planned(*to).for_partition(*number));
         }
@@ -41,7 +119,7 @@ pub(super) fn run(cluster: &mut Cluster, dry_run: bool, wait: u64) -> Result<boo
         all_accepted(topic, moves::alter(cluster, topic, partitions)?)?;
     }
     if wait == 0 {
-        return Ok(true);
+        return Ok(());
     }
     let is_in_place = |partition: &Partition, place: &Place| match plan[partition] {
         Listed::Proposed { to, .. } => to == place.group,
@@ -51,10 +129,9 @@ pub(super) fn run(cluster: &mut Cluster, dry_run: bool, wait: u64) -> Result<boo
     let partitions = plan.keys().cloned().collect();
     Watch::begin(cluster, &partitions, ids.collect(), is_in_place)?.wait(cluster, wait)?;
     match plan.len() < MOVES_MAX || proposed(cluster)?.is_empty() {
-        true => print("done: the partitions have moved\n")?,
-        false => print("the partitions have moved, and more should: run this command again\n")?,
+        true => print("done: the partitions have moved\n"),
+        false => print("the partitions have moved, and more should: run this command again\n"),
     }
-    Ok(true)
 }
 
 /// The lines that name the partitions which no plan moves, with the reason.
@@ -83,18 +160,11 @@ fn proposed(cluster: &mut Cluster) -> Result<Moves> {
 }
 
 /// A table of the moves with their sizes and reasons, and their sum.
-fn preview(
-    cluster: &mut Cluster,
-    plan: &Moves,
-    topics: &[MetadataResponseTopic],
-    dry_run: bool,
-) -> String {
-    let sizes = Sizes::of_all(cluster, topics);
-    let topics = BTreeMap::from_iter(topics.iter().map(|topic| (metadata::name(topic), topic)));
+fn preview(plan: &Moves, sizes: &BTreeMap<Partition, Size>, dry_run: bool) -> String {
     let (mut rows, mut total) = (Vec::new(), 0);
-    for ((name, number), listed) in plan {
+    for (partition @ (name, number), listed) in plan {
         let Listed::Proposed { from, to, motive } = listed else { continue };
-        let size = topics.get(name).and_then(|topic| sizes.of_partition(topic, *number));
+        let size = sizes.get(partition);
         total += size.map_or(0, |size| size.bytes);
         let size = or_dash(size.map(|size| human_bytes(size.bytes)));
         let groups = format!("{from} -> {to}");

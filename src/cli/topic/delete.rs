@@ -27,16 +27,20 @@ pub struct DeleteArgs {
     if_exists: bool,
 }
 
-/// Deletes each topic that can be deleted. Fails if one couldn't be.
+/// Runs the command.
 pub fn run(cluster: &mut Cluster, args: &DeleteArgs) -> anyhow::Result<()> {
+    delete_all(cluster, &args.names, args.if_exists)
+}
+
+/// Deletes each topic that can be deleted. Fails if one couldn't be.
+pub fn delete_all(cluster: &mut Cluster, names: &[String], if_exists: bool) -> anyhow::Result<()> {
     let mut failures = Vec::new();
-    for (name, outcome) in delete(cluster, &args.names)? {
+    for (name, outcome) in delete(cluster, names)? {
         let name = printable(&name);
         match outcome {
             Ok(()) => print(&format!("topic {name} deleted\n"))?,
             Err(why)
-                if args.if_exists
-                    && code_of(&why) == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) =>
+                if if_exists && code_of(&why) == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) =>
             {
                 print(&format!("there is no topic {name}\n"))?;
             }

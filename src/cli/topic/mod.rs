@@ -5,7 +5,7 @@
 
 mod alter;
 mod create;
-mod delete;
+pub(super) mod delete;
 mod describe;
 mod list;
 mod moves;

@@ -3,7 +3,8 @@
 //! Its goals, in this order: the replicas of a group are in different racks; all shards hold equal
 //! shares, and so do all nodes; all shards lead equal shares, and so do all nodes. So a node with
 //! more shards gets more groups. A replica is costly to move, so each change says which replicas
-//! may. Leaders may always move.
+//! may. Those of a group with a pinned partition stay, and none goes to a disk without room for it
+//! (`room`). Leaders may always move.
 //!
 //! Groups with partitions are placed first, by their loads. The empty ones then even out the
 //! numbers of groups, so that the next topic is spread, too.
@@ -47,8 +48,8 @@ impl Layout {
     /// The layout in which all shards have their share of replicas and leaders.
     ///
     /// # Errors
-    /// If a node is down, because it could neither give nor take a group. Or if its number of
-    /// shards isn't known.
+    /// If a node is down, because it could neither give nor take a group. If its number of
+    /// shards isn't known. Or if the replicas that must go to its rack don't fit on its disk.
     pub fn balanced(
         &self,
         is_up: impl Fn(NodeId) -> bool,
@@ -70,13 +71,15 @@ impl Layout {
             ));
         }
         let mut next = self.next();
-        next.plan_from_gap(self, loads, &|_, _, _| true, WIDE_GAP);
+        next.relieve_disks(loads);
+        next.plan_from_gap(self, self, loads, &|_, _, _| true, WIDE_GAP);
         // A search with racks may miss a chain of moves that it finds from another start.
         let mut before = self.clone();
         while next.has_racks() && next.groups != before.groups {
             before = next.clone();
-            next.plan_from_gap(&before, loads, &|_, _, _| true, WIDE_GAP);
+            next.plan_from_gap(self, &before, loads, &|_, _, _| true, WIDE_GAP);
         }
+        next.check_room(self, loads)?;
         Ok(next)
     }
 
@@ -132,13 +135,24 @@ impl Layout {
 
     /// Spreads the replicas that may move, and then the leaders.
     pub(super) fn plan(&mut self, before: &Layout, loads: &Loads, may_move: MayMove<'_>) {
-        self.plan_from_gap(before, loads, may_move, NARROW_GAP);
+        self.plan_from_gap(before, before, loads, may_move, NARROW_GAP);
     }
 
     /// Like `plan`, but groups with partitions stay unless their loads differ by `gap` (`weigh`).
-    fn plan_from_gap(&mut self, before: &Layout, loads: &Loads, may_move: MayMove<'_>, gap: f64) {
+    /// The disks hold the replicas of `present`. `before` is the planner's last result.
+    fn plan_from_gap(
+        &mut self,
+        present: &Layout,
+        before: &Layout,
+        loads: &Loads,
+        may_move: MayMove<'_>,
+        gap: f64,
+    ) {
+        let is_pinned =
+            |group, from| loads.pinned.contains(&group) && present.holders(group).contains(&from);
+        let may_move = &|group, from, to| !is_pinned(group, from) && may_move(group, from, to);
         self.separate(may_move);
-        let has_moved = self.weigh(Duty::Holds, loads, may_move, gap);
+        let has_moved = self.weigh(Duty::Holds, present, loads, may_move, gap);
         let is_free = |group, from, to| !loads.weighs(group) && may_move(group, from, to);
         self.spread(Duty::Holds, before, &is_free);
         self.plan_leaders_from_gap(before, loads, if has_moved { NARROW_GAP } else { gap });
@@ -170,7 +184,7 @@ impl Layout {
             })
         };
         let mut swapped = self.clone();
-        swapped.weigh(Duty::Leads, loads, &can_swap, NARROW_GAP);
+        swapped.weigh(Duty::Leads, before, loads, &can_swap, NARROW_GAP);
         swapped.spread(Duty::Leads, before, &|group, _, _| !loads.weighs(group));
         if swapped.count_leading_shards() >= self.count_leading_shards() {
             *self = swapped;
@@ -184,7 +198,7 @@ impl Layout {
     }
 
     fn plan_leaders_from_gap(&mut self, before: &Layout, loads: &Loads, gap: f64) {
-        self.weigh(Duty::Leads, loads, &|_, _, _| true, gap);
+        self.weigh(Duty::Leads, before, loads, &|_, _, _| true, gap);
         self.spread(Duty::Leads, before, &|group, _, _| !loads.weighs(group));
     }
 

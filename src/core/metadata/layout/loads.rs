@@ -2,10 +2,12 @@
 //!
 //! Loads are measured, so they are never stored, and placing a topic never depends on them.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use super::room::DiskUse;
 use super::spread::Duty;
-use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
+use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId};
 
 /// A group with the average number of partitions counts as this much larger and busier than it is.
 /// So the partitions decide in a quiet cluster, whose few bytes say nothing of the load to come.
@@ -32,17 +34,34 @@ pub struct PartitionLoad {
     pub bytes: u64,
 }
 
-/// The loads of the groups, in the order of their numbers. A missing group has no load.
+/// The loads of the groups, and what limits where their replicas may go.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub struct Loads(pub Vec<GroupLoad>);
+pub struct Loads {
+    /// In the order of the groups' numbers. A missing group has no load.
+    pub groups: Vec<GroupLoad>,
+    /// The groups with a pinned partition. Their replicas only leave nodes that are removed.
+    pub pinned: BTreeSet<RaftGroupId>,
+    /// A node whose disk is missing here counts as having room.
+    pub disks: BTreeMap<NodeId, DiskUse>,
+}
 
 impl Loads {
     /// With these loads, the planner only counts groups.
-    pub const NONE: &'static Loads = &Loads(Vec::new());
+    pub const NONE: &'static Loads = &Loads::of_groups(Vec::new());
+
+    /// These loads, without any limit.
+    pub const fn of_groups(groups: Vec<GroupLoad>) -> Loads {
+        Loads { groups, pinned: BTreeSet::new(), disks: BTreeMap::new() }
+    }
+
+    /// How many bytes a node can take without filling more than this share of its disk.
+    pub fn room_of(&self, node: NodeId, percent: u64) -> u64 {
+        self.disks.get(&node).map_or(u64::MAX, |disk| disk.room(percent))
+    }
 
     /// The load of a group.
     pub fn of(&self, group: RaftGroupId) -> GroupLoad {
-        self.0.get(group.0 as usize).copied().unwrap_or_default()
+        self.groups.get(group.0 as usize).copied().unwrap_or_default()
     }
 
     /// Whether the planner weighs a group. It only counts the groups without partitions.
@@ -67,20 +86,20 @@ impl Loads {
     }
 
     fn shares(&self, base: f64, measured: fn(&GroupLoad) -> u64) -> Vec<f64> {
-        let used = || self.0.iter().filter(|load| load.partitions > 0);
+        let used = || self.groups.iter().filter(|load| load.partitions > 0);
         let partitions: f64 = used().map(|load| f64::from(load.partitions)).sum();
         let of_partition = base * used().count() as f64 / partitions;
         let amount =
             |load: &GroupLoad| measured(load) as f64 + f64::from(load.partitions) * of_partition;
         let total: f64 = used().map(amount).sum();
         let share = |load: &GroupLoad| if load.partitions > 0 { amount(load) / total } else { 0.0 };
-        self.0.iter().map(share).collect()
+        self.groups.iter().map(share).collect()
     }
 }
 
 /// The audit log shows each change of the layout, and has no use for thousands of numbers.
 impl fmt::Debug for Loads {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the loads of {} groups", self.0.len())
+        write!(f, "the loads of {} groups", self.groups.len())
     }
 }

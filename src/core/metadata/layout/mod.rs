@@ -7,8 +7,8 @@
 //! `groups` finds or creates groups for topics, and `growth` adds groups for new shards. `balance`
 //! is the planner that they all use. Its searches are `weigh`, by the `loads` of groups, and
 //! `spread`, by their number. `overload` moves only the leaders that relieve a busy shard. `racks`
-//! keeps the replicas of a group apart. `earlier` has the rules by which old commands are replayed.
-//! This file has the layout itself.
+//! keeps the replicas of a group apart, and `room` within the disks. `earlier` has the rules by
+//! which old commands are replayed. This file has the layout itself.
 //!
 //! [`Members`]: crate::replica::Members
 
@@ -30,11 +30,16 @@ pub(crate) mod overload;
 mod plan;
 mod racks;
 mod removal;
+pub mod room;
 mod spread;
 mod weigh;
 
+pub use removal::GroupState;
+
 /// Part of the refusal to remove a node twice. Commands of all releases look for these words.
 pub const BEING_REMOVED: &str = "is being removed already";
+/// Part of the refusal to forget a node that a group may still have as a member.
+pub const STILL_NEEDED: &str = "is still needed";
 /// Part of the refusal of a layout change that another change has overtaken. Commands of all
 /// releases look for these words.
 pub const OVERTAKEN: &str = "changed by somebody else";

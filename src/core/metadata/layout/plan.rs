@@ -41,18 +41,23 @@ impl Layout {
             return Err(format!("a cluster has up to {NODES_MAX} nodes"));
         }
         next.nodes.insert(id, LayoutNode { address, ..LayoutNode::default() });
-        for place in &mut next.groups {
-            // A group that was given up has no replica to copy.
-            if place.copies == 0 || (1..usize::from(place.copies)).contains(&place.nodes.len()) {
-                place.nodes.push(id);
-            }
-        }
+        next.add_lacking_replicas(id);
         // In a cluster with racks, the new node gets its share of the groups once it has told its
         // rack.
         if !self.has_racks() {
             next.plan(self, loads, &|_, _, to| to == id);
         }
         Ok(next)
+    }
+
+    /// Gives a node a replica of each group that has too few.
+    pub(super) fn add_lacking_replicas(&mut self, id: NodeId) {
+        for place in self.groups.iter_mut().filter(|place| !place.nodes.contains(&id)) {
+            // A group that was given up has no replica to copy.
+            if place.copies == 0 || (1..usize::from(place.copies)).contains(&place.nodes.len()) {
+                place.nodes.push(id);
+            }
+        }
     }
 
     fn check_unused(&self, id: NodeId) -> Result<(), String> {
@@ -76,9 +81,10 @@ impl Layout {
         let mut next = self.next();
         match next.nodes.remove(&id) {
             None => Err(no_such(id)),
-            Some(node) if node.state != NodeState::Leaving => {
-                Err(format!("node {id} holds groups: remove it first"))
-            }
+            Some(node) if node.state != NodeState::Leaving => Err(format!(
+                "node {id} isn't being removed, or its removal was cancelled: 'hutong cluster \
+                     remove {id}' begins one"
+            )),
             Some(_) if next.forgotten.len() == NODES_FORGOTTEN_MAX => {
                 Err(format!("a cluster can't remember more than {NODES_FORGOTTEN_MAX} nodes"))
             }
@@ -178,6 +184,7 @@ fn check_numbers(id: NodeId, host: &str, port: u16) -> Result<(), String> {
 
 #[cfg(test)]
 pub(super) mod tests {
+    use super::super::GroupState;
     use super::*;
 
     pub fn nodes(ids: &[u32]) -> Vec<NodeId> {
@@ -194,8 +201,8 @@ pub(super) mod tests {
         layout
     }
 
-    pub fn none(_: RaftGroupId) -> Vec<String> {
-        Vec::new()
+    pub fn none(_: RaftGroupId) -> GroupState {
+        GroupState::default()
     }
 
     fn sorted(layout: &Layout, group: usize) -> Vec<NodeId> {

@@ -4,7 +4,7 @@
 //! A node without a rack counts as alone in one of its own.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Layout;
 use super::spread::MayMove;
@@ -90,17 +90,21 @@ impl Layout {
     }
 
     /// A warning that says how many groups the loss of the worst rack would stop, and the cure.
-    /// `None` if no rack's loss stops any.
-    pub fn rack_warning(&self) -> Option<String> {
+    /// `None` if no rack's loss stops any. `pinned` returns the groups that no balance moves.
+    pub fn rack_warning(&self, pinned: impl FnOnce() -> BTreeSet<RaftGroupId>) -> Option<String> {
         let stopped = self.stopped_by_rack();
         let worst = stopped.iter().rev().max_by_key(|(_, groups)| groups.len());
         let (rack, groups) = worst.filter(|(_, groups)| !groups.is_empty())?;
-        let mut apart = self.clone();
-        apart.separate(&|_, _, _| true);
+        let (mut apart, pinned) = (self.clone(), pinned());
+        apart.separate(&|group, _, _| !pinned.contains(&group));
+        let mut unpinned = apart.clone();
+        unpinned.separate(&|_, _, _| true);
         let cure = if apart.stopped_by_rack()[rack].len() < groups.len() {
             "'hutong cluster balance' moves their replicas apart"
         } else if apart.groups != self.groups {
             "'hutong cluster balance' can't prevent that, but puts more replicas into other racks"
+        } else if unpinned.groups != self.groups {
+            "they have pinned partitions, so move these to nodes in other racks, or unpin them"
         } else if stopped.len() < 3 {
             "add nodes in other racks, until there are three racks"
         } else if groups.contains(&CATALOG_GROUP) {
@@ -143,10 +147,12 @@ mod tests {
         assert_eq!(add(&three, 4).groups[1..], three.groups[1..], "its rack isn't known yet");
         let four = join(&three, 4, "a");
         assert!(
-            four.rack_warning().unwrap().contains("rack a would stop 1 of the 7 groups: group 0")
+            four.rack_warning(BTreeSet::new)
+                .unwrap()
+                .contains("rack a would stop 1 of the 7 groups: group 0")
         );
         let six = join(&join(&four, 5, "b"), 6, "c");
-        assert_eq!((six.rack_warning(), by_node(&held(&six))), (None, vec![3; 6]));
+        assert_eq!((six.rack_warning(BTreeSet::new), by_node(&held(&six))), (None, vec![3; 6]));
         let mut leaders =
             Vec::from_iter(six.group_ids().skip(1).flat_map(|group| six.first(group)));
         leaders.sort_unstable();
@@ -159,26 +165,31 @@ mod tests {
     #[test]
     fn a_rack_that_comes_back_gets_its_replicas_back() {
         let two = remove(&remove(&cluster(&["a", "a", "b", "b", "c", "c"]), 5), 6);
-        assert!(two.rack_warning().unwrap().ends_with("until there are three racks"));
-        assert_eq!(join(&join(&two, 7, "c"), 8, "c").rack_warning(), None);
+        assert!(two.rack_warning(BTreeSet::new).unwrap().ends_with("until there are three racks"));
+        assert_eq!(join(&join(&two, 7, "c"), 8, "c").rack_warning(BTreeSet::new), None);
     }
 
     #[test]
     fn a_group_within_one_of_two_racks_is_told_to_be_balanced() {
         let added = cluster(&["a", "a", "a", "b"]).with_groups(1, 3, |node| node.0 < 4).unwrap();
-        assert!(added.rack_warning().unwrap().contains("'hutong cluster balance'"));
+        assert!(added.rack_warning(BTreeSet::new).unwrap().contains("'hutong cluster balance'"));
         let balanced = added.balanced(|_| true, Loads::NONE).unwrap();
         assert!(balanced.groups.iter().all(|place| place.nodes.contains(&NodeId(4))));
-        assert!(balanced.rack_warning().unwrap().ends_with("until there are three racks"));
+        assert!(
+            balanced.rack_warning(BTreeSet::new).unwrap().ends_with("until there are three racks")
+        );
     }
 
     #[test]
     fn racks_that_are_named_later_move_nothing_until_a_balance() {
         let plain = cluster(&[""; 6]);
         let named = seen(&plain, &[(1, "a"), (2, "a"), (3, "b"), (4, "b"), (5, "c"), (6, "c")]);
-        assert_eq!((&named.groups, plain.rack_warning()), (&plain.groups, None));
-        assert!(named.rack_warning().unwrap().contains("'hutong cluster balance'"));
-        assert_eq!(named.balanced(|_| true, Loads::NONE).unwrap().rack_warning(), None);
+        assert_eq!((&named.groups, plain.rack_warning(BTreeSet::new)), (&plain.groups, None));
+        assert!(named.rack_warning(BTreeSet::new).unwrap().contains("'hutong cluster balance'"));
+        assert_eq!(
+            named.balanced(|_| true, Loads::NONE).unwrap().rack_warning(BTreeSet::new),
+            None
+        );
     }
 
     #[test]
@@ -204,7 +215,7 @@ mod tests {
                 let node = layout.staying().nth(number % layout.count_members()).unwrap();
                 layout = match change {
                     0 => Ok(join(&layout, id, name(number))),
-                    1 => layout.without_node(node, |_| true, |_| Vec::new(), Loads::NONE),
+                    1 => layout.without_node(node, |_| true, |_| Default::default(), Loads::NONE),
                     _ => layout.draining(node, layout.is_member(node), Loads::NONE),
                 }.unwrap_or(layout);
                 let mut apart = layout.clone();

@@ -1,6 +1,10 @@
 //! Computes what happens to a node's groups when it is removed. Like `plan`, it only computes.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
 use super::loads::Loads;
+use super::room::FULL_PERCENT;
 use super::{BEING_REMOVED, Layout, LayoutNode, NodeState, no_such};
 use hutong_protocol::limits::NODES_FORGOTTEN_MAX;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
@@ -8,14 +12,24 @@ use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 /// How many topics an error names.
 const NAMED_MAX: usize = 3;
 
+/// What a removal must know of a group, besides the layout.
+#[derive(Clone, Debug, Default)]
+pub struct GroupState {
+    /// The topics with partitions in the group.
+    pub topics: Vec<String>,
+    /// The nodes that have the group's records now. If the list is empty, they aren't known, and
+    /// are taken to be those of the layout.
+    pub voters: Vec<NodeId>,
+}
+
 impl Layout {
     /// The layout without a node. Other nodes take over its groups and their leadership, as far as
     /// there are others.
     ///
-    /// The new members copy a group's data from a majority of the current members, so `is_up` must
+    /// The new members copy a group's data from a majority of its present voters, so `is_up` must
     /// be true for a majority of them. The same applies to the new members. If a group has lost its
-    /// majority with a dead node, it is given up, but only if it is empty. `topics_in` returns the
-    /// topics with partitions in a group.
+    /// majority with a dead node, it is given up, but only if it is empty. That is all that happens
+    /// to a node which has died during its removal.
     ///
     /// # Errors
     /// Why that isn't possible.
@@ -23,45 +37,92 @@ impl Layout {
         &self,
         id: NodeId,
         is_up: impl Fn(NodeId) -> bool,
-        topics_in: impl Fn(RaftGroupId) -> Vec<String>,
+        state_of: impl Fn(RaftGroupId) -> GroupState,
         loads: &Loads,
     ) -> Result<Layout, String> {
         let mut next = self.next();
         let node = next.nodes.get_mut(&id).ok_or_else(|| no_such(id))?;
-        if node.state == NodeState::Leaving {
-            return Err(format!("node {id} {BEING_REMOVED}"));
-        }
-        node.state = NodeState::Leaving;
+        let was_leaving =
+            std::mem::replace(&mut node.state, NodeState::Leaving) == NodeState::Leaving;
         if next.count_members() == 0 {
             return Err(format!("node {id} is the last one: there is nothing to remove it from"));
         }
-        for group in 0..next.groups.len() {
-            if !self.groups[group].nodes.contains(&id) {
-                continue;
-            }
-            if let Err(lost) = check_majority(&self.groups[group].nodes, &is_up) {
-                let why = match is_up(id) {
-                    true => Some("Start the others first".to_owned()),
-                    false => self.why_kept(group, &topics_in(RaftGroupId(group as u32))),
-                };
-                match why {
-                    Some(why) => return Err(format!("group {group} lies on {lost}. {why}")),
-                    None => next.groups[group].nodes.clear(),
-                }
-                continue;
-            }
-            next.replace(group, id, &is_up);
-            check_majority(&next.groups[group].nodes, &is_up).map_err(|lost| {
-                format!(
-                    "without node {id}, group {group} would lie on {lost}, and nothing could be \
-                     written any more. Start the others, or add a node first"
-                )
-            })?;
+        if !was_leaving || !is_up(id) {
+            next.give_up_lost(id, &is_up, state_of)?;
         }
+        if was_leaving {
+            let has_changed = next.groups != self.groups;
+            return has_changed.then_some(next).ok_or_else(|| format!("node {id} {BEING_REMOVED}"));
+        }
+        next.replace_everywhere(id, &is_up, loads)?;
         next.plan(self, loads, &|group, from, to| {
             !self.holders(group).contains(&from) && is_up(to)
         });
+        next.check_room(self, loads)?;
         Ok(next)
+    }
+
+    /// The layout in which a node that is being removed stays. It keeps the groups whose new
+    /// replica has no vote yet, and gets those that have too few replicas without it.
+    ///
+    /// # Errors
+    /// Why that isn't possible.
+    pub(crate) fn keeping(
+        &self,
+        id: NodeId,
+        is_up: impl Fn(NodeId) -> bool,
+        state_of: impl Fn(RaftGroupId) -> GroupState,
+        loads: &Loads,
+    ) -> Result<Layout, String> {
+        let mut next = self.next();
+        let node = next.nodes.get_mut(&id).ok_or_else(|| no_such(id))?;
+        if std::mem::take(&mut node.state) != NodeState::Leaving {
+            return Err(format!("node {id} isn't being removed, so there is nothing to cancel"));
+        }
+        if !is_up(id) {
+            return Err(format!("node {id} can't be reached, so it can't stay: start it first"));
+        }
+        next.add_lacking_replicas(id);
+        for (group, place) in self.group_ids().zip(&mut next.groups) {
+            let voters = state_of(group).voters;
+            if voters.contains(&id)
+                && !place.nodes.contains(&id)
+                && let Some(coming) = place.nodes.iter_mut().rfind(|node| !voters.contains(node))
+            {
+                *coming = id;
+            }
+        }
+        next.plan_leaders(self, loads);
+        Ok(next)
+    }
+
+    /// Gives up the groups that have lost their majority with a dead node.
+    ///
+    /// # Errors
+    /// If such a group must be kept, or if the node runs and its group lacks others.
+    fn give_up_lost(
+        &mut self,
+        id: NodeId,
+        is_up: impl Fn(NodeId) -> bool,
+        state_of: impl Fn(RaftGroupId) -> GroupState,
+    ) -> Result<(), String> {
+        for group in self.group_ids() {
+            let GroupState { topics, voters } = state_of(group);
+            let voters = if voters.is_empty() { self.holders(group) } else { &voters };
+            if self.is_given_up(group) || !voters.contains(&id) {
+                continue;
+            }
+            let Err(lost) = check_majority(voters, &is_up) else { continue };
+            let why = match is_up(id) {
+                true => Some("Start the others first".to_owned()),
+                false => self.why_kept(group.0 as usize, &topics),
+            };
+            match why {
+                Some(why) => return Err(format!("group {group} lies on {lost}. {why}")),
+                None => self.groups[group.0 as usize].nodes.clear(),
+            }
+        }
+        Ok(())
     }
 
     /// The layout with a single node, which holds all groups from then on. It is for the case that
@@ -86,20 +147,44 @@ impl Layout {
         Ok(next)
     }
 
-    /// Replaces a node of a group by another one, if there is one. It prefers a reachable node, and
-    /// leaves the choice among these to the planner.
-    fn replace(&mut self, group: usize, id: NodeId, is_up: impl Fn(NodeId) -> bool) {
-        let free = self.staying().filter(|node| !self.groups[group].nodes.contains(node));
-        let other = free.min_by_key(|node| !is_up(*node));
-        let place = &mut self.groups[group];
-        place.nodes.retain(|node| *node != id);
-        if let Some(other) = other
-            && place.copies > 0
-        {
-            // The new node comes last, because it has no data yet. So the others are preferred as
-            // leaders.
-            place.nodes.push(other);
+    /// Replaces a node in each of its groups by another one, if there is one. The largest groups
+    /// come first, and each goes to the reachable node with the most room, in another rack if
+    /// possible. The planner may then choose others.
+    ///
+    /// # Errors
+    /// If a group would have no majority of reachable nodes.
+    fn replace_everywhere(
+        &mut self,
+        id: NodeId,
+        is_up: impl Fn(NodeId) -> bool,
+        loads: &Loads,
+    ) -> Result<(), String> {
+        let room = |node| (node, loads.room_of(node, FULL_PERCENT));
+        let mut rooms = BTreeMap::from_iter(self.staying().map(room));
+        let held = self.group_ids().filter(|group| self.holders(*group).contains(&id));
+        let mut groups = Vec::from_iter(held);
+        groups.sort_by_key(|group| Reverse(loads.of(*group).bytes));
+        for group in groups {
+            let free = rooms.iter_mut().filter(|(node, _)| !self.holders(group).contains(node));
+            let other = free.min_by_key(|(node, room)| {
+                (!is_up(**node), self.crowding(group, id, **node), Reverse(**room))
+            });
+            let place = &mut self.groups[group.0 as usize];
+            place.nodes.retain(|node| *node != id);
+            if let Some((other, room)) = other.filter(|_| place.copies > 0) {
+                // The new node comes last, because it has no data yet. So the others are preferred
+                // as leaders.
+                place.nodes.push(*other);
+                *room = room.saturating_sub(loads.of(group).bytes);
+            }
+            check_majority(&place.nodes, &is_up).map_err(|lost| {
+                format!(
+                    "without node {id}, group {group} would lie on {lost}, and nothing could be \
+                     written any more. Start the others, or add a node first"
+                )
+            })?;
         }
+        Ok(())
     }
 
     /// Why a group that has lost its majority can't be given up, if it can't.
@@ -117,7 +202,7 @@ impl Layout {
         (!topics.is_empty()).then(|| {
             format!(
                 "Start them again. If they are gone for good, so are the records that topics have \
-                 there: delete these ({named}{more}), and try again"
+                 there: delete these ({named}{more}), or name them with --delete-topics"
             )
         })
     }
@@ -161,9 +246,10 @@ mod tests {
                 .map(|group| (group, &layout.groups[group].nodes))
                 .find(|(_, nodes)| nodes.contains(&NodeId(3)))
                 .unwrap();
+            let topics = ["a", "b", "c", "d", "e"].map(str::to_owned).to_vec();
             let topics_in = |group: RaftGroupId| match group.0 as usize == alone {
-                true => ["a", "b", "c", "d", "e"].map(str::to_owned).to_vec(),
-                false => Vec::new(),
+                true => GroupState { topics: topics.clone(), voters: Vec::new() },
+                false => GroupState::default(),
             };
             let refused =
                 layout.without_node(NodeId(3), is_up, topics_in, Loads::NONE).unwrap_err();

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use super::Layout;
 use super::loads::Loads;
 use super::overload::Overload;
+use super::room::PLANNED_PERCENT;
 use super::spread::{Duty, MayMove};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, shard_of_group};
 
@@ -31,6 +32,8 @@ struct Node {
     load: f64,
     shard_loads: Vec<f64>,
     groups: BTreeSet<RaftGroupId>,
+    /// How many more bytes the node may get. It is negative if it has got too many.
+    room: i128,
 }
 
 impl Node {
@@ -52,6 +55,9 @@ impl Node {
 /// The nodes that share a duty, with their loads.
 struct Weighing<'a> {
     layout: &'a mut Layout,
+    /// The layout whose replicas are on the disks.
+    present: &'a Layout,
+    loads: &'a Loads,
     duty: Duty,
     may_move: MayMove<'a>,
     /// Whether moves must keep replicas in different racks.
@@ -69,11 +75,12 @@ impl Layout {
     pub(super) fn weigh(
         &mut self,
         duty: Duty,
+        present: &Layout,
         loads: &Loads,
         may_move: MayMove<'_>,
         first_gap: f64,
     ) -> bool {
-        let mut weighing = Weighing::new(self, duty, loads, loads.weights(duty), may_move);
+        let mut weighing = Weighing::new(self, present, duty, loads, loads.weights(duty), may_move);
         if weighing.find_step(first_gap, &mut BTreeSet::new()).is_none() {
             return false;
         }
@@ -98,8 +105,8 @@ impl Layout {
         loads: &Loads,
         may_move: MayMove<'_>,
     ) -> BTreeMap<RaftGroupId, Overload> {
-        let weights = loads.traffic_shares();
-        let mut weighing = Weighing::new(self, Duty::Leads, loads, weights, may_move);
+        let (present, weights) = (self.clone(), loads.traffic_shares());
+        let mut weighing = Weighing::new(self, &present, Duty::Leads, loads, weights, may_move);
         let mut causes = BTreeMap::new();
         for overload in overloads {
             let (id, shard) = (overload.shard.0, usize::from(overload.shard.1.0));
@@ -115,14 +122,17 @@ impl Layout {
 impl<'a> Weighing<'a> {
     fn new(
         layout: &'a mut Layout,
+        present: &'a Layout,
         duty: Duty,
-        loads: &Loads,
+        loads: &'a Loads,
         weights: Vec<f64>,
         may_move: MayMove<'a>,
     ) -> Weighing<'a> {
         let idle = |id| {
             let shard_loads = vec![0.0; layout.shards_of(id).into()];
-            (id, Node { load: 0.0, shard_loads, groups: BTreeSet::new() })
+            let room = i128::from(loads.room_of(id, PLANNED_PERCENT))
+                - i128::from(layout.added_bytes(present, id, loads));
+            (id, Node { load: 0.0, shard_loads, groups: BTreeSet::new(), room })
         };
         let able = layout.staying().filter(|id| duty == Duty::Holds || layout.is_member(*id));
         let mut nodes = BTreeMap::from_iter(able.map(idle));
@@ -138,7 +148,17 @@ impl<'a> Weighing<'a> {
         let duties: usize = nodes.values().map(|node| node.groups.len()).sum();
         let node_factor = (shards as f64 / duties.max(1) as f64).max(1.0);
         let minds_racks = duty == Duty::Holds && layout.has_racks();
-        Weighing { layout, duty, may_move, minds_racks, weights, nodes, node_factor }
+        Weighing {
+            layout,
+            present,
+            loads,
+            duty,
+            may_move,
+            minds_racks,
+            weights,
+            nodes,
+            node_factor,
+        }
     }
 
     /// The best move of the busiest node that has one which closes the gap. The nodes that have
@@ -213,9 +233,16 @@ impl<'a> Weighing<'a> {
             *to != from
                 && holders.contains(to) == (self.duty == Duty::Leads)
                 && (self.may_move)(group, from, *to)
+                && self.bytes_to_copy(group, *to) <= self.nodes[to].room.max(0)
                 && !(self.minds_racks && self.layout.crowding(group, from, *to) > 0)
         });
         takers.map(move |to| Move { group, from, to })
+    }
+
+    /// How many bytes a node must copy to have the duty for a group.
+    fn bytes_to_copy(&self, group: RaftGroupId, node: NodeId) -> i128 {
+        let is_new = self.duty == Duty::Holds && !self.present.holders(group).contains(&node);
+        if is_new { self.loads.of(group).bytes.into() } else { 0 }
     }
 
     /// How much a chain of moves lowers the sum of the squared loads, if it closes the gap.
@@ -260,10 +287,13 @@ impl<'a> Weighing<'a> {
 
     fn make(&mut self, Move { group, from, to }: Move) {
         let weight = self.weights[group.0 as usize];
+        let [spared, copied] = [from, to].map(|node| self.bytes_to_copy(group, node));
         let giver = self.nodes.get_mut(&from).expect("it has the group");
+        giver.room += spared;
         giver.groups.remove(&group);
         giver.add(group, -weight);
         let taker = self.nodes.get_mut(&to).expect("it shares the duty");
+        taker.room -= copied;
         taker.groups.insert(group);
         taker.add(group, weight);
         self.layout.pass_on(self.duty, group, from, to);

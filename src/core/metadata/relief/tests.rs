@@ -32,7 +32,7 @@ fn pin(catalog: &mut Catalog, partition: i32, pins: bool) {
 fn moved(catalog: &Catalog, partitions: &[(u64, u64)]) -> Vec<i32> {
     let total: u64 = partitions.iter().map(|(traffic, _)| traffic).sum();
     let group = GroupLoad { partitions: 1, bytes: 0, bytes_per_second: total * MB };
-    let (layout, loads) = (&catalog.layout.with_own_shards(2), &Loads(vec![group]));
+    let (layout, loads) = (&catalog.layout.with_own_shards(2), &Loads::of_groups(vec![group]));
     let keys = catalog.topic(b"t").unwrap().partitions.iter().map(|placement| placement.key);
     let busiest = Vec::from_iter(keys.zip(partitions).map(|(key, (traffic, size))| {
         PartitionLoad { key, share_ppm: (traffic * MB / total) as u32, bytes: size * MB }

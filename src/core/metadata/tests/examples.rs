@@ -157,8 +157,10 @@ fn a_group_in_which_there_are_partitions_is_not_given_up() {
     let without = |catalog: &Catalog| {
         // The removal of node 3 is planned as if no Raft group had a topic, so it overlooks the
         // topic whose only replica is there.
-        let layout =
-            catalog.layout().without_node(NodeId(3), is_up, |_| Vec::new(), Loads::NONE).unwrap();
+        let layout = catalog
+            .layout()
+            .without_node(NodeId(3), is_up, |_| Default::default(), Loads::NONE)
+            .unwrap();
         Command::SetLayout { layout: Box::new(layout) }
     };
     let command = without(&catalog);

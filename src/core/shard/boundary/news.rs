@@ -78,7 +78,7 @@ pub struct Overview {
     /// of them.
     pub out_of_date: BTreeSet<NodeId>,
     pub own: Staleness,
-    /// The disks of the other nodes, while partitions are moving.
+    /// The disks of the other nodes.
     pub spaces: BTreeMap<NodeId, DiskSpace>,
 }
 

@@ -93,7 +93,7 @@ impl Reports {
                     .map_or(0, |traffic| (traffic.written / traffic.seconds.max(1.0)) as u64),
             }
         };
-        Loads(groups().map(load).collect())
+        Loads::of_groups(groups().map(load).collect())
     }
 }
 

@@ -78,7 +78,7 @@ impl TrafficWindow {
         let (first, last) = (&self.samples[first], &self.samples[last]);
         let seconds = last.at.since(first.at).as_secs_f64();
         let groups = catalog.layout().group_ids().zip(first.ends.iter().zip(&last.ends));
-        Loads(Vec::from_iter(groups.map(|(group, (from, to))| GroupLoad {
+        Loads::of_groups(Vec::from_iter(groups.map(|(group, (from, to))| GroupLoad {
             partitions: catalog.partitions_in(group),
             bytes: 0,
             bytes_per_second: (to.0.saturating_sub(from.0) as f64 / seconds) as u64,

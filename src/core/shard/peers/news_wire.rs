@@ -38,7 +38,7 @@ pub struct News {
     pub reports: Vec<GroupReport>,
     /// The busiest partitions of these groups, if the balancer may move partitions.
     pub partitions: Vec<PartitionLoad>,
-    /// The size of the node's disk, while partitions are moving.
+    /// The size of the node's disk, if it is known.
     pub space: Option<DiskSpace>,
 }
 

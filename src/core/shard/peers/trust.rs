@@ -43,7 +43,10 @@ impl Trust {
             }
             (Request::Hello(_) | Request::Visit(Visit::Loads), _)
             | (_, Some(RequestKind::Layout)) => Operation::Describe,
-            (Request::Visit(Visit::Change(_) | Visit::Raise { .. }), _) => Operation::Alter,
+            (
+                Request::Visit(Visit::Change(_) | Visit::Raise { .. } | Visit::LostTopics { .. }),
+                _,
+            ) => Operation::Alter,
             _ => Operation::ClusterAction,
         };
         (self.operations & operation.bit() == 0).then(|| {

@@ -9,6 +9,9 @@
 //! Each request carries the first protocol version that has it, so that nodes of earlier releases
 //! understand as much as possible.
 
+use std::collections::BTreeSet;
+
+use crate::metadata::layout::GroupState;
 use crate::metadata::layout::loads::Loads;
 use crate::metadata::{CatalogError, Layout};
 use crate::shard::boundary::config::NodeAddress;
@@ -31,6 +34,9 @@ pub const MAGIC: &[u8; 8] = b"HUTONG\x7f\xfe";
 pub const NO_MAJORITY: &str = "the cluster can't be changed now: the nodes that run are no \
     majority of it. Nothing was changed; 'hutong cluster status' tells which nodes are missing";
 
+/// Part of the refusal of a node that has dropped the catalog.
+pub const LEFT: &str = "is being removed, and decides nothing any more: ask another node";
+
 const JOIN: u8 = 1;
 const ADD: u8 = 2;
 const REMOVE: u8 = 3;
@@ -49,6 +55,12 @@ const PIN: u8 = 15;
 const LOST: u8 = 16;
 const LOADS: u8 = 17;
 const BALANCE_LOADS: u8 = 18;
+const CANCEL_REMOVAL: u8 = 19;
+const LOST_TOPICS: u8 = 20;
+
+/// The first version of the protocol with [`Change::CancelRemoval`] and [`Visit::LostTopics`], and
+/// with pins and disks in loads. Its nodes refuse to forget a node that a group still has.
+pub const REMOVALS_FROM: u16 = 12;
 
 /// The first version of the protocol with [`Visit::Loads`] and [`Change::BalanceLoads`].
 pub const LOADS_FROM: u16 = 11;
@@ -88,6 +100,8 @@ pub enum Visit {
     Lost { group: RaftGroupId, number: u32 },
     /// Asks shard 0 for [`LoadsTold`](super::loads_wire::LoadsTold).
     Loads,
+    /// Asks shard 0 for the [`names`] of the topics that keep a dead node from being removed.
+    LostTopics { node: NodeId },
     /// A request in another version of the protocol.
     Foreign { version: u16 },
 }
@@ -99,6 +113,8 @@ pub enum Change {
     Add { node: NodeId, host: String, port: u16 },
     /// Removes a node. Its groups move to other nodes.
     Remove { node: NodeId },
+    /// Lets a node stay that is being removed.
+    CancelRemoval { node: NodeId },
     /// Forgets a removed node that holds no groups any more.
     Forget { node: NodeId },
     /// Stops a node from leading groups, or lets it lead again.
@@ -135,7 +151,7 @@ pub struct Formation {
 }
 
 impl Change {
-    fn encode(&self, out: &mut Vec<u8>) {
+    fn encode(&self, version: u16, out: &mut Vec<u8>) {
         match self {
             Change::Add { node, host, port } => {
                 put_node(ADD, *node, out);
@@ -143,6 +159,7 @@ impl Change {
                 out.extend(port.to_le_bytes());
             }
             Change::Remove { node } => put_node(REMOVE, *node, out),
+            Change::CancelRemoval { node } => put_node(CANCEL_REMOVAL, *node, out),
             Change::Forget { node } => put_node(FORGET, *node, out),
             Change::Drain { node, drains } => {
                 put_node(DRAIN, *node, out);
@@ -165,7 +182,7 @@ impl Change {
             Change::BalanceLoads { epoch, loads } => {
                 out.push(BALANCE_LOADS);
                 out.extend(epoch.to_le_bytes());
-                put_loads(loads, out);
+                put_loads(loads, version, out);
             }
         }
     }
@@ -174,18 +191,17 @@ impl Change {
     ///
     /// # Errors
     /// The reason why the change isn't possible. `is_up` tells whether a majority would be left.
-    /// `topics_in` returns the topics of a group, because only a group without topics may be given
-    /// up.
     pub fn made_to(
         &self,
         layout: &Layout,
         is_up: impl Fn(NodeId) -> bool,
-        topics_in: impl Fn(RaftGroupId) -> Vec<String>,
+        state_of: impl Fn(RaftGroupId) -> GroupState,
         loads: &Loads,
     ) -> Result<Layout, String> {
         match self {
             Change::Add { node, host, port } => layout.with_node(*node, host, *port, loads),
-            Change::Remove { node } => layout.without_node(*node, is_up, topics_in, loads),
+            Change::Remove { node } => layout.without_node(*node, is_up, state_of, loads),
+            Change::CancelRemoval { node } => layout.keeping(*node, is_up, state_of, loads),
             Change::Forget { node } => layout.forgetting(*node),
             Change::Drain { node, drains } => layout.draining(*node, *drains, loads),
             Change::Transfer { group, to } => match layout.preferring(*group, *to) {
@@ -217,6 +233,12 @@ impl Visit {
     fn version(&self) -> u16 {
         match self {
             Visit::Foreign { version } => *version,
+            Visit::LostTopics { .. } | Visit::Change(Change::CancelRemoval { .. }) => REMOVALS_FROM,
+            Visit::Change(Change::BalanceLoads { loads, .. })
+                if !loads.pinned.is_empty() || !loads.disks.is_empty() =>
+            {
+                REMOVALS_FROM
+            }
             Visit::Loads | Visit::Change(Change::BalanceLoads { .. }) => LOADS_FROM,
             Visit::Packs | Visit::Pin { .. } | Visit::Lost { .. } => BUCKET_FROM,
             Visit::Join { level: FeatureLevel::FIRST, .. } => PEER_PROTOCOL_OLDEST,
@@ -237,6 +259,7 @@ impl Visit {
             Visit::Pulse => out.push(PULSE),
             Visit::Packs => out.push(PACKS),
             Visit::Loads => out.push(LOADS),
+            Visit::LostTopics { node } => put_node(LOST_TOPICS, *node, &mut out),
             Visit::Pin { backup, ms } => {
                 out.push(PIN);
                 out.extend(backup.to_le_bytes());
@@ -259,7 +282,7 @@ impl Visit {
                 out.push(RAISE);
                 out.extend(to.0.to_le_bytes());
             }
-            Visit::Change(change) => change.encode(&mut out),
+            Visit::Change(change) => change.encode(self.version(), &mut out),
             Visit::Files { group, question } => {
                 out.push(FILES);
                 out.extend(group.0.to_le_bytes());
@@ -309,6 +332,10 @@ impl Visit {
             }),
             REMOVE => Visit::Change(Change::Remove { node: node()? }),
             FORGET => Visit::Change(Change::Forget { node: node()? }),
+            CANCEL_REMOVAL if version >= REMOVALS_FROM => {
+                Visit::Change(Change::CancelRemoval { node: node()? })
+            }
+            LOST_TOPICS if version >= REMOVALS_FROM => Visit::LostTopics { node: node()? },
             DRAIN => Visit::Change(Change::Drain { node: node()?, drains: reader.u8()? != 0 }),
             ADD_GROUPS => {
                 Visit::Change(Change::AddGroups { count: reader.u32()?, copies: reader.u16()? })
@@ -323,7 +350,7 @@ impl Visit {
             LOADS if version >= LOADS_FROM => Visit::Loads,
             BALANCE_LOADS if version >= LOADS_FROM => Visit::Change(Change::BalanceLoads {
                 epoch: reader.u64()?,
-                loads: loads_wire::loads(&mut reader)?,
+                loads: loads_wire::loads(&mut reader, version)?,
             }),
             FILES if version >= BALANCE_FROM => Visit::Files {
                 group: reader.group()?,
@@ -347,6 +374,22 @@ impl Visit {
 fn put_node(kind: u8, node: NodeId, out: &mut Vec<u8>) {
     out.push(kind);
     out.extend(node.0.to_le_bytes());
+}
+
+/// Encodes the answer to [`Visit::LostTopics`].
+pub(crate) fn encode_names(names: &BTreeSet<String>) -> Vec<u8> {
+    let mut out = Vec::new();
+    names.iter().for_each(|name| put_text(name, &mut out));
+    out
+}
+
+/// Reads the answer to [`Visit::LostTopics`].
+///
+/// # Errors
+/// If it is invalid.
+pub fn names(bytes: &[u8]) -> Result<BTreeSet<String>, NotUnderstood> {
+    let mut reader = PeerFields::new(bytes);
+    std::iter::from_fn(|| (!reader.rest.is_empty()).then(|| reader.text())).collect()
 }
 
 /// Appends the answer to a visitor: the requested data, which may be empty, or the reason for the
@@ -512,6 +555,12 @@ mod tests {
             Visit::Change(Change::Add { node, host: "h".into(), port: 9 }),
             Visit::Change(Change::Remove { node }),
             Visit::Change(Change::Forget { node }),
+            Visit::Change(Change::CancelRemoval { node }),
+            Visit::LostTopics { node },
+            Visit::Change(Change::BalanceLoads {
+                epoch: 7,
+                loads: Loads { pinned: [RaftGroupId(1)].into(), ..Loads::default() },
+            }),
             Visit::Change(Change::Drain { node, drains: true }),
             Visit::Change(Change::AddGroups { count: 3, copies: 0 }),
             Visit::Change(Change::Transfer { group: RaftGroupId(3), to: node }),
@@ -519,7 +568,7 @@ mod tests {
             Visit::Ends { group: RaftGroupId(3), from: 4096 },
             Visit::Change(Change::BalanceLoads {
                 epoch: 7,
-                loads: Loads(vec![Default::default()]),
+                loads: Loads::of_groups(vec![Default::default()]),
             }),
             Visit::Loads,
             Visit::Pulse,

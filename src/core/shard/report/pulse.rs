@@ -53,7 +53,11 @@ impl Shard {
             others: others.filter(|address| self.cluster.is_up(address.node)).cloned().collect(),
             down: self.cluster.down(),
             acls_name_hosts: access.authorizer && access.acls.names_hosts(),
-            rack_warning: self.control.catalog.layout().rack_warning(),
+            rack_warning: self
+                .control
+                .catalog
+                .layout()
+                .rack_warning(|| self.control.catalog.pinned_groups()),
         })
     }
 }

@@ -36,7 +36,7 @@ impl Shard {
         }
         if self.next_report <= now {
             self.report_groups(now);
-            if self.config.shard == CATALOG_SHARD && self.control.catalog.moves().len() > 0 {
+            if self.config.shard == CATALOG_SHARD {
                 self.outputs.push_back(Output::MeasureDisk);
             }
         }
@@ -119,7 +119,7 @@ impl Shard {
             room: self.own_room(),
             reports: self.reports.own_groups(),
             partitions: self.reports.own_partitions().collect(),
-            space: self.moves.space.filter(|_| self.control.catalog.moves().len() > 0),
+            space: self.moves.space,
         };
         self.reports.hear(&news.reports, now);
         self.links.hear(&news, now);

@@ -46,10 +46,10 @@ impl Shard {
             false => self.peers.facts_of(node),
         };
         let is_formed_so = self.config.formed_level >= FeatureLevel::SHARDS_IN_LAYOUT;
-        let next = catalog.layout().with_facts(seen, is_formed_so, || self.loads())?;
+        let next = catalog.layout().with_facts(seen, is_formed_so, || self.loads_for_replicas())?;
         let next = self.all_led(catalog.layout(), next).ok()?;
         if next
-            .balanced(|_| true, &self.loads())
+            .balanced(|_| true, &self.loads_for_replicas())
             .is_ok_and(|balanced| balanced.groups != next.groups)
         {
             let line = "some shards or racks have more groups than their share: 'hutong cluster \

@@ -3,8 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::metadata::Layout;
-use crate::metadata::layout::balance;
 use crate::shard::Shard;
 use crate::shard::boundary::output::Output;
 use crate::shard::boundary::request_ids::ReplyTo;
@@ -12,15 +10,20 @@ use crate::shard::cluster::catalog_control::{CommandDone, CommandWaiter};
 use crate::shard::log::packed::Loss;
 use crate::shard::peers::backup_wire::{GroupCut, GroupPacks};
 use crate::shard::peers::loads_wire::LoadsTold;
-use crate::shard::peers::visit::{self, Change, Formation, Joining, NO_MAJORITY, Visit};
+use crate::shard::peers::visit::{
+    self, Change, Formation, Joining, LEFT, LOADS_FROM, NO_MAJORITY, REMOVALS_FROM, Visit,
+};
 use crate::shard::peers::wire::PROTOCOL_VERSION;
 use crate::shard::repair::BackupRead;
 use hutong_protocol::limits::{CUT_HOLD_MS_MAX, FILE_PARTS_IN_FLIGHT_MAX};
 use hutong_protocol::limits::{PIN_MS_MAX, PINS_MAX};
-use hutong_protocol::model::ids::{ConnectionId, NodeId};
+use hutong_protocol::model::ids::{CATALOG_GROUP, ConnectionId, NodeId};
 use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL_OLDEST};
 use hutong_protocol::model::time::{Now, Time};
 use hutong_protocol::security::names::PeerSecurity;
+
+#[path = "changes.rs"]
+mod changes;
 
 /// For how long after a backup's question about the groups no partition is sealed. A move that
 /// finishes while the journals are cut makes the backup fail (`start/moves`).
@@ -73,11 +76,22 @@ impl Shard {
                  {PEER_PROTOCOL_OLDEST} to {PROTOCOL_VERSION}: take the same release as the node's",
                 self.config.node
             ))),
-            Visit::Change(_) | Visit::Loads if !self.control.has_catalog() => {
+            Visit::Change(_) | Visit::Loads | Visit::LostTopics { .. } if self.has_left() => {
+                Some(Err(format!("node {} {LEFT}", self.config.node)))
+            }
+            Visit::Change(_) | Visit::Loads | Visit::LostTopics { .. }
+                if !self.control.has_catalog() =>
+            {
                 Some(Err(self.starting()))
             }
             Visit::Loads => {
-                Some(Ok(LoadsTold { loads: self.loads(), supply: self.supply(now.time) }.encode()))
+                let is_older = self.peers.is_visitor_before(reply.connection, REMOVALS_FROM);
+                let told =
+                    LoadsTold { loads: self.loads_for_replicas(), supply: self.supply(now.time) };
+                Some(Ok(told.encode(if is_older { LOADS_FROM } else { REMOVALS_FROM })))
+            }
+            Visit::LostTopics { node } => {
+                Some(self.topics_lost_with(node).map(|topics| visit::encode_names(&topics)))
             }
             // An operator's change of the cluster is refused while the catalog has no majority. It
             // would otherwise be made whenever a majority is back, and nobody would be told.
@@ -94,21 +108,7 @@ impl Shard {
             }
             Visit::Change(change) => {
                 self.control.changes.note(|| format!("ask for a new layout: {change:?}"));
-                let is_up = |node| self.cluster.is_up(node);
-                let catalog = &self.control.catalog;
-                let topics_in =
-                    |group| catalog.topics_in(group).map(|topic| topic.name.to_string()).collect();
-                let layout = catalog.layout();
-                let allowed = match change {
-                    Change::Balance { .. } | Change::BalanceLoads { .. } => {
-                        balance::check_level(catalog.level())
-                    }
-                    _ => Ok(()),
-                };
-                let loads = self.loads();
-                let made = allowed.and_then(|()| change.made_to(layout, is_up, topics_in, &loads));
-                let made = made.and_then(|next| catalog.check_targets_stay(&next).map(|()| next));
-                match made.and_then(|next| self.all_led(layout, next)) {
+                match self.layout_after(&change) {
                     Ok(layout) => {
                         self.holding().propose_layout(layout, CommandWaiter::Visitor(reply));
                         None
@@ -208,23 +208,6 @@ impl Shard {
         self.peers.answer(reply, |out| visit::put_answer(result, out));
     }
 
-    /// Returns the next layout if each group that it takes a node from has a leader, because the
-    /// leader moves the group to its new members.
-    ///
-    /// A new group has no leader until a majority of its first members runs. If some of them
-    /// dropped the group before they have created it, it would never get one.
-    pub(super) fn all_led(&self, layout: &Layout, next: Layout) -> Result<Layout, String> {
-        let is_led = |group| next.is_given_up(group) || self.cluster.leading(group).is_some();
-        let leaderless = layout.taken_by(&next).find(|group| !is_led(*group));
-        match leaderless {
-            None => Ok(next),
-            Some(group) => Err(format!(
-                "group {group} would move, and has no leader yet: wait until 'hutong cluster \
-                 status' tells one, and try again"
-            )),
-        }
-    }
-
     /// A change that a visitor asked for was made or refused.
     pub(crate) fn answer_visitor(&mut self, reply: ReplyTo, done: &CommandDone) {
         let answer = done.result.as_ref().map(|_| Vec::new()).map_err(|error| error.to_string());
@@ -278,6 +261,13 @@ impl Shard {
             },
         };
         Ok(joining.encode(known))
+    }
+
+    /// Whether this node is being removed, and has left group 0.
+    fn has_left(&self) -> bool {
+        let (node, members) = (self.config.node, self.cluster.members_of(CATALOG_GROUP));
+        !self.cluster.holders(CATALOG_GROUP).contains(&node)
+            && members.is_some_and(|members| !members.voters.contains(&node))
     }
 
     fn starting(&self) -> String {

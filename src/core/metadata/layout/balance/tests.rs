@@ -32,7 +32,7 @@ pub fn add(layout: &Layout, node: u32) -> Layout {
 }
 
 pub fn remove(layout: &Layout, node: u32) -> Layout {
-    layout.without_node(NodeId(node), |_| true, |_| Vec::new(), Loads::NONE).unwrap()
+    layout.without_node(NodeId(node), |_| true, |_| Default::default(), Loads::NONE).unwrap()
 }
 
 fn balanced(layout: &Layout) -> Layout {
@@ -259,7 +259,7 @@ proptest! {
             };
             let next = match change {
                 0 => noted(&add(&layout, id), NodeId(id)),
-                1 => layout.without_node(node, |_| true, |_| Vec::new(), Loads::NONE).ok(),
+                1 => layout.without_node(node, |_| true, |_| Default::default(), Loads::NONE).ok(),
                 2 => layout.draining(node, layout.is_member(node), Loads::NONE).ok(),
                 3 => layout.with_groups(number.into(), usize::from(number % 4), |_| true).ok(),
                 _ => noted(&layout, node),

@@ -58,7 +58,7 @@ fn an_old_topic_is_led_by_as_many_nodes_as_can_be_after_each_growth() {
     for (shards, has_racks) in [1, 2, 4].into_iter().flat_map(|it| [(it, false), (it, true)]) {
         let mut layout = formed(1 + u32::from(3 * shards).max(6), 3);
         let load = |group| GroupLoad { partitions: u32::from(group > 0), ..GroupLoad::default() };
-        let loads = Loads((0..layout.groups.len()).map(load).collect());
+        let loads = Loads::of_groups((0..layout.groups.len()).map(load).collect());
         let rack = |id: NodeId| if has_racks { ["a", "b", "c"][id.0 as usize % 3] } else { "" };
         for nodes in 3..=6 {
             if nodes > 3 {

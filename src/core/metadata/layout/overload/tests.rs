@@ -18,7 +18,7 @@ fn cluster(nodes: u32, shards: u16, groups: &[(u32, u64)]) -> (Layout, Loads) {
         layout = layout.preferring(group, NodeId(*leader)).unwrap_or(layout);
         loads.push(GroupLoad { partitions: 1, bytes: 0, bytes_per_second: megabytes * MB });
     }
-    (layout, Loads(loads))
+    (layout, Loads::of_groups(loads))
 }
 
 fn plan(layout: &Layout, loads: &Loads) -> Option<LeaderPlan> {

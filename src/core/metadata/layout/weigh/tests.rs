@@ -14,7 +14,7 @@ fn idle(layout: &Layout, groups: &[RaftGroupId], partitions: u32) -> Loads {
         partitions: if groups.contains(&group) { partitions } else { 0 },
         ..GroupLoad::default()
     };
-    Loads(layout.group_ids().map(load).collect())
+    Loads::of_groups(layout.group_ids().map(load).collect())
 }
 
 /// The sum of a number over the groups of each node, in ascending order.
@@ -45,7 +45,7 @@ fn new_nodes_get_their_share_of_the_few_groups_that_slow_disks_use() {
     assert!(takers(&three, &four).iter().all(|node| *node == 4));
     let five = four.with_node(NodeId(5), "h", 9092, &loads).unwrap();
     assert_eq!(partitions(&five, Duty::Holds), [24, 24, 32, 32, 32]);
-    let back = five.without_node(NodeId(1), |_| true, |_| Vec::new(), &loads).unwrap();
+    let back = five.without_node(NodeId(1), |_| true, |_| Default::default(), &loads).unwrap();
     assert_eq!(partitions(&back, Duty::Holds), [32, 32, 40, 40]);
     let drained = four.draining(NodeId(2), true, &loads).unwrap();
     assert_eq!(partitions(&drained, Duty::Leads), [0, 16, 16, 16]);
@@ -66,9 +66,9 @@ fn large_groups_get_different_disks_and_busy_groups_different_leaders() {
         |layout: &Layout, duty| by_node(layout, duty, |group| heavy.contains(&group).into());
     assert_eq!(count(&layout, Duty::Leads), [0, 0, 0, 0, 0, 2]);
     assert_eq!(balanced(&layout, &loads).groups, layout.groups);
-    heavy.iter().for_each(|group| loads.0[group.0 as usize].bytes = 100_000 * MIB);
+    heavy.iter().for_each(|group| loads.groups[group.0 as usize].bytes = 100_000 * MIB);
     assert_eq!(count(&balanced(&layout, &loads), Duty::Holds), [1; 6]);
-    heavy.iter().for_each(|group| loads.0[group.0 as usize].bytes_per_second = 50 * MIB);
+    heavy.iter().for_each(|group| loads.groups[group.0 as usize].bytes_per_second = 50 * MIB);
     assert_eq!(count(&balanced(&layout, &loads), Duty::Leads), [0, 0, 0, 0, 1, 1]);
 }
 

@@ -1,0 +1,149 @@
+//! Decides on an operator's change of the layout. `metadata/layout` computes it, from what this
+//! shard knows of the groups' members, their loads and the nodes' disks.
+
+use std::collections::BTreeSet;
+
+use crate::metadata::Layout;
+use crate::metadata::layout::loads::Loads;
+use crate::metadata::layout::room::DiskUse;
+use crate::metadata::layout::{GroupState, NodeState, STILL_NEEDED, balance};
+use crate::shard::boundary::input::DiskSpace;
+use crate::shard::peers::visit::Change;
+use crate::shard::{Shard, State};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId};
+
+impl Shard {
+    /// The layout after a change.
+    ///
+    /// # Errors
+    /// Why the change is refused.
+    pub(crate) fn layout_after(&mut self, change: &Change) -> Result<Layout, String> {
+        self.holding().note_members();
+        let next = self.planned(change, |group| self.state_of(group))?;
+        match change {
+            Change::Forget { node } => self.check_left(*node)?,
+            Change::Balance { .. } | Change::BalanceLoads { .. } => self.check_balance(&next)?,
+            _ => {}
+        }
+        Ok(next)
+    }
+
+    /// The topics that must be deleted before a dead node can be removed.
+    ///
+    /// # Errors
+    /// Why the removal would be refused even without them.
+    pub(crate) fn topics_lost_with(&self, node: NodeId) -> Result<BTreeSet<String>, String> {
+        let emptied = |group| GroupState { topics: Vec::new(), ..self.state_of(group) };
+        let next = self.planned(&Change::Remove { node }, emptied)?;
+        let lost = next.group_ids().filter(|group| next.is_given_up(*group));
+        Ok(lost.flat_map(|group| self.state_of(group).topics).collect())
+    }
+
+    fn planned(
+        &self,
+        change: &Change,
+        state_of: impl Fn(RaftGroupId) -> GroupState,
+    ) -> Result<Layout, String> {
+        let catalog = &self.control.catalog;
+        if matches!(change, Change::Balance { .. } | Change::BalanceLoads { .. }) {
+            balance::check_level(catalog.level())?;
+        }
+        let is_up = |node| self.cluster.is_up(node);
+        let next = change.made_to(catalog.layout(), is_up, state_of, &self.loads_for_replicas())?;
+        catalog.check_targets_stay(&next)?;
+        self.all_led(catalog.layout(), next)
+    }
+
+    /// Returns the next layout if each group that it takes a node from has a leader, because the
+    /// leader moves the group to its new members.
+    ///
+    /// A new group has no leader until a majority of its first members runs. If some of them
+    /// dropped the group before they have created it, it would never get one.
+    pub(crate) fn all_led(&self, layout: &Layout, next: Layout) -> Result<Layout, String> {
+        let is_led = |group| next.is_given_up(group) || self.cluster.leading(group).is_some();
+        let leaderless = layout.taken_by(&next).find(|group| !is_led(*group));
+        match leaderless {
+            None => Ok(next),
+            Some(group) => Err(format!(
+                "group {group} would move, and has no leader yet: wait until 'hutong cluster \
+                 status' tells one, and try again"
+            )),
+        }
+    }
+
+    /// The loads of all groups, with the pins and the disks that limit where replicas may go.
+    pub fn loads_for_replicas(&self) -> Loads {
+        let catalog = &self.control.catalog;
+        let mut loads = Loads { pinned: catalog.pinned_groups(), ..self.loads() };
+        let own = self.moves.space.iter().map(|space| (&self.config.node, space));
+        for (&node, &DiskSpace { total, free }) in self.cluster.overview.spaces.iter().chain(own) {
+            let is_coming = |group: &RaftGroupId| {
+                let members = self.cluster.members_of(*group);
+                catalog.layout().holders(*group).contains(&node)
+                    && members.is_some_and(|members| !members.voters.contains(&node))
+            };
+            let coming = catalog.layout().group_ids().filter(is_coming);
+            let coming: u64 = coming.map(|group| loads.of(group).bytes).sum();
+            loads.disks.insert(node, DiskUse { total, used: total.saturating_sub(free) + coming });
+        }
+        loads
+    }
+
+    fn state_of(&self, group: RaftGroupId) -> GroupState {
+        let topics = self.control.catalog.topics_in(group).map(|topic| topic.name.to_string());
+        let voters = match self.cluster.members_of(group) {
+            Some(members) => members.voters.clone(),
+            None => self.missing_voters(group),
+        };
+        GroupState { topics: topics.collect(), voters }
+    }
+
+    /// For a group that has had no leader since this node's start: the dead nodes that are being
+    /// removed, if the group must still lie on them. That is so if it was moving, and its planned
+    /// nodes run, since they would otherwise have elected a leader.
+    fn missing_voters(&self, group: RaftGroupId) -> Vec<NodeId> {
+        let layout = self.control.catalog.layout();
+        let place = &layout.groups[group.0 as usize];
+        let waits_for_others = self.state == State::Serving
+            && self.cluster.last_term(group).is_none()
+            && place.nodes.iter().any(|node| !place.born.contains(node))
+            && place.nodes.iter().all(|node| self.cluster.is_up(*node));
+        let leaving = layout.nodes.iter().filter(|(_, node)| node.state == NodeState::Leaving);
+        let dead = leaving.map(|(id, _)| *id).filter(|id| !self.cluster.is_up(*id));
+        dead.filter(|_| waits_for_others).collect()
+    }
+
+    /// Checks that the leader of each group has told members without a node. Silence is no evidence
+    /// for that, since a group has no leader just when its only replica is away.
+    fn check_left(&self, node: NodeId) -> Result<(), String> {
+        let layout = self.control.catalog.layout();
+        // Group 0 is the last that a node leaves, so another one says more.
+        let groups = Vec::from_iter(layout.group_ids().filter(|id| !layout.is_given_up(*id)));
+        for group in groups.into_iter().rev() {
+            let has_node = self.cluster.members_of(group).map(|members| members.has(node));
+            let why = match self.cluster.current_members(group) {
+                Some(members) if !members.has(node) => continue,
+                _ if has_node == Some(true) => "still has a replica there",
+                _ => "may still have a replica there, and no leader has told otherwise",
+            };
+            return Err(format!(
+                "node {node} {STILL_NEEDED}: group {group} {why}. Start the nodes that 'hutong \
+                 cluster status' misses, and run 'hutong cluster remove {node}' again"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Checks a balance that its sender has planned itself. The sender may not know of a
+    /// new pin, or be of a release that knows neither pins nor disks.
+    fn check_balance(&self, next: &Layout) -> Result<(), String> {
+        let (layout, own) = (self.control.catalog.layout(), self.loads_for_replicas());
+        if let Some(group) = layout.taken_by(next).find(|group| own.pinned.contains(group)) {
+            return Err(format!(
+                "that balance would move group {group}, which has a pinned partition: run it \
+                 again, with the command of this node's release"
+            ));
+        }
+        next.check_room(layout, &own)
+    }
+}
