@@ -32,7 +32,7 @@ usage: hutong-sim (--seed S | --seeds A..B) [--nodes N] [--jobs N] [--keep-going
   --moves       move partitions between Raft groups, beside whatever else the run does
   --lasting KINDS
                 add faults that last, and change the settings of topics meanwhile. KINDS is
-                any part of the list links,one-link,clocks,sectors,writes
+                any part of the list links,one-link,clocks,sectors,writes,removals
 
 Odd seeds above 1000000 run with logins, ACLs and quotas.";
 

@@ -107,6 +107,8 @@ pub enum Fault {
     /// A write turns out to be lost or misdirected, or a segment is replaced by an older copy of
     /// itself.
     Write,
+    /// The copies of a removal go on, or its node is restarted.
+    Removal,
     /// Shards get more or less memory for their journal caches.
     Memory,
 }

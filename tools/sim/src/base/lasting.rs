@@ -4,7 +4,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-const NAMES: [&str; 5] = ["links", "one-link", "clocks", "sectors", "writes"];
+const NAMES: [&str; 6] = ["links", "one-link", "clocks", "sectors", "writes", "removals"];
 
 /// The kinds of lasting faults that are turned on in a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -19,6 +19,8 @@ pub struct Lasting {
     pub sectors: bool,
     /// A write is lost or misdirected, or a segment is an older copy.
     pub writes: bool,
+    /// Topics have single replicas, and the nodes that are removed take long and restart.
+    pub removals: bool,
 }
 
 impl Lasting {
@@ -41,17 +43,18 @@ impl FromStr for Lasting {
         if let Some(kind) = list.split(',').find(|kind| !NAMES.contains(kind)) {
             return Err(format!("'{kind}' is no lasting fault: choose from {}", NAMES.join(",")));
         }
-        let [links, one_link, clocks, sectors, writes] =
+        let [links, one_link, clocks, sectors, writes, removals] =
             NAMES.map(|name| list.split(',').any(|kind| kind == name));
-        Ok(Lasting { links, one_link, clocks, sectors, writes })
+        Ok(Lasting { links, one_link, clocks, sectors, writes, removals })
     }
 }
 
 impl fmt::Display for Lasting {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let kinds = [self.links, self.one_link, self.clocks, self.sectors, self.writes]
-            .into_iter()
-            .zip(NAMES);
+        let kinds =
+            [self.links, self.one_link, self.clocks, self.sectors, self.writes, self.removals]
+                .into_iter()
+                .zip(NAMES);
         let names = kinds.filter_map(|(is_on, name)| is_on.then_some(name));
         out.write_str(&Vec::from_iter(names).join(","))
     }

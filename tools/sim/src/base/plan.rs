@@ -389,6 +389,15 @@ impl Plan {
             self.retained_percent = 70;
             self.think = self.think.max(100 * MS);
         }
+        if lasting.removals && self.nodes > 2 {
+            self.change_every = random.between(1, 4) * SECOND;
+            self.spares = random.between(2, 3) as usize;
+            if !self.racks.is_empty() {
+                self.racks.resize_with(self.nodes + self.spares, || random.pick(&RACKS));
+            }
+            // A single replica doesn't survive the loss of its disk.
+            self.wipe_at = RARE;
+        }
         if lasting.clocks {
             self.consumer_groups = random.pick(&[0, 0, 1]);
             // A record that a wrong clock has dated ahead may not be compacted for days, so the run

@@ -7,7 +7,7 @@
 //!   election.
 //! - Received records survive until their leader crashes, or until another node becomes the leader.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::base::{PartitionId, name};
 use crate::kafka::{Fetched, RecordId, SentBatch};
@@ -24,6 +24,8 @@ pub struct Durability {
     /// Whether there are promises that don't last forever. Without them, most crashes and elections
     /// need no check.
     has_weak: bool,
+    /// The groups that were made for a single replica. Its memory is that of a majority.
+    pub single_groups: BTreeSet<u32>,
 }
 
 #[derive(Clone, Debug)]
@@ -67,6 +69,8 @@ impl Durability {
     ) -> Result<(), String> {
         self.acknowledged += u64::from(batch.count);
         let Acknowledged { node, group, level, since, still_leads } = by;
+        let is_single = level == AckLevel::Replicated && self.single_groups.contains(&group);
+        let level = if is_single { AckLevel::Received } else { level };
         let crashes = self.crashes.partition_point(|(at, _)| *at < since);
         let is_void = match level {
             AckLevel::Durable => false,

@@ -12,6 +12,8 @@ use hutong_protocol::model::ids::RaftGroupId;
 #[derive(Debug, Default)]
 pub struct Majority {
     last: BTreeMap<(usize, RaftGroupId), Known>,
+    /// The newest members that any leader has applied.
+    members: BTreeMap<RaftGroupId, Members>,
 }
 
 #[derive(Debug)]
@@ -23,6 +25,11 @@ struct Known {
 }
 
 impl Majority {
+    /// The members that a group really has. `None` until it has had a leader.
+    pub fn members_of(&self, group: RaftGroupId) -> Option<&Members> {
+        self.members.get(&group)
+    }
+
     /// Checks a shard after a turn. `consensus` must have checked it before.
     ///
     /// # Errors
@@ -36,6 +43,11 @@ impl Majority {
         for group in shard.groups().iter() {
             let (replica, committed) = (&group.log.replica, group.log.replica.committed().0.0);
             let (leads, members) = (replica.is_leader(), replica.group_members());
+            if leads
+                && self.members_of(group.log.id).is_none_or(|last| last.version < members.version)
+            {
+                self.members.insert(group.log.id, members.clone());
+            }
             let Some(known) = self.last.get_mut(&(node, group.log.id)) else {
                 let known = Known { leads, committed, members: members.clone() };
                 self.last.insert((node, group.log.id), known);

@@ -73,10 +73,10 @@ impl Checker<'_> {
     }
 
     /// Whether a node has an intact replica of a Raft group, and reaches a majority of the group's
-    /// intact replicas.
+    /// voters with intact replicas. A node without group 0 must get it if it needs the catalog.
     fn reaches_majority(&self, node: usize, group: RaftGroupId) -> bool {
         let connected = self.connected(node);
-        let Some(layout) = self.checks.consensus.layouts().last() else { return false };
+        let Some(members) = self.checks.majority.members_of(group) else { return false };
         let is_usable = |other: usize| {
             let host = &self.hosts[other];
             connected.contains(&other)
@@ -84,9 +84,9 @@ impl Checker<'_> {
                 && !host.is_damaged()
                 && host.held(group).is_some_and(|replica| !replica.is_filling())
         };
-        let holders = layout.holders(group);
-        let reached = holders.iter().filter(|holder| is_usable(holder.0 as usize));
-        is_usable(node) && 2 * reached.count() > holders.len()
+        let reached = members.voters.iter().filter(|voter| is_usable(voter.0 as usize));
+        let lacks_catalog = group == CATALOG_GROUP && self.hosts[node].held(group).is_none();
+        (is_usable(node) || lacks_catalog) && 2 * reached.count() > members.voters.len()
     }
 
     /// Whether a partition must accept records now. With more than three nodes, a majority of its

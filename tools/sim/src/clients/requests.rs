@@ -181,7 +181,10 @@ pub fn create_topic<'a>(
     settings: &[(&str, String)],
     timeout_ms: i32,
 ) -> &'a mut Topic {
-    let request = new_topic(name, partitions, settings, timeout_ms);
+    let mut request = new_topic(name, partitions, settings, timeout_ms);
+    if world.plan.lasting.removals && world.random.chance(60) {
+        request.topics[0].replication_factor = 1;
+    }
     let what = What::CreateTopic { name: name.into() };
     world.ask(connection, 7, what, Some(timeout_ms as u64 * MS), &request);
     world.topics.create(name.into(), partitions)

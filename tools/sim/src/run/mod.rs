@@ -2,12 +2,14 @@
 //!
 //! `turns` runs the shards, and `processes` ends and starts their nodes. `phases` leads to the
 //! audits once the faults stop. `restore` backs up a run with transactions, and `cut` checks
-//! backups of the whole cluster. `outages` keeps links down and clocks wrong.
+//! backups of the whole cluster. `outages` keeps links down and clocks wrong, and `removals` keeps
+//! nodes leaving.
 
 mod cut;
 mod outages;
 mod phases;
 mod processes;
+mod removals;
 mod restore;
 mod turns;
 
@@ -20,6 +22,7 @@ use crate::faults::memory::Memory;
 use crate::faults::writes::Writes;
 use crate::network::Network;
 use crate::run::processes::RACK_FAULT_EVERY;
+use crate::run::removals::Removals;
 use crate::run::restore::Backup;
 use crate::world::{Phase, World};
 use hutong_core::shard::input::Input;
@@ -32,6 +35,7 @@ pub struct Run {
     clients: Clients,
     losses: Losses,
     writes: Writes,
+    removals: Removals,
     memory: Memory,
     backup: Option<Backup>,
     seed: u64,
@@ -95,6 +99,9 @@ impl Run {
                     .push(world.random.between(3 * SECOND, 15 * SECOND), Event::Fault(fault));
             }
         }
+        if plan.lasting.removals && plan.has_changes() {
+            world.events.push(0, Event::Fault(Fault::Removal));
+        }
         let memory = Memory::new(options.seed, options.lie);
         memory.begin(&mut world);
         let (network, backup) = (Network::default(), Backup::plan(options, &plan));
@@ -104,6 +111,7 @@ impl Run {
             clients,
             losses,
             writes: Writes::default(),
+            removals: Removals::default(),
             memory,
             backup,
             seed: options.seed,
@@ -198,6 +206,7 @@ impl Run {
             Fault::Links => self.switch_links()?,
             Fault::Clock => self.switch_clock()?,
             Fault::Write => self.writes.strike(world),
+            Fault::Removal => self.disturb_removal()?,
             Fault::Memory => self.memory.change(world),
             Fault::Disconnect => self.clients.disconnect_someone(world),
             Fault::Wipe => {

@@ -59,6 +59,7 @@ impl Run {
         let deadline = running.shard.next_deadline().unwrap_or(Time::NEVER).0;
         let elected = world.checks.turned(place, &running.shard, world.now)?;
         world.check_level()?;
+        world.check_forgotten()?;
         world.checker().check_moves()?;
         world.checker().check_retention()?;
         world.checker().check_packs()?;
@@ -147,7 +148,8 @@ impl Run {
             Output::Stopped => world.running(place).expect("it takes a turn").stopped = true,
             Output::Fatal { reason } => self.gives_up(place, &reason)?,
             output => {
-                let carried = world.carry_to_disk(place, output);
+                let Some(output) = self.hold_copy(place, output) else { return Ok(()) };
+                let carried = self.world.carry_to_disk(place, output);
                 carried.map_err(|why| format!("contract: {place:?}: {why}"))?;
             }
         }

@@ -10,10 +10,9 @@ use crate::base::{Event, SECOND};
 use crate::kafka::{Reply, What};
 use crate::machine::{BASE_PORT, Host, Replica, holds, node_ids};
 use crate::world::World;
-use hutong_core::metadata::Layout;
 use hutong_core::metadata::layout::loads::Loads;
-use hutong_core::metadata::layout::{NodeState, OVERTAKEN};
-use hutong_core::replica::Members;
+use hutong_core::metadata::layout::{GroupState, NodeState, OVERTAKEN, STILL_NEEDED};
+use hutong_core::metadata::{Catalog, Layout};
 use hutong_core::shard::peers::visit::{self, Change};
 use hutong_core::shard::replication::RaftGroup;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};
@@ -26,7 +25,11 @@ const GROUPS_MAX: usize = 8;
 /// If a request to remove a node got no response, it can't take effect any more after this time.
 const FORGOTTEN: u64 = 10 * SECOND;
 /// Parts of refusals that depend on the current situation and not on the layout.
-const PASSING: [&str; 9] = [
+const PASSING: [&str; 13] = [
+    STILL_NEEDED,
+    visit::LEFT,
+    "can't be reached, so it can't stay",
+    "which has a pinned partition",
     visit::NO_MAJORITY,
     "can't be reached, so it can't lead",
     "can't be reached, and a balance needs all nodes",
@@ -64,7 +67,7 @@ fn groups_in(layout: &Layout) -> impl Iterator<Item = RaftGroupId> {
 
 /// The layout after a change, if all nodes are reachable.
 fn made_to(change: &Change, layout: &Layout) -> Result<Layout, String> {
-    change.made_to(layout, |_| true, |_| Vec::new(), Loads::NONE)
+    change.made_to(layout, |_| true, |_| GroupState::default(), Loads::NONE)
 }
 
 /// The nodes that one layout gives a replica which the other one doesn't give them.
@@ -81,7 +84,11 @@ fn is_made(change: &Change, from: &Layout, to: &Layout) -> bool {
         // at that time.
         Change::Remove { node } => {
             let leaves = |layout: &Layout| in_state(layout, NodeState::Leaving).contains(node);
-            leaves(to) && !leaves(from)
+            let gives_up = from.group_ids().any(|id| to.is_given_up(id) && !from.is_given_up(id));
+            leaves(to) && (!leaves(from) || gives_up)
+        }
+        Change::CancelRemoval { node } => {
+            in_state(from, NodeState::Leaving).contains(node) && to.is_member(*node)
         }
         // The same applies to the nodes that get new groups.
         Change::AddGroups { count, .. } => {
@@ -100,13 +107,6 @@ fn is_made(change: &Change, from: &Layout, to: &Layout) -> bool {
         }
         _ => made_to(change, from).is_ok_and(|made| made == *to),
     }
-}
-
-/// Whether a group has exactly these voters and no learners.
-fn are_members(nodes: &[NodeId], members: &Members) -> bool {
-    let mut wanted = nodes.to_vec();
-    wanted.sort_unstable();
-    members.voters == wanted && members.learners.is_empty()
 }
 
 /// Checks that the cluster has added no group beyond its shards in these steps from one layout
@@ -171,24 +171,33 @@ impl World {
                 _ => Some(self.remove(node)),
             };
         }
-        let leaving = in_state(&layout, NodeState::Leaving);
-        let gone = leaving.into_iter().find(|node| self.may_be_forgotten(*node));
+        let leaving = self.leaving_nodes();
+        let gone = leaving.iter().copied().find(|node| self.may_be_forgotten(*node));
         if let Some(node) = gone.filter(|_| !self.is_loaded() || self.random.chance(5)) {
             return Some(Change::Forget { node });
         }
         if !self.is_loaded() {
             // A cluster that gets racks by an upgrade, or loses a node while others are down, says
             // that it needs a balance.
-            let is_told =
-                layout.rack_warning().is_some_and(|warning| warning.contains("cluster balance"));
+            let warning = layout.rack_warning(|| self.pinned_groups());
+            let is_told = warning.is_some_and(|warning| warning.contains("cluster balance"));
             let is_due = is_told || self.releases.may_rise() && self.replicas_apart().is_err();
-            return is_due.then_some(Change::Balance { epoch: layout.epoch });
+            let loads = Loads { pinned: self.pinned_groups(), ..Loads::default() };
+            return is_due.then(|| match loads.pinned.is_empty() {
+                true => Change::Balance { epoch: layout.epoch },
+                false => Change::BalanceLoads { epoch: layout.epoch, loads },
+            });
+        }
+        if !leaving.is_empty() && self.random.chance(40) {
+            let node = self.random.pick(&leaving);
+            return Some(self.impatient_change(node));
         }
         let members = in_state(&layout, NodeState::Member);
         let draining = in_state(&layout, NodeState::Draining);
         let mut pick = |of: &[NodeId]| (!of.is_empty()).then(|| self.random.pick(of));
         let (member, drained) = (pick(&members), pick(&draining));
-        match self.random.below(12) {
+        let is_shrinking = self.plan.lasting.removals && self.random.chance(60);
+        match self.random.below(if is_shrinking { 5 } else { 12 }) {
             0..3 => spare.map(add),
             3..5 if layout.count_members() > MEMBERS_MIN => {
                 member.filter(|node| !self.strands(*node)).map(|node| self.remove(node))
@@ -208,12 +217,60 @@ impl World {
         }
     }
 
+    /// What an operator may ask of an unfinished removal. It is for the cluster to refuse what
+    /// isn't safe.
+    fn impatient_change(&mut self, node: NodeId) -> Change {
+        let is_newest = self.checks.consensus.level() == FeatureLevel::NEWEST;
+        match self.random.below(10) {
+            0 if is_newest && !self.hosts[node.0 as usize].is_used_up => {
+                Change::CancelRemoval { node }
+            }
+            0..3 => self.remove(node),
+            _ => Change::Forget { node },
+        }
+    }
+
+    /// The nodes that are being removed.
+    pub fn leaving_nodes(&self) -> Vec<NodeId> {
+        in_state(self.layout(), NodeState::Leaving)
+    }
+
+    /// The groups with a pinned partition.
+    pub fn pinned_groups(&self) -> BTreeSet<RaftGroupId> {
+        self.checks.consensus.placement.catalog().map(Catalog::pinned_groups).unwrap_or_default()
+    }
+
+    /// Checks that the cluster has forgotten no node that is a voter. Called after each turn.
+    ///
+    /// # Errors
+    /// The first group that still has such a node.
+    pub fn check_forgotten(&mut self) -> Result<(), String> {
+        if !self.plan.has_changes() {
+            return Ok(());
+        }
+        let layout = self.checks.consensus.layouts().last().expect("a cluster begins with one");
+        for group in groups_in(layout) {
+            if layout.groups[group.0 as usize].copies == 1 {
+                self.checks.durability.single_groups.insert(group.0);
+            }
+            let voters = self.checks.majority.members_of(group).map(|members| &members.voters);
+            if let Some(node) =
+                voters.into_iter().flatten().find(|node| layout.forgotten.contains(node))
+            {
+                return Err(format!(
+                    "membership: node {node} is forgotten, and votes in group {group}"
+                ));
+            }
+        }
+        Ok(())
+    }
+
     /// A balance by the loads that the leader of group 0 knows, once no older release can run.
     fn balance_by_loads(&self) -> Option<Change> {
         let (layout, leader) = (self.layout(), self.serving(CATALOG_GROUP)?.log.replica.node());
         let shard = &self.hosts[leader.0 as usize].running().next()?.shard;
         Some(match shard.catalog().level() == FeatureLevel::NEWEST {
-            true => Change::BalanceLoads { epoch: layout.epoch, loads: shard.loads() },
+            true => Change::BalanceLoads { epoch: layout.epoch, loads: shard.loads_for_replicas() },
             false => Change::Balance { epoch: layout.epoch },
         })
     }
@@ -267,7 +324,7 @@ impl World {
     }
 
     /// Whether a node's process can start. A new node waits until it belongs to the cluster. A node
-    /// that has dropped all its groups stays off.
+    /// that was forgotten and has dropped all its groups stays off.
     pub fn may_start(&mut self, node: usize) -> bool {
         if !self.plan.has_changes() {
             return true;
@@ -276,7 +333,7 @@ impl World {
             self.events.push(self.now + SECOND / 2, Event::Start { node });
             return false;
         }
-        self.hosts[node].disk.groups_here().next().is_some()
+        !self.is_forgotten(node) || self.hosts[node].disk.groups_here().next().is_some()
     }
 
     /// Whether everything else is intact. The cluster survives the loss of one disk, but not of
@@ -290,7 +347,7 @@ impl World {
         nodes.all(is_whole)
             && !self.hosts.iter().any(Host::is_damaged)
             && self.layout_followed().is_ok()
-            && in_state(self.layout(), NodeState::Leaving).is_empty()
+            && self.leaving_nodes().is_empty()
             && !asked.any(|asked| matches!(asked.what, What::Change(_)))
             && self.operations.removed_at.is_none_or(|at| at + FORGOTTEN < self.now)
     }
@@ -306,7 +363,7 @@ impl World {
         let holders = self.layout().holders(group);
         let agrees = |node: &NodeId| {
             let group = self.hosts[node.0 as usize].held(group);
-            group.is_some_and(|group| are_members(holders, group.log.replica.group_members()))
+            group.is_some_and(|group| group.log.replica.group_members().are(holders))
         };
         let is_at_rest = self.lost_node().is_none() && holders.iter().all(agrees);
         if is_at_rest { holders.len() } else { 0 }
@@ -396,7 +453,7 @@ impl World {
                 return Err(format!("membership: nobody leads group {group}"));
             };
             let members = led.log.replica.group_members();
-            if !are_members(holders, members) {
+            if !members.are(holders) {
                 return Err(format!(
                     "membership: group {group} shall be held by {holders:?}, and is by {members:?}"
                 ));

@@ -17,7 +17,8 @@ impl World {
         BTreeSet::from_iter(nodes.into_iter().map(|node| self.plan.rack_of(node.0 as usize))).len()
     }
 
-    /// Checks that the replicas of each group are in as many racks as they can be.
+    /// Checks that the replicas of each group are in as many racks as they can be. Those of a group
+    /// with a pinned partition stay where an operator has put them.
     ///
     /// # Errors
     /// The first group for which that isn't so.
@@ -28,7 +29,12 @@ impl World {
         let layout = self.layout();
         let racks = self.count_racks(layout.nodes.keys());
         let mut groups = layout.groups.iter().map(|place| &place.nodes).enumerate();
-        match groups.find(|(_, nodes)| self.count_racks(*nodes) < racks.min(nodes.len())) {
+        let pinned = self.pinned_groups();
+        let is_crowded = |(group, nodes): &(usize, &Vec<NodeId>)| {
+            self.count_racks(*nodes) < racks.min(nodes.len())
+                && !pinned.contains(&RaftGroupId(*group as u32))
+        };
+        match groups.find(is_crowded) {
             Some((group, nodes)) => Err(format!("racks: group {group} is on {nodes:?}")),
             None => Ok(()),
         }

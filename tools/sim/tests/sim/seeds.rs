@@ -233,7 +233,9 @@ fn seeds_with_a_bucket_pass_and_make_free_and_read_packs() {
 
 #[test]
 fn seeds_pass_with_each_kind_of_lasting_fault() {
-    for (kind, seed) in [("links", 1), ("clocks", 6), ("sectors", 2), ("writes", 14)] {
+    for (kind, seed) in
+        [("links", 1), ("clocks", 6), ("sectors", 2), ("writes", 14), ("removals", 1)]
+    {
         passes(lasting(3, kind), seed);
     }
     runs_the_same_twice(lasting(1, ALL_LASTING), 7);
