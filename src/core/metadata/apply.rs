@@ -158,7 +158,12 @@ impl Catalog {
                     self.set_layout(layout);
                 }
                 let added = self.give_keys(groups);
-                added.iter().for_each(|partition| self.pin(partition.first_key, true));
+                for (partition, target) in added.iter().zip(targets) {
+                    self.pin(partition.first_key, true);
+                    if let Some(assignment) = target.assignment() {
+                        self.assignments.insert(partition.key, assignment.clone());
+                    }
+                }
                 Ok(match new {
                     Creation::Topic(name, id, new) => self.add_topic(name, id, *new, added),
                     Creation::Partitions(id, first) => self.grow(&id, first, added),
@@ -334,15 +339,15 @@ impl Catalog {
     ) -> Result<(Creation<'a>, Vec<RaftGroupId>, Option<Layout>), CatalogError> {
         self.check_level_of_moves()?;
         let refusal = |why: String| Err(CatalogError::InvalidMove(why));
-        let (new, count, others) = match creation {
+        let (new, count, topic) = match creation {
             Command::CreateTopic { name, id, partitions, replication_factor, config, down } => {
                 let (count, factor) = (*partitions, *replication_factor);
                 let new = self.checked_creation(name, id, count, factor, config, down)?;
-                (Creation::Topic(name, *id, Box::new(new)), count as usize, &[][..])
+                (Creation::Topic(name, *id, Box::new(new)), count as usize, id)
             }
             Command::CreatePartitions { id, total, .. } => {
                 let (first, count) = self.checked_growth(id, *total)?;
-                (Creation::Partitions(*id, first), count, &self.checked_topic(id)?.partitions[..])
+                (Creation::Partitions(*id, first), count, id)
             }
             _ => return refusal("Only new partitions can be assigned.".to_owned()),
         };
@@ -351,7 +356,7 @@ impl Catalog {
                 "Name the brokers of each new partition, for up to {MOVES_MAX}."
             ));
         }
-        let (groups, layout) = self.resolve_new(others, targets)?;
+        let (groups, layout) = self.resolve_new(topic, targets)?;
         Ok((new, groups, layout))
     }
 

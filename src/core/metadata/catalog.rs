@@ -10,9 +10,11 @@ use std::rc::Rc;
 use rustc_hash::FxHashMap;
 
 use super::access::Access;
+use super::assignments::Assignments;
 use super::broker_config::{BrokerConfig, ConsumerGroupConfig};
 use super::epochs::EpochFloor;
 use super::group_config::GroupConfigs;
+use super::group_counts::GroupCounts;
 use super::layout::Layout;
 use super::mirrored::Mirrored;
 use super::moves::Moves;
@@ -66,7 +68,10 @@ pub struct Catalog {
     pub(super) access: Access,
     pub(super) mirrored: Mirrored,
     pub(super) moves: Moves,
+    pub(super) assignments: Assignments,
     slots: Vec<Option<Topic>>,
+    /// For each slot, how many partitions of its topic each group has.
+    group_counts: Vec<GroupCounts>,
     free_slots: Vec<u32>,
     /// Topics in the order of their names, for lists.
     by_name: BTreeMap<Rc<str>, u32>,
@@ -98,7 +103,9 @@ impl Catalog {
             access: Access::default(),
             mirrored: Mirrored::default(),
             moves: Moves::default(),
+            assignments: Assignments::new(),
             slots: Vec::new(),
+            group_counts: Vec::new(),
             free_slots: Vec::new(),
             by_name: BTreeMap::new(),
             by_name_bytes: FxHashMap::default(),
@@ -268,7 +275,9 @@ impl Catalog {
     /// Adds a topic. Its name, id and keys must not be in use.
     pub(super) fn insert(&mut self, topic: Topic) {
         let slot = self.free_slots.pop().unwrap_or(self.slots.len() as u32);
+        self.group_counts.resize_with(self.slots.len() + 1, GroupCounts::default);
         for (number, partition) in (0..).zip(&topic.partitions) {
+            self.group_counts[slot as usize].add(partition.group);
             self.by_key.insert(partition.key, (slot, number));
             self.loads[partition.group.0 as usize] += 1;
         }
@@ -290,6 +299,7 @@ impl Catalog {
         let topic = self.slots.get_mut(slot as usize)?.take()?;
         self.share_groups.forget_topic(*id);
         self.free_slots.push(slot);
+        self.group_counts[slot as usize] = GroupCounts::default();
         self.by_name.remove(&topic.name);
         self.by_name_bytes.remove(topic.name.as_bytes());
         if let Some(form) = collision_form(&topic.name) {
@@ -309,12 +319,13 @@ impl Catalog {
         for partition in partitions {
             self.by_key.insert(partition.key, (slot, topic.partitions.len() as i32));
             self.loads[partition.group.0 as usize] += 1;
+            self.group_counts[slot as usize].add(partition.group);
             topic.partitions.push(partition);
         }
     }
 
     /// Gives the partition that has `key` another placement, whose key must not be in use
-    /// otherwise.
+    /// otherwise. The partition must not be moving.
     pub(super) fn replace(&mut self, key: PartitionKey, placement: PartitionPlacement) {
         let Some((slot, number)) = self.by_key.remove(&key) else { return };
         let Some(Some(topic)) = self.slots.get_mut(slot as usize) else { return };
@@ -322,6 +333,19 @@ impl Catalog {
         self.by_key.insert(placement.key, (slot, number));
         self.loads[old.group.0 as usize] -= 1;
         self.loads[placement.group.0 as usize] += 1;
+        self.group_counts[slot as usize].remove(old.group);
+        self.group_counts[slot as usize].add(placement.group);
+    }
+
+    /// How many partitions of a topic each group has.
+    pub(super) fn group_counts(&self, id: &TopicId) -> Option<&GroupCounts> {
+        Some(&self.group_counts[*self.by_id.get(id)? as usize])
+    }
+
+    /// The same for the topic of the partition with this key.
+    pub(super) fn group_counts_mut(&mut self, key: PartitionKey) -> Option<&mut GroupCounts> {
+        let &(slot, _) = self.by_key.get(&key)?;
+        Some(&mut self.group_counts[slot as usize])
     }
 
     /// Gives the topic of a moved partition the number of replicas that its groups have, once they
@@ -329,7 +353,8 @@ impl Catalog {
     pub(super) fn follow_replicas(&mut self, key: PartitionKey) {
         let Some(&(slot, _)) = self.by_key.get(&key) else { return };
         let Some(Some(topic)) = self.slots.get_mut(slot as usize) else { return };
-        let mut counts = topic.partitions.iter().map(|it| self.layout.holders(it.group).len());
+        let used = self.group_counts[slot as usize].iter().filter(|count| count.present > 0);
+        let mut counts = used.map(|count| self.layout.holders(count.group).len());
         if let Some(first) = counts.next().filter(|first| counts.all(|count| count == *first)) {
             topic.replication_factor = first as i16;
         }
@@ -392,6 +417,7 @@ impl PartialEq for Catalog {
             && self.access == other.access
             && self.mirrored == other.mirrored
             && self.moves == other.moves
+            && self.assignments == other.assignments
             && self.topics().eq(other.topics())
     }
 }

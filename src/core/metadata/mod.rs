@@ -19,6 +19,8 @@
 //! - `placement`: chooses the groups for new partitions and for consumer groups
 //! - `epochs`: the leader epochs of partitions, which never fall under one topic name
 //! - `moves`, `move_target`: partitions that move to another group, and the choice of that group
+//! - `assignments`: the lists of brokers that operators have named for partitions
+//! - `group_counts`: how many partitions of a topic each group has
 //! - `spreading`: plans the moves that spread existing topics over all shards
 //! - `relief`: plans the moves that take traffic off an overloaded shard
 //! - `layout/`: which nodes the cluster has, and which of them should hold each group. It computes
@@ -49,6 +51,7 @@
 pub mod access;
 mod apply;
 mod asked;
+mod assignments;
 mod balance_config;
 pub mod broker_config;
 mod broker_facts;
@@ -60,6 +63,7 @@ pub(crate) mod epochs;
 mod error;
 pub mod first_settings;
 mod group_config;
+mod group_counts;
 pub mod layout;
 mod mirrored;
 mod move_target;
@@ -83,6 +87,7 @@ mod words;
 mod tests;
 
 pub use asked::Asked;
+pub use assignments::Assignment;
 pub use balance_config::{BalanceConfig, BalanceMode};
 pub use broker_config::{BrokerConfig, ConsumerGroupConfig};
 pub use broker_facts::BrokerFacts;

@@ -5,23 +5,29 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use super::assignments::Assignment;
 use super::catalog::{Catalog, Topic};
 use super::error::CatalogError;
 use super::layout::Layout;
 use super::placement::PartitionPlacement;
 use hutong_protocol::limits::NODES_MAX;
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list, read_list};
-use hutong_protocol::model::ids::{NodeId, RaftGroupId, ShardId};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId, ShardId, TopicId};
+use hutong_protocol::model::release::FeatureLevel;
 
 /// Where a partition is asked to be.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Target {
     Group(RaftGroupId),
-    /// A group on just these nodes. The first of them should lead it, if possible on `shard`.
+    /// A group on just these nodes. The first of them should lead it, if possible on `shard`. It
+    /// stands for a list of brokers below `FeatureLevel::ASSIGNMENTS`.
     Nodes {
         nodes: Vec<NodeId>,
         shard: ShardId,
     },
+    /// A group on just the nodes of these brokers, which the first broker should lead. The catalog
+    /// keeps the list.
+    Brokers(Assignment),
     /// Any group with this many replicas. `down` has the nodes that were unreachable.
     Copies {
         copies: i16,
@@ -41,17 +47,17 @@ impl Catalog {
         target: &Target,
     ) -> Result<Resolved, CatalogError> {
         let own = vec![placement.group, self.destination(placement)];
-        Choice { own, ..Choice::new(self, &topic.partitions) }.of(target)
+        Choice { own, ..Choice::new(self, &topic.id) }.of(target)
     }
 
     /// The groups of new partitions with these targets, and the layout that creates those which are
-    /// new. `others` are the topic's present partitions.
+    /// new. The topic may be new, too.
     pub(super) fn resolve_new(
         &self,
-        others: &[PartitionPlacement],
+        topic: &TopicId,
         targets: &[Target],
     ) -> Result<(Vec<RaftGroupId>, Option<Layout>), CatalogError> {
-        let (mut choice, mut groups) = (Choice::new(self, others), Vec::new());
+        let (mut choice, mut groups) = (Choice::new(self, topic), Vec::new());
         for target in targets {
             let (group, next) = choice.of(target)?;
             if let Some(next) = next {
@@ -79,10 +85,10 @@ struct Choice<'a> {
 }
 
 impl<'a> Choice<'a> {
-    fn new(catalog: &'a Catalog, of_topic: &[PartitionPlacement]) -> Choice<'a> {
+    fn new(catalog: &'a Catalog, topic: &TopicId) -> Choice<'a> {
         let mut counts = vec![0; catalog.groups() as usize];
-        for other in of_topic {
-            counts[catalog.destination(other).0 as usize] += 1;
+        for count in catalog.group_counts(topic).into_iter().flat_map(|counts| counts.iter()) {
+            counts[count.group.0 as usize] = count.after_moves;
         }
         Choice { catalog, layout: Cow::Borrowed(&catalog.layout), own: Vec::new(), counts }
     }
@@ -92,6 +98,9 @@ impl<'a> Choice<'a> {
             Target::Group(group) => self.named(*group).map_err(CatalogError::InvalidMove),
             Target::Nodes { nodes, shard } => {
                 self.on_nodes(nodes, *shard).map_err(CatalogError::InvalidMove)
+            }
+            Target::Brokers(assignment) => {
+                self.on_brokers(assignment).map_err(CatalogError::InvalidMove)
             }
             Target::Copies { copies, down } => self.with_copies(*copies, down),
         }
@@ -110,13 +119,8 @@ impl<'a> Choice<'a> {
     fn on_nodes(&self, nodes: &[NodeId], shard: ShardId) -> Result<Resolved, String> {
         let layout = &*self.layout;
         layout.check_holders(nodes)?;
-        let is_on_them = |group: &RaftGroupId| {
-            let holders = layout.holders(*group);
-            holders.len() == nodes.len() && holders.iter().all(|node| nodes.contains(node))
-        };
         let has_leader = |group: RaftGroupId| layout.holders(group)[0] == nodes[0];
-        let fitting = layout.group_ids().filter(|group| self.may_take(*group)).filter(is_on_them);
-        let best = fitting.min_by_key(|group| {
+        let best = self.groups_on(nodes).min_by_key(|group| {
             let has_shard = layout.leading_shard(*group) == Some((nodes[0], shard));
             (!has_leader(*group), !has_shard, self.rank(*group))
         });
@@ -127,6 +131,35 @@ impl<'a> Choice<'a> {
             Ok(next) => Ok((RaftGroupId(layout.groups.len() as u32), Some(next))),
             Err(why) => best.map(|group| (group, None)).ok_or(why),
         }
+    }
+
+    fn on_brokers(&self, assignment: &Assignment) -> Result<Resolved, String> {
+        if self.catalog.level < FeatureLevel::ASSIGNMENTS {
+            let level = FeatureLevel::ASSIGNMENTS;
+            return Err(format!("This needs cluster level {level}: run 'hutong cluster upgrade'."));
+        }
+        let (layout, nodes) = (&*self.layout, assignment.nodes());
+        layout.check_holders(&nodes)?;
+        let shard = assignment.leading_shard();
+        let has_leader = |group| layout.holders(group)[0] == nodes[0];
+        let has_broker = |group| has_leader(group) && layout.runs_on(group, nodes[0], shard);
+        let best = self
+            .groups_on(&nodes)
+            .min_by_key(|group| (!has_broker(*group), !has_leader(*group), self.rank(*group)));
+        if let Some(group) = best.filter(|group| has_broker(*group)) {
+            return Ok((group, None));
+        }
+        let next = match (layout.with_group_led_on(&nodes, shard), best) {
+            (Some(next), _) => next,
+            (None, Some(group)) => return Ok((group, None)),
+            (None, None) => layout.with_needed_group_on(&nodes)?,
+        };
+        Ok((RaftGroupId(next.groups.len() as u32 - 1), Some(next)))
+    }
+
+    /// The groups on just these nodes that may take the partition.
+    fn groups_on(&self, nodes: &[NodeId]) -> impl Iterator<Item = RaftGroupId> {
+        self.layout.groups_on(nodes).filter(|group| self.may_take(*group))
     }
 
     fn with_copies(&self, factor: i16, down: &[NodeId]) -> Result<Resolved, CatalogError> {
@@ -157,6 +190,11 @@ impl<'a> Choice<'a> {
 }
 
 impl Target {
+    /// The list of brokers that the catalog keeps for this target.
+    pub(crate) fn assignment(&self) -> Option<&Assignment> {
+        if let Target::Brokers(assignment) = self { Some(assignment) } else { None }
+    }
+
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         let put_nodes = |out: &mut Vec<u8>, nodes: &[NodeId]| {
             put_list(out, nodes, |out, node| out.extend(node.0.to_le_bytes()));
@@ -176,6 +214,10 @@ impl Target {
                 out.extend(copies.to_le_bytes());
                 put_nodes(out, down);
             }
+            Target::Brokers(assignment) => {
+                out.push(4);
+                assignment.encode(out);
+            }
         }
     }
 
@@ -187,6 +229,7 @@ impl Target {
             1 => Target::Group(RaftGroupId(reader.u32()?)),
             2 => Target::Nodes { shard: ShardId(reader.u16()?), nodes: nodes(reader)? },
             3 => Target::Copies { copies: reader.i16()?, down: nodes(reader)? },
+            4 => Target::Brokers(Assignment::decode(reader)?),
             tag => return Err(DecodeError::UnknownTag { what: "target of a move", tag }),
         })
     }
@@ -194,12 +237,12 @@ impl Target {
 
 impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let listed =
+            |nodes: &[NodeId]| Vec::from_iter(nodes.iter().map(NodeId::to_string)).join(", ");
         match self {
             Target::Group(group) => write!(f, "group {group}"),
-            Target::Nodes { nodes, .. } => {
-                let nodes = Vec::from_iter(nodes.iter().map(NodeId::to_string));
-                write!(f, "nodes {}", nodes.join(", "))
-            }
+            Target::Nodes { nodes, .. } => write!(f, "nodes {}", listed(nodes)),
+            Target::Brokers(assignment) => write!(f, "nodes {}", listed(&assignment.nodes())),
             Target::Copies { copies, .. } => write!(f, "a group of {copies} replicas"),
         }
     }

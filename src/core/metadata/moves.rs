@@ -226,18 +226,18 @@ impl Catalog {
         &mut self,
         id: &TopicId,
         partition: i32,
-        target: &Target,
+        asked: &Target,
         pins: bool,
     ) -> Result<ChangedKeys, CatalogError> {
         let (topic, placement) = self.movable(id, partition)?;
-        let (target, layout) = self.resolve(topic, &placement, target)?;
+        let (target, layout) = self.resolve(topic, &placement, asked)?;
         if let Some(layout) = layout {
             self.set_layout(layout);
         }
         let (mut added, mut deleted) = (None, None);
         if self.destination(&placement) != target {
             deleted = self.move_from(placement.key).map(|replaced| replaced.copy);
-            deleted.and_then(|copy| self.end_move(copy));
+            deleted.and_then(|copy| self.drop_copy(copy));
             if placement.group != target {
                 let copy = PartitionKey(self.next_key);
                 self.next_key += 1;
@@ -254,6 +254,12 @@ impl Catalog {
             Some(moving) => moving.pins = pins,
             None => self.pin(placement.first_key, pins),
         }
+        let key = self.move_from(placement.key).map_or(placement.key, |moving| moving.copy);
+        match asked.assignment() {
+            Some(assignment) => _ = self.assignments.insert(key, assignment.clone()),
+            None if !pins => _ = self.assignments.remove(&key),
+            None => {}
+        }
         self.moves.cancelled.remove(&placement.first_key);
         Ok((added, deleted))
     }
@@ -269,6 +275,7 @@ impl Catalog {
         let (epoch_base, arrived) = (self.epoch_floor.base_in(target), handover.arrived);
         let new = PartitionPlacement { key: copy, group: target, epoch_base, arrived, ..old };
         self.replace(from, new);
+        self.assignments.remove(&from);
         self.moves.present_keys.insert(old.first_key, copy);
         self.pin(old.first_key, pins);
         self.follow_replicas(copy);
@@ -277,7 +284,7 @@ impl Catalog {
 
     /// Returns the key of the copy.
     fn cancel(&mut self, copy: PartitionKey, why: Cancellation) -> Option<PartitionKey> {
-        let from = self.end_move(copy)?.from;
+        let from = self.drop_copy(copy)?.from;
         let first_key = self.placement(from)?.first_key;
         if self.moves.cancelled.len() >= MOVES_MAX {
             self.moves.cancelled.pop_first();
@@ -289,6 +296,11 @@ impl Catalog {
     /// A copy counts as a partition of its group, so that the group isn't given up.
     fn insert_move(&mut self, moving: Move) {
         self.loads[moving.target.0 as usize] += 1;
+        if let Some(source) = self.placement(moving.from)
+            && let Some(counts) = self.group_counts_mut(moving.from)
+        {
+            counts.redirect(source.group, moving.target);
+        }
         self.moves.copies.insert(moving.from, moving.copy);
         self.moves.unfinished.insert(moving.copy, moving);
     }
@@ -297,7 +309,18 @@ impl Catalog {
         let moving = self.moves.unfinished.remove(&copy)?;
         self.moves.copies.remove(&moving.from);
         self.loads[moving.target.0 as usize] -= 1;
+        if let Some(source) = self.placement(moving.from)
+            && let Some(counts) = self.group_counts_mut(moving.from)
+        {
+            counts.redirect(moving.target, source.group);
+        }
         Some(moving)
+    }
+
+    /// Ends a move whose copy doesn't become the partition.
+    fn drop_copy(&mut self, copy: PartitionKey) -> Option<Move> {
+        self.assignments.remove(&copy);
+        self.end_move(copy)
     }
 
     /// Forgets the moves of a deleted topic's partitions. Returns the keys of their copies.
@@ -307,8 +330,9 @@ impl Catalog {
             self.moves.present_keys.remove(&placement.first_key);
             self.moves.cancelled.remove(&placement.first_key);
             self.moves.pinned.remove(&placement.first_key);
+            self.assignments.remove(&placement.key);
             let copy = self.moves.copies.get(&placement.key).copied();
-            copies.extend(copy.and_then(|copy| self.end_move(copy)).map(|moving| moving.copy));
+            copies.extend(copy.and_then(|copy| self.drop_copy(copy)).map(|moving| moving.copy));
         }
         copies
     }

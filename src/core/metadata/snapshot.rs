@@ -38,7 +38,7 @@
 //! partitions u32, in the order of the topics, each: the base of its epochs i32
 //! ```
 //!
-//! If the catalog remembers anything of moves, this comes first of all. Behind it, each partition
+//! If the catalog remembers anything of moves, this comes before that. Behind it, each partition
 //! stands under its first key:
 //!
 //! ```text
@@ -47,6 +47,12 @@
 //!     | pins u8
 //! cancelled moves u32, ascending, each: first key u32 | reason u8
 //! pinned partitions u32, ascending, each: first key u32
+//! ```
+//!
+//! If partitions have assignments, this comes before that:
+//!
+//! ```text
+//! 11 u8 | partitions and copies u32, ascending, each: key u32 | brokers u32, each: id i32
 //! ```
 //!
 //! Numbers are little-endian, and strings and maps have the same form as in `command`. Equal
@@ -96,6 +102,9 @@ const WITH_EPOCHS: u8 = 9;
 /// The format byte of an encoded catalog's section about moves. The rest of the catalog follows
 /// with its own format byte.
 const WITH_MOVES: u8 = 10;
+/// The format byte of an encoded catalog's section with the assignments of partitions. The rest of
+/// the catalog follows with its own format byte.
+const WITH_ASSIGNMENTS: u8 = 11;
 
 /// The encoded size of a partition.
 const PARTITION_BYTES: usize = 8;
@@ -103,6 +112,10 @@ const PARTITION_BYTES: usize = 8;
 impl Catalog {
     /// Appends the catalog's bytes.
     pub fn encode(&self, out: &mut Vec<u8>) {
+        if !self.assignments.is_empty() {
+            out.push(WITH_ASSIGNMENTS);
+            self.encode_assignments(out);
+        }
         if self.knows_moves() {
             out.push(WITH_MOVES);
             self.encode_moves(out);
@@ -161,6 +174,15 @@ impl Catalog {
     ///
     /// It refuses catalogs that no sequence of commands can lead to, as far as it can detect that.
     pub fn decode(bytes: &[u8]) -> Result<Catalog, DecodeError> {
+        match bytes {
+            [WITH_ASSIGNMENTS, bytes @ ..] => {
+                Catalog::decode_assignments(bytes, Catalog::decode_behind_assignments)
+            }
+            bytes => Catalog::decode_behind_assignments(bytes),
+        }
+    }
+
+    fn decode_behind_assignments(bytes: &[u8]) -> Result<Catalog, DecodeError> {
         match bytes {
             [WITH_MOVES, bytes @ ..] => Catalog::decode_moves(bytes, Catalog::decode_epochs),
             bytes => Catalog::decode_epochs(bytes),

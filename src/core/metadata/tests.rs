@@ -1,6 +1,7 @@
 //! Tests the catalog with examples and with random sequences of commands.
 
 mod examples;
+mod moves;
 mod properties;
 
 use std::collections::BTreeMap;

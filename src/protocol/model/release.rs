@@ -92,6 +92,9 @@ impl FeatureLevel {
     /// The first level at which a partition can move to another Raft group.
     pub const PARTITION_MOVES: FeatureLevel = FeatureLevel(5);
 
+    /// The first level at which the catalog keeps the brokers that were named for a partition.
+    pub const ASSIGNMENTS: FeatureLevel = FeatureLevel(6);
+
     /// The newest level that this program supports.
     pub const NEWEST: FeatureLevel = FeatureLevel(6);
 

@@ -3,19 +3,19 @@
 //!
 //! The catalog is replayed from its journal, so each topic must be placed on the same groups again.
 //! So a topic's new groups are placed by a fixed rule, and not by the planner. `earlier` keeps the
-//! rules of earlier releases. The command and the layout say which rule applies.
+//! rules of earlier releases. The command and the layout say which rule applies. `assigned` adds
+//! the groups for partitions whose brokers an operator has named.
 
 use std::collections::BTreeMap;
 
 use super::loads::Loads;
-use super::{GroupPlace, Layout, NodeState};
+use super::{GroupPlace, Layout};
 use crate::metadata::placement;
 use hutong_protocol::limits::GROUPS_MAX;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, ShardId, shard_of_group};
 use hutong_protocol::model::release::FeatureLevel;
 
-/// A node that holds this many groups for each of its shards gets no group for a reassignment.
-const REASSIGNED_GROUPS_PER_SHARD: usize = 8;
+mod assigned;
 
 impl Layout {
     /// The usual number of replicas of a group, with which any one of them may be lost.
@@ -200,44 +200,6 @@ impl Layout {
             nodes[..copies].iter().for_each(|node| held.add(at(*node)));
             next.groups.push(GroupPlace { nodes: born.clone(), born, copies: copies as u16 });
         }
-        Ok(next)
-    }
-
-    /// Checks that a group could lie on just these nodes.
-    ///
-    /// # Errors
-    /// A sentence for the client that has named them as brokers.
-    pub(in crate::metadata) fn check_holders(&self, nodes: &[NodeId]) -> Result<(), String> {
-        for (at, id) in nodes.iter().enumerate() {
-            if self.nodes.get(id).is_none_or(|node| node.state == NodeState::Leaving) {
-                return Err(format!("The cluster has no node {id}, or is removing it."));
-            }
-            if nodes[..at].contains(id) {
-                return Err(format!(
-                    "Node {id} is named twice, and its brokers share one disk: name each node once."
-                ));
-            }
-        }
-        if nodes.is_empty() { Err("Name at least one broker.".to_owned()) } else { Ok(()) }
-    }
-
-    /// The layout with one more group on these nodes, which `check_holders` has accepted.
-    ///
-    /// # Errors
-    /// A sentence, if the cluster or one of the nodes has too many groups.
-    pub(in crate::metadata) fn with_group_on(&self, nodes: &[NodeId]) -> Result<Layout, String> {
-        let is_full = |node: &NodeId| {
-            let held = self.groups.iter().filter(|place| place.nodes.contains(node)).count();
-            held >= REASSIGNED_GROUPS_PER_SHARD * usize::from(self.shards_of(*node))
-        };
-        if self.room() == 0 || nodes.iter().any(is_full) {
-            let why = "No Raft group lies on these nodes, and they have no room for another: name \
-                       the nodes of a group that 'hutong cluster status' shows.";
-            return Err(why.to_owned());
-        }
-        let mut next = self.next();
-        let (born, copies) = (nodes.to_vec(), nodes.len() as u16);
-        next.groups.push(GroupPlace { nodes: born.clone(), born, copies });
         Ok(next)
     }
 
