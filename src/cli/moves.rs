@@ -25,7 +25,8 @@ const REPLACED: &str = "another move has taken its place";
 
 /// The moves that a command has begun.
 pub struct Watch<Goal> {
-    /// The target group of each move that isn't over.
+    /// The target group of each move that isn't over. A move lasts until its target group has its
+    /// planned voters, too.
     targets: BTreeMap<Partition, RaftGroupId>,
     /// The ids that the topics had before the moves began.
     ids: TopicIds,
@@ -56,7 +57,11 @@ impl<Goal: Fn(&Partition, &Place) -> bool> Watch<Goal> {
         for partition in over {
             let place =
                 places.get(partition).ok_or_else(|| anyhow!(cancelled(partition, DELETED)))?;
-            ensure!(is_in_place(partition, place), cancelled(partition, REPLACED));
+            if place.is_reassigned {
+                targets.insert(partition.clone(), place.group);
+            } else {
+                ensure!(is_in_place(partition, place), cancelled(partition, REPLACED));
+            }
         }
         Ok(Watch { targets, ids, is_in_place })
     }
@@ -79,11 +84,11 @@ impl<Goal: Fn(&Partition, &Place) -> bool> Watch<Goal> {
                 Ok(left) if is_late => bail!(
                     "timed out after {seconds} s: {}. The moves continue, and 'hutong topic moves' \
                      shows them",
-                    summary(&left)
+                    self.summary(&left)
                 ),
                 Ok(left) if reports => {
                     report_at = Instant::now() + REPORT_PAUSE;
-                    print(&format!("{}\n", summary(&left)))?;
+                    print(&format!("{}\n", self.summary(&left)))?;
                 }
                 Ok(_) => {}
                 Err(error) if is_late => {
@@ -121,9 +126,11 @@ impl<Goal: Fn(&Partition, &Place) -> bool> Watch<Goal> {
         };
         let over = self.targets.iter().filter(|(partition, target)| !is_moving(partition, target));
         let places = places_of(cluster, &self.ids, over.map(|(partition, _)| partition))?;
-        for (partition, target) in
-            self.targets.extract_if(.., |partition, target| !is_moving(partition, target))
-        {
+        let is_over = |partition: &Partition, target: &mut RaftGroupId| {
+            let awaits_voters = |place: &Place| place.group == *target && place.is_reassigned;
+            !is_moving(partition, target) && !places.get(partition).is_some_and(awaits_voters)
+        };
+        for (partition, target) in self.targets.extract_if(.., is_over) {
             failures.push(match (places.get(&partition), listed.get(&partition)) {
                 (Some(place), _) if place.group == target => {
                     if (self.is_in_place)(&partition, place) {
@@ -136,11 +143,27 @@ impl<Goal: Fn(&Partition, &Place) -> bool> Watch<Goal> {
                 _ => cancelled(&partition, REPLACED),
             });
         }
-        listed.retain(|partition, _| self.targets.contains_key(partition));
+        listed.retain(|partition, listed| {
+            self.targets.contains_key(partition) && matches!(listed, Listed::Moving { .. })
+        });
         if with_progress {
             moves::add_progress(cluster, &mut listed)?;
         }
         Ok(listed)
+    }
+
+    /// Says what the command waits for. `moving` has the partitions that are still being copied.
+    fn summary(&self, moving: &Moves) -> String {
+        let arrived = self.targets.iter().find(|(partition, _)| !moving.contains_key(partition));
+        let voters = arrived.map(|(partition, group)| {
+            format!(
+                "{} is in Raft group {group}, which is still changing its nodes, as 'hutong \
+                 cluster status' shows",
+                name(partition)
+            )
+        });
+        let copies = (!moving.is_empty()).then(|| summary_of_copies(moving));
+        Vec::from_iter(copies.into_iter().chain(voters)).join("; ")
     }
 }
 
@@ -187,7 +210,7 @@ fn name((topic, number): &Partition) -> String {
 }
 
 /// How many partitions are still moving, how much is left to copy, and what keeps one waiting.
-fn summary(left: &Moves) -> String {
+fn summary_of_copies(left: &Moves) -> String {
     let known = || {
         left.iter().filter_map(|(partition, listed)| match listed {
             Listed::Moving { progress, .. } => Some((partition, (*progress)?)),

@@ -18,6 +18,7 @@ use crate::connection::{Connection, Endpoint, error_name};
 use hutong_protocol::kafka::admin_fields::UP_TO_DATE_TAG;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::mirror::SOURCE_TAG;
+use hutong_protocol::kafka::replica_fields::REASSIGNMENT_TAG;
 pub use hutong_protocol::kafka::text;
 use hutong_protocol::model::units::seconds;
 use hutong_protocol::security::scram::Hash;
@@ -347,13 +348,14 @@ impl Dialer {
 }
 
 /// Builds a Metadata request for these topics, or for all. Hutong's response to it also says which
-/// topics are mirrored.
+/// topics are mirrored, and which partitions are being reassigned.
 pub fn metadata_request(topics: Option<&[String]>, create: bool) -> MetadataRequest {
     let named = |name: &String| MetadataRequestTopic::default().with_name(Some(topic(name)));
     MetadataRequest::default()
         .with_topics(topics.map(|names| names.iter().map(named).collect()))
         .with_allow_auto_topic_creation(create)
         .with_unknown_tagged_field(SOURCE_TAG, bytes::Bytes::new())
+        .with_unknown_tagged_field(REASSIGNMENT_TAG, bytes::Bytes::new())
 }
 
 /// A metadata request for no topic, which asks a broker whether it knows of all changes. A broker

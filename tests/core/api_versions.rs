@@ -70,6 +70,13 @@ fn body(key: i16, version: i16, id: Uuid) -> Vec<u8> {
             )
         }
         33 => frame(version, &replace(Topic("there"), "retention.ms", "-1")),
+        34 => {
+            let topic = alter_replica_log_dirs_request::AlterReplicaLogDirTopic::default();
+            let topic = topic.with_name(text("there")).with_partitions(vec![0]);
+            let directory = alter_replica_log_dirs_request::AlterReplicaLogDir::default();
+            let directories = vec![directory.with_topics(vec![topic])];
+            frame(version, &AlterReplicaLogDirsRequest::default().with_dirs(directories))
+        }
         35 => frame(version, &DescribeLogDirsRequest::default().with_topics(None)),
         37 => frame(version, &create_partitions(&["there"], 1)),
         44 => frame(version, &set(Topic("there"), "retention.ms", "-1")),

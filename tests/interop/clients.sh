@@ -19,7 +19,7 @@ needs() {
     java) echo java javac mvn ;;
     failover-java | java-3 | kafka-transactions | kafka-share-groups | spring | flink | connect | streams | mirror-maker) echo python3 java javac mvn ;;
     kafka-[34].* | mirror-costs) echo python3 java javac mvn ;;
-    kafka-acls | kafka-configs | kafka-console) echo java mvn ;;
+    kafka-acls | kafka-configs | kafka-console | [1-9]x[1-9]) echo java mvn ;;
     debezium) echo python3 java mvn micromamba unshare ;;
     confluent-kafka-1.8) echo python3 micromamba ;;
     franz-go) echo go ;;

@@ -1,15 +1,25 @@
 //! Tests that partitions move between Raft groups while clients go on.
 
+use std::collections::BTreeSet;
 use std::io::Read;
 use std::process::{Command, Stdio};
 
+use kafka_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
+use kafka_protocol::messages::{
+    AlterPartitionReassignmentsRequest, BrokerId, DescribeClusterRequest,
+};
 use nix::sys::signal::Signal;
 
+use crate::broker::{Broker, free_ports};
 use crate::console::{Tool, consume, produce};
+use crate::membership::{changed, newcomer};
 use crate::nodes::Nodes;
 use crate::program::{HUTONG, ask};
 use crate::progress::{PERSISTENT, finish_whole, start_load, wait_for_records};
 use crate::waiting::{LONG_PATIENCE, wait_until};
+use hutong_client::cluster::topic;
 
 /// Creates a topic whose only replica is on this node.
 fn create_on(bootstrap: &str, topic: &str, node: u32) {
@@ -113,4 +123,64 @@ fn a_move_and_a_trim_wait_for_a_node_and_mistake_no_new_topic_for_theirs() {
     }
     patient.ends_with(0);
     assert_eq!([consume(&all, "kept"), consume(&all, "trimmed")], ["b\n", "c\nd\n"]);
+}
+
+#[test]
+fn a_partition_is_not_in_place_before_its_planned_replicas_vote() {
+    let nodes = Nodes::start(1, &["--groups", "2"]);
+    let first = nodes.bootstrap();
+    ask(&first, "topic create t --partitions 1").ok();
+    ask(&first, "topic move t --to-group 1").ok();
+    let mut second = newcomer(&nodes);
+    changed(&first, &["add", &format!("2@{}", second.address()), "--wait", "0"]);
+    for goal in ["--replication-factor 2", "--to-group 1"] {
+        ask(&first, &format!("topic move t {goal} --wait 1")).expect(1, "still changing its nodes");
+    }
+    ask(&first, "topic describe t").expect(0, "1 partition of 1 replica");
+    second.spawn();
+    ask(&first, "topic move t --replication-factor 2").expect(0, "in place");
+    ask(&first, "topic describe t").expect(0, "1 partition of 2 replicas");
+}
+
+#[test]
+fn kafkas_tools_see_which_brokers_share_a_disk_and_get_their_lists_of_shards_back() {
+    let ports = [(); 3].map(|()| free_ports(2));
+    let mut nodes =
+        Nodes { all: (0..3).map(|at| Broker::member(at, &ports).with_shards(2)).collect() };
+    nodes.all.iter_mut().for_each(Broker::spawn);
+    nodes.all.iter().for_each(|node| node.wait_for_line("hutong ready:", LONG_PATIENCE));
+    let all = nodes.bootstrap();
+    // A balance needs the numbers of shards in the layout, and so does the choice of a shard.
+    wait_until("the shards are known", LONG_PATIENCE, || ask(&all, "cluster balance").is_ok());
+    ask(&all, "topic create t --partitions 2").ok();
+    let brokers = nodes.all[0].client().call(1, &DescribeClusterRequest::default()).brokers;
+    let racks = BTreeSet::from_iter(
+        brokers.iter().map(|broker| (*broker.broker_id / 1000, broker.rack.clone())),
+    );
+    assert_eq!(
+        (racks.len(), BTreeSet::from_iter(racks.iter().map(|(_, rack)| rack)).len()),
+        (3, 3)
+    );
+    assert!(!ask(&all, "cluster status").said().contains("RACK"));
+
+    let plan = [[2001, 1000, 3001], [3000, 2001, 1001]];
+    let partitions = (0..).zip(plan).map(|(number, list)| {
+        let replicas = Some(list.map(BrokerId).into());
+        ReassignablePartition::default().with_partition_index(number).with_replicas(replicas)
+    });
+    let asked =
+        ReassignableTopic::default().with_name(topic("t")).with_partitions(partitions.collect());
+    let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![asked]);
+    let answer = nodes.all[0].client().call(0, &request);
+    assert!(answer.responses[0].partitions.iter().all(|partition| partition.error_code == 0));
+    wait_until("the partitions have the brokers of the plan", LONG_PATIENCE, || {
+        let told = ask(&all, "topic describe t --json").out;
+        let told: serde_json::Value = serde_json::from_str(&told).unwrap_or_default();
+        plan.iter().enumerate().all(|(number, list)| {
+            let (partition, brokers) = (&told[0]["partitions"][number], serde_json::json!(list));
+            partition["leader"] == list[0]
+                && partition["replicas"] == brokers
+                && partition["isr"] == brokers
+        })
+    });
 }

@@ -52,6 +52,7 @@ clients := kcat confluent-kafka kafka-python aiokafka java franz-go platformatic
 $(call each,security,tests/interop/security,$(clients))
 $(call each,one-port,tests/interop/security --one-port,$(clients))
 $(call script,kafka-tools,tests/interop/kafka-tools)
+$(call script,reassignments,tests/interop/reassignments)
 $(call script,moves,tests/interop/moves)
 $(call script,console,tests/interop/console)
 $(call script,compacted,tests/interop/compacted)

@@ -22,6 +22,7 @@ use hutong_node::net::journal_client::JournalClient;
 use hutong_protocol::kafka::bucket_fields::BucketHealth;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::node_health::NodeHealth;
+use hutong_protocol::kafka::replica_fields::real_rack;
 use hutong_protocol::kafka::replica_lag::ReplicaLag;
 use hutong_protocol::kafka::snapshot_progress::SnapshotProgress;
 use hutong_protocol::model::ids::{BROKERS_PER_NODE, NodeId};
@@ -107,7 +108,7 @@ fn nodes(described: &DescribeClusterResponse) -> anyhow::Result<BTreeMap<i32, No
         let node = nodes.entry(id).or_insert_with(|| Node {
             id,
             address,
-            rack: broker.rack.as_deref().map(printable),
+            rack: real_rack(broker.rack.as_deref()).map(printable),
             shards: None,
             problem: None,
             state: NodeState::Member,

@@ -17,6 +17,7 @@ use crate::cluster::{Cluster, topic};
 use crate::connection::{Connection, check};
 use hutong_protocol::kafka::move_fields::{Listed, Listing};
 use hutong_protocol::kafka::partition_group::group_of;
+use hutong_protocol::kafka::replica_fields::factor_while_reassigned;
 use hutong_protocol::model::ids::{RaftGroupId, TopicId};
 
 /// A topic's name and the number of one of its partitions.
@@ -30,6 +31,8 @@ pub struct Place {
     pub group: RaftGroupId,
     /// The ids of the brokers with a replica.
     pub replicas: Vec<i32>,
+    /// Whether some of these brokers are still getting the partition, or will lose it.
+    pub is_reassigned: bool,
 }
 
 /// Listed partitions with their states.
@@ -143,7 +146,10 @@ pub fn places_at(broker: &mut Connection, names: &[String]) -> Result<BTreeMap<P
             let topic_id = TopicId(*told.topic_id.as_bytes());
             let known = told.partitions.iter().filter_map(|partition| {
                 let replicas = partition.replica_nodes.iter().map(|broker| broker.0).collect();
-                let place = Place { topic_id, group: group_of(partition)?, replicas };
+                let is_reassigned =
+                    factor_while_reassigned(&partition.unknown_tagged_fields).is_some();
+                let place =
+                    Place { topic_id, group: group_of(partition)?, replicas, is_reassigned };
                 Some(((name.to_string(), partition.partition_index), place))
             });
             places.extend(known);

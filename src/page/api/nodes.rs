@@ -14,6 +14,7 @@ use hutong_client::topic::moves;
 use hutong_node::disk::budget::DiskUser;
 use hutong_node::metrics::pulses::{BalancerMove, ByNode, NodePulse, STAGES};
 use hutong_protocol::kafka::move_fields::Listing;
+use hutong_protocol::kafka::replica_fields::real_rack;
 use hutong_protocol::model::ids::BROKERS_PER_NODE;
 use hutong_protocol::security::acl::Operation;
 
@@ -46,7 +47,7 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         rows.push(json!({
             "node": node,
             "address": address.to_string(),
-            "rack": first.rack.as_deref(),
+            "rack": real_rack(first.rack.as_deref()),
             "up": !first.is_fenced,
             "shards": (!first.is_fenced).then_some(shards.len()),
             "disk": disk,

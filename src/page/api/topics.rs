@@ -1,5 +1,6 @@
 //! Topics, their partitions and their settings.
 
+use std::collections::BTreeSet;
 use std::time::Instant;
 
 use kafka_protocol::messages::BrokerId;
@@ -63,8 +64,9 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
             all().map(|partition| measured.ends(topic, partition.partition_index).map(of)).sum()
         };
         let size = measured.sizes.as_ref().and_then(|sizes| sizes.of_topic(topic));
-        let behind =
-            all().filter(|partition| partition.isr_nodes.len() < partition.replica_nodes.len());
+        let behind = all().filter(|partition| {
+            nodes(&partition.isr_nodes).len() < nodes(&partition.replica_nodes).len()
+        });
         json!({
             "name": name(topic),
             "mirror": source_of(topic).is_some(),
@@ -81,14 +83,20 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     Ok(measured.answer(rows.collect(), omitted))
 }
 
+/// The nodes of these brokers, each once. A partition that moves between shards lists two brokers
+/// of one node.
+fn nodes(brokers: &[BrokerId]) -> Vec<i32> {
+    let mut seen = BTreeSet::new();
+    let nodes = brokers.iter().map(|broker| broker.0 / BROKERS_PER_NODE);
+    nodes.filter(|node| seen.insert(*node)).collect()
+}
+
 /// The partitions of a topic whose numbers fit the filter.
 pub fn partitions(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let (mut topic, fits) = (visitor.topic(form)?, form.filter());
     topic.partitions.retain(|partition| fits(&partition.partition_index.to_string()));
     let omitted = cut(&mut topic.partitions, PAGE_ROWS_MAX);
     let measured = Measured::ask(visitor, std::slice::from_ref(&topic));
-    let nodes =
-        |all: &[BrokerId]| all.iter().map(|broker| broker.0 / BROKERS_PER_NODE).collect::<Value>();
     let rows = topic.partitions.iter().map(|partition| {
         let (number, leader) = (partition.partition_index, *partition.leader_id);
         let ends = measured.ends(&topic, number);

@@ -205,6 +205,7 @@ requests! {
     31 DeleteAcls DeleteAclsRequest 1..=3 flexible from 2,
     32 DescribeConfigs DescribeConfigsRequest 1..=4 flexible from 4,
     33 AlterConfigs AlterConfigsRequest 0..=2 flexible from 2,
+    34 AlterReplicaLogDirs AlterReplicaLogDirsRequest 1..=2 flexible from 2,
     35 DescribeLogDirs DescribeLogDirsRequest 1..=4 flexible from 2,
     36 SaslAuthenticate SaslAuthenticateRequest 0..=2 flexible from 2,
     37 CreatePartitions CreatePartitionsRequest 0..=3 flexible from 2,

@@ -18,6 +18,8 @@
 //! - `mirror`: batches that keep the offsets of another cluster
 //! - `mirror_fields`: the tagged fields by which a mirror copies offsets, queues and ACLs
 //! - `move_fields`: the tagged fields by which commands move partitions, and watch their moves
+//! - `replica_fields`: the tagged field of a partition that is being reassigned, and the rack that
+//!   stands for a node
 //! - `snapshot_progress`, `replica_lag`: the tagged fields in which DescribeQuorum says how far a
 //!   snapshot is, and how far a replica is behind
 //! - `bucket_fields`: the tagged fields in which DescribeLogDirs tells of the bucket
@@ -62,6 +64,7 @@ mod record_check;
 mod record_search;
 mod records;
 pub mod records_end;
+pub mod replica_fields;
 pub mod replica_lag;
 mod request_schemas;
 pub mod response_errors;

@@ -127,6 +127,7 @@ pub(super) fn of(api_key: i16) -> Option<&'static Struct> {
         31 => &DELETE_ACLS,
         32 => &DESCRIBE_CONFIGS,
         33 => &ALTER_CONFIGS,
+        34 => &ALTER_REPLICA_LOG_DIRS,
         35 => &DESCRIBE_LOG_DIRS,
         36 => &SASL_AUTHENTICATE,
         37 => &CREATE_PARTITIONS,
@@ -332,6 +333,9 @@ static DESCRIBE_CONFIGS_RESOURCE: Struct = fields(&[INT8, STRING, NULLABLE_STRIN
 
 static ALTER_CONFIGS: Struct = fields(&[array(&ALTER_CONFIGS_RESOURCE), BOOL]);
 static ALTER_CONFIGS_RESOURCE: Struct = fields(&[INT8, STRING, array(&CONFIG_WITH_VALUE)]);
+
+static ALTER_REPLICA_LOG_DIRS: Struct = fields(&[array(&ALTER_REPLICA_LOG_DIR)]);
+static ALTER_REPLICA_LOG_DIR: Struct = fields(&[STRING, array(&DESCRIBE_LOG_DIRS_TOPIC)]);
 
 static DESCRIBE_LOG_DIRS: Struct = fields(&[nullable_array(&DESCRIBE_LOG_DIRS_TOPIC)]);
 static DESCRIBE_LOG_DIRS_TOPIC: Struct = fields(&[STRING, INT32S]);

@@ -259,6 +259,13 @@ fn cluster_case(api: &str, v: i16) -> Option<Case> {
         // Before version 3, the response has no place for an error, and is only empty.
         "DescribeLogDirs" => case(v, describe, DescribeLogDirsRequest::default().with_topics(None))
             .denied_with(if v < 3 { 0 } else { CLUSTER_DENIED }),
+        "AlterReplicaLogDirs" => {
+            let topic = alter_replica_log_dirs_request::AlterReplicaLogDirTopic::default();
+            let topic = topic.with_name(text(T)).with_partitions(vec![0]);
+            let directory = alter_replica_log_dirs_request::AlterReplicaLogDir::default();
+            let directories = vec![directory.with_path(text("/data")).with_topics(vec![topic])];
+            case(v, alter, AlterReplicaLogDirsRequest::default().with_dirs(directories))
+        }
         "DescribeQuorum" => case(v, describe, describe_quorum(&[0])),
         "ListPartitionReassignments" => {
             case(v, describe, ListPartitionReassignmentsRequest::default())

@@ -1,4 +1,6 @@
-//! How moves are asked for, refused and listed.
+//! How moves are asked for, refused and listed. `replicas` has what clients are told meanwhile.
+
+mod replicas;
 
 use kafka_protocol::messages::{BrokerId, ListPartitionReassignmentsRequest};
 

@@ -66,6 +66,7 @@ responses! {
     }
     AlterClientQuotasResponse { entries { error_code } }
     AlterConfigsResponse { responses { error_code } }
+    AlterReplicaLogDirsResponse { results { partitions { error_code } } }
     AlterShareGroupOffsetsResponse { error_code responses { partitions { error_code } } }
     AlterUserScramCredentialsResponse { results { error_code } }
     ApiVersionsResponse { error_code }

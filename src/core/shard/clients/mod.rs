@@ -28,7 +28,7 @@
 //!   and ApiVersions
 //! - `admin/records`: DeleteRecords, which moves the start of a partition's log
 //! - `admin/quorum`: DescribeQuorum: which node leads a group, and how far its members are
-//! - `admin/log_dirs`: DescribeLogDirs: what the data directory holds, and how large its disk is
+//! - `admin/log_dirs`: DescribeLogDirs and AlterReplicaLogDirs: the data directory and its disk
 //! - `admin/bucket_health`: the problems with the bucket, which that request tells, too
 //! - `admin/features`: UpdateFeatures, with which Kafka's tools raise the cluster level
 //! - `admin/acls`, `admin/users`, `admin/quotas`: describe and change ACLs, users and quotas

@@ -199,9 +199,15 @@ impl Cluster {
         self.members.iter().map(|node| usize::from(self.shards_of(*node))).sum()
     }
 
-    fn shards_of(&self, id: NodeId) -> u16 {
+    pub(super) fn shards_of(&self, id: NodeId) -> u16 {
         let heard = self.heard_of(id).map(|node| node.shards);
         heard.or_else(|| self.last_shards.get(&id).copied()).unwrap_or(1)
+    }
+
+    /// Whether there are several nodes, and one of them has several brokers. Then it takes more
+    /// than different brokers to get different disks.
+    pub(crate) fn has_brokers_with_shared_disks(&self) -> bool {
+        self.members.len() > 1 && self.count_brokers() > self.members.len()
     }
 
     /// The broker id of this shard.

@@ -4,24 +4,54 @@
 //! depends on where the records are goes by these members. A shard asks the leader of each of its
 //! groups until the members match the layout (`turn/layout`), and tells the other shards. At rest,
 //! no message is sent.
+//!
+//! A node that starts while a group has no leader asks the other nodes what they remember of the
+//! group. Such an answer has term 0. It may be out of date, so it only serves to tell clients.
 
 use crate::metadata::layout::{Layout, NodeState};
 use crate::replica::Members;
 use crate::shard::boundary::news::MembersTold;
 use crate::shard::cluster::Cluster;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};
+use hutong_protocol::model::position::Term;
+
+impl MembersTold {
+    /// The members of a group according to a node that doesn't lead it.
+    pub(crate) fn remembered(members: &Members) -> MembersTold {
+        MembersTold { epoch: 0, term: Term(0), members: members.clone() }
+    }
+
+    pub(crate) fn is_from_leader(&self) -> bool {
+        self.term > Term(0)
+    }
+}
 
 impl Cluster {
     /// The members of a group as a leader has last told them. They are kept while the group has no
     /// leader. `None` if no leader has told them since this node's start.
     pub fn members_of(&self, group: RaftGroupId) -> Option<&Members> {
+        self.told_by_leader(group).map(|told| &told.members)
+    }
+
+    /// The same, or else the latest members that any node remembers.
+    pub(crate) fn last_known_members(&self, group: RaftGroupId) -> Option<&Members> {
         self.told_members.get(&group).map(|told| &told.members)
+    }
+
+    /// Whether no leader has told the members of a group, and there is none to ask.
+    pub(crate) fn lacks_members(&self, group: RaftGroupId) -> bool {
+        self.members_of(group).is_none()
+            && self.leading(group).is_none_or(|leader| !self.runs(leader.node))
+    }
+
+    fn told_by_leader(&self, group: RaftGroupId) -> Option<&MembersTold> {
+        self.told_members.get(&group).filter(|told| told.is_from_leader())
     }
 
     /// The members of a group, if its latest leader has told them while it followed the present
     /// layout. That leader adds no node which the layout doesn't name.
     pub(crate) fn current_members(&self, group: RaftGroupId) -> Option<&Members> {
-        let told = self.told_members.get(&group)?;
+        let told = self.told_by_leader(group)?;
         let is_current = told.epoch >= self.epoch && Some(told.term) >= self.last_term(group);
         is_current.then_some(&told.members)
     }

@@ -38,7 +38,7 @@ pub(crate) mod links;
 mod members;
 pub(crate) mod partition_traffic;
 mod repeats;
-mod replicas;
+pub(crate) mod replicas;
 pub(crate) mod reports;
 pub(crate) mod traffic_window;
 

@@ -1,25 +1,191 @@
-//! The replicas of a group, as clients are told them. A group's leader decides which are in sync
-//! (`replication/in_sync`), and its news brings that to all shards of all nodes.
+//! The replicas of a partition, as clients are told them.
+//!
+//! The voters of the partition's Raft group have its records. The layout or a move may plan other
+//! brokers. As in Kafka, both kinds are listed until the *reassignment* is over. A group's leader
+//! decides which voters are in sync (`replication/in_sync`), and its news brings that to all shards
+//! of all nodes.
 
+use crate::metadata::{Assignment, Catalog, PartitionPlacement};
 use crate::shard::boundary::news::InSync;
 use crate::shard::cluster::Cluster;
-use hutong_protocol::model::ids::{NodeId, RaftGroupId};
+use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId, broker_id};
+
+/// The broker that stands for a node's replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Replica {
+    pub node: NodeId,
+    pub broker: i32,
+}
+
+/// Decides which broker of a follower's node is listed. All of them share the replica's disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Naming {
+    /// The broker in the partition's assignment, if it has one.
+    AsAssigned,
+    /// The broker that runs the replica.
+    AsRun,
+}
+
+/// The brokers that have a partition, and those that will have it.
+#[derive(Debug)]
+pub(crate) struct Replicas {
+    /// The brokers that have the partition in the end, with their preferred leader first. The order
+    /// doesn't depend on which nodes run, since Kafka's tools would take that for a reassignment.
+    pub planned: Vec<Replica>,
+    /// The voters of the partition's group.
+    pub voters: Vec<Replica>,
+    /// The planned brokers, and then the others that have the records or are getting them.
+    pub all: Vec<Replica>,
+    /// The number of replicas that the partition both has and keeps in its present group.
+    pub factor: usize,
+    is_moving: bool,
+}
+
+impl Replicas {
+    /// Whether the partition is moving, or the voters of its group aren't the planned ones yet.
+    pub fn is_reassigned(&self) -> bool {
+        self.is_moving || self.all.len() > self.planned.len().min(self.voters.len())
+    }
+
+    /// The brokers that are getting the partition.
+    ///
+    /// A move between two groups on the same brokers names its future leader, which does get a new
+    /// copy. Kafka's tool only cancels a reassignment that adds or removes a replica.
+    pub fn adding(&self) -> impl Iterator<Item = &Replica> {
+        let has_same_brokers = self.all.len() == self.planned.len().min(self.voters.len());
+        let leader = self.planned.first().filter(|_| self.is_moving && has_same_brokers);
+        self.all.iter().filter(|replica| !self.voters.contains(replica)).chain(leader)
+    }
+
+    /// The brokers that will lose the partition.
+    pub fn removing(&self) -> impl Iterator<Item = &Replica> {
+        self.all[self.planned.len()..].iter()
+    }
+}
 
 impl Cluster {
-    /// The brokers that hold a group, with the preferred leader first. The order doesn't depend on
-    /// which nodes run, since Kafka's tools would mistake a changed order for a reassignment.
-    pub fn replicas(&self, group: RaftGroupId) -> Vec<i32> {
-        self.holding_brokers(group, |_| true)
+    /// The replicas of a partition, with those of its unfinished move.
+    pub(crate) fn replicas(
+        &self,
+        catalog: &Catalog,
+        placement: &PartitionPlacement,
+        naming: Naming,
+    ) -> Replicas {
+        let target = catalog.move_from(placement.key).map(|moving| {
+            let assignment = catalog.assignment(moving.copy);
+            self.planned_replicas(moving.target, assignment, naming)
+        });
+        self.replicas_towards(catalog, placement.key, placement.group, target, naming)
     }
 
-    /// The brokers that hold a group and don't run.
-    pub(crate) fn offline_replicas(&self, group: RaftGroupId) -> Vec<i32> {
-        self.holding_brokers(group, |node| !self.runs(node))
+    /// The replicas that a partition would have during a move to another group.
+    pub(crate) fn replicas_if_moved(
+        &self,
+        catalog: &Catalog,
+        placement: &PartitionPlacement,
+        to: RaftGroupId,
+    ) -> Replicas {
+        let target = self.planned_replicas(to, None, Naming::AsAssigned);
+        let PartitionPlacement { key, group, .. } = *placement;
+        self.replicas_towards(catalog, key, group, Some(target), Naming::AsAssigned)
     }
 
-    /// The brokers that hold a group, run, and have caught up with its leader.
-    pub(crate) fn in_sync_replicas(&self, group: RaftGroupId) -> Vec<i32> {
-        self.holding_brokers(group, |node| self.is_in_sync(group, node))
+    fn replicas_towards(
+        &self,
+        catalog: &Catalog,
+        key: PartitionKey,
+        group: RaftGroupId,
+        target: Option<Vec<Replica>>,
+        naming: Naming,
+    ) -> Replicas {
+        let assignment = catalog.assignment(key);
+        let holders = self.planned_replicas(group, assignment, naming);
+        let voters = self.replicas_on(group, self.voters(group), assignment, naming);
+        let mut all = target.clone().unwrap_or_default();
+        for replica in holders.iter().chain(&voters) {
+            if !all.contains(replica) {
+                all.push(*replica);
+            }
+        }
+        let (factor, is_moving) = (holders.len().min(voters.len()), target.is_some());
+        Replicas { planned: target.unwrap_or(holders), voters, all, factor, is_moving }
+    }
+
+    /// The brokers that should hold a group according to the layout, the preferred leader first.
+    pub(crate) fn planned_replicas(
+        &self,
+        group: RaftGroupId,
+        assignment: Option<&Assignment>,
+        naming: Naming,
+    ) -> Vec<Replica> {
+        self.replicas_on(group, self.holders(group).to_vec(), assignment, naming)
+    }
+
+    /// Names and orders a group's replicas on these nodes. An assignment can't change what clients
+    /// must know: the leader and the preferred leader are the brokers that run them, and the
+    /// preferred one comes first.
+    fn replicas_on(
+        &self,
+        group: RaftGroupId,
+        mut nodes: Vec<NodeId>,
+        assignment: Option<&Assignment>,
+        naming: Naming,
+    ) -> Vec<Replica> {
+        let as_run = |node: NodeId| Replica { node, broker: self.replica_of(group, node) };
+        let Some(assignment) = assignment else { return nodes.into_iter().map(as_run).collect() };
+        let preferred = self.holders(group).first().copied();
+        let leader = self.leading(group).map(|leader| leader.node);
+        nodes.sort_by_key(|node| {
+            let position = assignment.shards().position(|(named, _)| named == *node);
+            (Some(*node) != preferred, position.unwrap_or(usize::MAX))
+        });
+        let as_assigned = |node: NodeId| {
+            let (_, shard) = assignment.shards().find(|(named, _)| *named == node)?;
+            let only_follows = ![preferred, leader].contains(&Some(node));
+            let fits = naming == Naming::AsAssigned && shard.0 < self.shards_of(node);
+            (only_follows && fits).then(|| Replica { node, broker: broker_id(node, shard) })
+        };
+        nodes.into_iter().map(|node| as_assigned(node).unwrap_or_else(|| as_run(node))).collect()
+    }
+
+    /// The nodes that vote in a group, as far as this shard knows. They include its known leader.
+    pub(crate) fn voters(&self, group: RaftGroupId) -> Vec<NodeId> {
+        let told = self.last_known_members(group).filter(|_| self.has_others());
+        let mut voters = told.map_or(self.holders(group), |members| &members.voters).to_vec();
+        // A leader's news may be known before its members are.
+        let in_sync = self.in_sync.get(&group).filter(|_| self.members_of(group).is_none());
+        let in_sync = in_sync.into_iter().flat_map(|told| told.nodes.iter().copied());
+        for node in in_sync.chain(self.leading(group).map(|leader| leader.node)) {
+            if !voters.contains(&node) {
+                voters.push(node);
+            }
+        }
+        voters.retain(|node| *node == self.node || self.members.contains(node));
+        voters
+    }
+
+    /// Whether the voters of a group aren't the planned ones.
+    pub(crate) fn is_changing(&self, group: RaftGroupId) -> bool {
+        let (voters, holders) = (self.voters(group), self.holders(group));
+        voters.len() != holders.len() || holders.iter().any(|node| !voters.contains(node))
+    }
+
+    /// The replicas of a partition in this group that run, vote, and have caught up.
+    pub(crate) fn in_sync_replicas<'a>(
+        &'a self,
+        group: RaftGroupId,
+        replicas: &'a Replicas,
+    ) -> impl Iterator<Item = &'a Replica> {
+        let voters = replicas.all.iter().filter(|replica| replicas.voters.contains(replica));
+        voters.filter(move |replica| self.is_in_sync(group, replica.node))
+    }
+
+    /// The replicas whose nodes don't run.
+    pub(crate) fn offline_replicas<'a>(
+        &'a self,
+        replicas: &'a Replicas,
+    ) -> impl Iterator<Item = &'a Replica> {
+        replicas.all.iter().filter(|replica| !self.runs(replica.node))
     }
 
     /// Whether a node runs, and its replica of a group has caught up with the leader.
@@ -27,11 +193,6 @@ impl Cluster {
         let leads = self.leading(group).is_some_and(|leader| leader.node == node);
         let is_named = self.in_sync.get(&group).is_some_and(|told| told.nodes.contains(&node));
         self.runs(node) && (leads || is_named)
-    }
-
-    fn holding_brokers(&self, group: RaftGroupId, is_wanted: impl Fn(NodeId) -> bool) -> Vec<i32> {
-        let nodes = self.holders(group).iter().filter(|node| is_wanted(**node));
-        nodes.map(|node| self.replica_of(group, *node)).collect()
     }
 
     /// Notes which replicas of a group its leader reports as in sync, unless a leader of a later

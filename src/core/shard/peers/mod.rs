@@ -373,6 +373,12 @@ impl Peers {
         visitor.is_some_and(|speaks| speaks < version)
     }
 
+    /// Whether the node on a connection speaks at least this version of the protocol.
+    pub(crate) fn speaks(&self, connection: ConnectionId, version: u16) -> bool {
+        let peer = self.links.get(&connection).and_then(|link| link.peer);
+        peer.is_some_and(|peer| peer.version >= version)
+    }
+
     /// This node's data directory is now marked for a level.
     pub fn marked(&mut self, level: FeatureLevel) {
         self.mark_fails = false;

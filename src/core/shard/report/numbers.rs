@@ -176,7 +176,16 @@ impl Shard {
         }
         let traffic = &self.connections.traffic;
         let layout = if self.config.shard.0 == 0 { self.control.layout() } else { None };
-        let racks = layout.into_iter().flat_map(|layout| layout.stopped_by_rack());
+        let real = layout.filter(|layout| layout.has_racks()).map(|planned| {
+            let mut real = planned.clone();
+            for (group, place) in planned.group_ids().zip(&mut real.groups) {
+                if !planned.is_given_up(group) {
+                    place.nodes = self.cluster.voters(group);
+                }
+            }
+            real
+        });
+        let racks = real.iter().flat_map(|layout| layout.stopped_by_rack());
         let nodes = layout.into_iter().flat_map(|layout| layout.nodes.keys().copied());
         let others = nodes.filter(|node| *node != self.config.node);
         let (state, catalog) = (self.config.bucket, &self.control.catalog);

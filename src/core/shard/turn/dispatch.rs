@@ -118,6 +118,9 @@ impl Shard {
             }
             Request::DescribeQuorum(request) => self.admin(now).describe_quorum(ticket, &request),
             Request::DescribeLogDirs(request) => self.admin(now).describe_log_dirs(ticket, request),
+            Request::AlterReplicaLogDirs(request) => {
+                self.admin(now).alter_replica_log_dirs(ticket, &request)
+            }
             Request::CreateTopics(request) => self.admin(now).create_topics(ticket, request),
             Request::DeleteTopics(request) => self.admin(now).delete_topics(ticket, request),
             Request::CreatePartitions(request) => {

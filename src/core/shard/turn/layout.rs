@@ -48,6 +48,10 @@ use hutong_protocol::model::time::{Now, Time};
 /// has seen of other nodes.
 const ASK_INTERVAL: Duration = Duration::from_millis(300);
 
+/// The first version of the peer protocol in which a node that doesn't lead a group tells what it
+/// remembers of the members.
+const REMEMBERED_MEMBERS_FROM: u16 = 12;
+
 /// How long to wait before making a group again that couldn't be made, perhaps for lack of space.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
@@ -377,7 +381,28 @@ impl Holding<'_> {
             if let Some(leader) = self.cluster.leading(group).filter(|leader| leader.node != node) {
                 self.peers.ask_members(leader.node, group);
             }
+            if self.cluster.lacks_members(group) {
+                self.collect_remembered_members(group);
+            }
         }
+    }
+
+    /// Finds out what this node and all others remember of the members of a group without a leader.
+    fn collect_remembered_members(&mut self, group: RaftGroupId) {
+        if let Some(told) = self.remembered_members(group) {
+            self.spread_members(group, &told);
+        }
+        for node in self.peers.nodes_up().collect::<Vec<_>>() {
+            self.peers.ask_members(node, group);
+        }
+    }
+
+    /// The latest members of a group that this shard has applied, or was told.
+    fn remembered_members(&self, group: RaftGroupId) -> Option<MembersTold> {
+        let applied = self.groups.get(group).map(|held| held.log.replica.group_members());
+        let known = applied.into_iter().chain(self.cluster.last_known_members(group));
+        let known = known.filter(|members| !members.voters.is_empty());
+        known.max_by_key(|members| members.version).map(MembersTold::remembered)
     }
 
     /// Leaves the groups that were given up. Such a group has no leader that could say that this
@@ -412,7 +437,9 @@ impl Holding<'_> {
 
     /// A node asks for the members of a group.
     pub(super) fn tell_members(&mut self, group: RaftGroupId, reply: ReplyTo) {
-        let told = self.members_to_tell(group);
+        let takes_remembered = self.peers.speaks(reply.connection, REMEMBERED_MEMBERS_FROM);
+        let remembered = || self.remembered_members(group).filter(|_| takes_remembered);
+        let told = self.members_to_tell(group).or_else(remembered);
         self.peers.answer(reply, |out| wire::put_members(told.as_ref(), out));
     }
 
@@ -426,10 +453,13 @@ impl Holding<'_> {
         })
     }
 
-    /// The leader of a group says who its members are.
+    /// Another node says who the members of a group are.
     pub(super) fn on_members(&mut self, group: RaftGroupId, told: &MembersTold) {
         let node = self.config.node;
         self.spread_members(group, told);
+        if !told.is_from_leader() {
+            return;
+        }
         if group == CATALOG_GROUP
             && self.groups.get(group).is_none()
             && self.holdings.retry_at.is_none()

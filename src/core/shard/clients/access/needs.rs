@@ -65,6 +65,7 @@ needs! {
     DeleteAcls { cluster: Alter }
     DescribeConfigs { topic: DescribeConfigs, group: DescribeConfigs, cluster: DescribeConfigs }
     AlterConfigs { topic: AlterConfigs, group: AlterConfigs, cluster: AlterConfigs }
+    AlterReplicaLogDirs { cluster: Alter }
     DescribeLogDirs { cluster: Describe }
     SaslAuthenticate {}
     CreatePartitions { topic: Alter }

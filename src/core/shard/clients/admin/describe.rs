@@ -1,7 +1,8 @@
 //! Requests that only read: Metadata, DescribeCluster, DescribeTopicPartitions, ApiVersions.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
@@ -21,6 +22,7 @@ use crate::metadata::{CatalogError, PartitionPlacement, Topic};
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::admin::{Admin, error_code, text};
 use crate::shard::cluster::catalog_control::CommandWaiter;
+use crate::shard::cluster::replicas::{Naming, Replica};
 use hutong_protocol::kafka::admin_fields::UP_TO_DATE_TAG;
 use hutong_protocol::kafka::api::{
     add_transaction_version, api_versions_response, is_valid_software_name,
@@ -32,7 +34,10 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::mirror::SOURCE_TAG;
 use hutong_protocol::kafka::mirror_fields::{MIRROR_TAG, Memory};
 use hutong_protocol::kafka::partition_group::with_group;
-use hutong_protocol::model::ids::{CATALOG_GROUP, ConnectionId, ListenerId, TopicId};
+use hutong_protocol::kafka::replica_fields::{REASSIGNMENT_TAG, rack_of_node, reassignment_fields};
+use hutong_protocol::model::ids::{
+    CATALOG_GROUP, ConnectionId, ListenerId, TopicId, node_and_shard_of,
+};
 use hutong_protocol::model::time::Time;
 use hutong_protocol::security::acl::{CLUSTER_NAME, ResourceKind};
 
@@ -48,11 +53,13 @@ const SOFTWARE_NAME_FROM: i16 = 3;
 /// The first version of Metadata whose clients know LISTENER_NOT_FOUND.
 const LISTENER_ERROR_FROM: i16 = 6;
 
-/// The brokers that have a partition.
-struct Replicas {
+/// A partition's replicas as one client is told them.
+struct ToldReplicas {
     all: Vec<BrokerId>,
     in_sync: Vec<BrokerId>,
     offline: Vec<BrokerId>,
+    /// The tagged fields that tell of a reassignment.
+    fields: BTreeMap<i32, Bytes>,
 }
 
 /// A partition's leader as one client is told it.
@@ -70,6 +77,9 @@ struct Asker {
     listener: ListenerId,
     /// The error for a partition whose leader doesn't have the client's listener.
     unreached: ErrorCode,
+    naming: Naming,
+    /// Whether the client can take a tagged field that tells of a reassignment.
+    reads_tags: bool,
 }
 
 impl Admin<'_> {
@@ -98,7 +108,10 @@ impl Admin<'_> {
             LISTENER_ERROR_FROM.. => ErrorCode::LISTENER_NOT_FOUND,
             _ => ErrorCode::LEADER_NOT_AVAILABLE,
         };
-        let asker = Asker { listener, unreached };
+        // A consumer may be sent to a follower in its rack, and only goes to a listed replica.
+        let naming = if self.cluster.has_racks() { Naming::AsRun } else { Naming::AsAssigned };
+        let reads_tags = request.unknown_tagged_fields.contains_key(&REASSIGNMENT_TAG);
+        let asker = Asker { listener, unreached, naming, reads_tags };
         let named = match &request.topics {
             // In version 0 an empty list asks for all topics. In later versions a missing list
             // does.
@@ -268,8 +281,10 @@ impl Admin<'_> {
     fn describe_topic(&self, topic: &Topic, asker: Asker) -> MetadataResponseTopic {
         let partitions = (0..).zip(&topic.partitions).map(|(number, placement)| {
             let ToldLeader { error, id: leader, epoch } = self.leader_of(placement, asker);
-            let Replicas { all: replicas, in_sync, offline } = self.replicas_of(placement);
+            let ToldReplicas { all: replicas, in_sync, offline, fields } =
+                self.replicas_of(placement, asker);
             MetadataResponsePartition::default()
+                .with_unknown_tagged_fields(fields)
                 .with_error_code(error.code())
                 .with_partition_index(number)
                 .with_leader_id(leader)
@@ -284,13 +299,17 @@ impl Admin<'_> {
             .with_partitions(partitions.collect())
     }
 
-    fn replicas_of(&self, placement: &PartitionPlacement) -> Replicas {
-        let (cluster, group) = (self.cluster, placement.group);
-        let brokers = |ids: Vec<i32>| ids.into_iter().map(BrokerId).collect::<Vec<_>>();
-        Replicas {
-            all: brokers(cluster.replicas(group)),
-            in_sync: brokers(cluster.in_sync_replicas(group)),
-            offline: brokers(cluster.offline_replicas(group)),
+    fn replicas_of(&self, placement: &PartitionPlacement, asker: Asker) -> ToldReplicas {
+        let cluster = self.cluster;
+        let replicas = cluster.replicas(&self.control.catalog, placement, asker.naming);
+        ToldReplicas {
+            all: broker_ids(&replicas.all),
+            in_sync: broker_ids(cluster.in_sync_replicas(placement.group, &replicas)),
+            offline: broker_ids(cluster.offline_replicas(&replicas)),
+            fields: match asker.reads_tags && replicas.is_reassigned() {
+                true => reassignment_fields(replicas.factor),
+                false => BTreeMap::new(),
+            },
         }
     }
 
@@ -325,6 +344,12 @@ impl Admin<'_> {
         } else {
             // Kafka calls a broker "fenced" if it is known but can't be reached.
             let fenced_too = request.include_fenced_brokers;
+            // Kafka's tools plan replicas by these racks, and know no other sign of a shared disk.
+            let needs_racks = self.cluster.has_brokers_with_shared_disks();
+            let rack_by_node = |broker| {
+                let (node, _) = node_and_shard_of(broker).filter(|_| needs_racks)?;
+                Some(text(&rack_of_node(node)))
+            };
             let brokers = self.cluster.all_brokers(listener);
             let brokers =
                 brokers.filter(|(_, is_up)| *is_up || fenced_too).map(|(broker, is_up)| {
@@ -332,7 +357,7 @@ impl Admin<'_> {
                         .with_broker_id(BrokerId(broker.id))
                         .with_host(text(broker.host))
                         .with_port(broker.port)
-                        .with_rack(broker.rack.map(text))
+                        .with_rack(broker.rack.map(text).or_else(|| rack_by_node(broker.id)))
                         .with_is_fenced(!is_up)
                 });
             response.brokers = brokers.collect();
@@ -359,7 +384,8 @@ impl Admin<'_> {
             from = if resumes { usize::try_from(cursor.partition_index).unwrap_or(0) } else { 0 };
         }
         let listener = self.connections.listener(ticket.connection());
-        let asker = Asker { listener, unreached: ErrorCode::LISTENER_NOT_FOUND };
+        let unreached = ErrorCode::LISTENER_NOT_FOUND;
+        let asker = Asker { listener, unreached, naming: Naming::AsAssigned, reads_tags: true };
         let asked = usize::try_from(request.response_partition_limit).unwrap_or(0).max(1);
         let mut room = asked.min(DESCRIBED_PARTITIONS_MAX);
         let mut response = DescribeTopicPartitionsResponse::default();
@@ -402,8 +428,10 @@ impl Admin<'_> {
         let partitions = topic.partitions.iter().enumerate().skip(from).take(room);
         let partitions = partitions.map(|(number, placement)| {
             let ToldLeader { error, id: leader, epoch } = self.leader_of(placement, asker);
-            let Replicas { all: replicas, in_sync, offline } = self.replicas_of(placement);
-            with_group(DescribeTopicPartitionsResponsePartition::default(), placement.group)
+            let ToldReplicas { all: replicas, in_sync, offline, fields } =
+                self.replicas_of(placement, asker);
+            let partition = DescribeTopicPartitionsResponsePartition::default();
+            with_group(partition.with_unknown_tagged_fields(fields), placement.group)
                 .with_error_code(error.code())
                 .with_partition_index(number as i32)
                 .with_leader_id(leader)
@@ -420,6 +448,11 @@ impl Admin<'_> {
         let described = described.with_topic_id(Uuid::from_bytes(topic.id.0));
         (described.with_partitions(partitions.collect()), left)
     }
+}
+
+/// The brokers of these replicas.
+pub(super) fn broker_ids<'a>(replicas: impl IntoIterator<Item = &'a Replica>) -> Vec<BrokerId> {
+    replicas.into_iter().map(|replica| BrokerId(replica.broker)).collect()
 }
 
 fn cursor(topic: &str, partition: i32) -> Cursor {

@@ -1,16 +1,26 @@
-//! The request DescribeLogDirs: what the data directory holds, and how large its disk is.
+//! The requests about the data directory. DescribeLogDirs tells what it holds, and how large its
+//! disk is. AlterReplicaLogDirs can only confirm it, since a node has no other.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kafka_protocol::messages::alter_replica_log_dirs_response::{
+    AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
+};
 use kafka_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
-use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse, TopicName};
+use kafka_protocol::messages::{
+    AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, DescribeLogDirsRequest,
+    DescribeLogDirsResponse, TopicName,
+};
 
+use crate::metadata::PartitionPlacement;
 use crate::shard::boundary::input::DiskSpace;
 use crate::shard::boundary::output::Output;
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::admin::{Admin, text};
+use crate::shard::clients::fetch::place;
+use crate::shard::cluster::replicas::Naming;
 use crate::shard::log::evidence::EVIDENCE_OVERDUE;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::node_health::NodeHealth;
@@ -61,15 +71,7 @@ impl Admin<'_> {
                 .zip(&topic.partitions)
                 .filter(|(number, _)| asked.is_none_or(|numbers| numbers.contains(number)));
             let partitions = mine.filter_map(|(number, placement)| {
-                let log = &self.groups.get(placement.group)?.log;
-                let partition = log.partitions.by_key(placement.key)?;
-                let described = DescribeLogDirsPartition::default()
-                    .with_partition_index(number)
-                    .with_partition_size(log.kept(partition).bytes as i64);
-                Some(match log.tiered_size(partition) {
-                    Some(size) => size.tag(described),
-                    None => described,
-                })
+                Some(self.describe_held(placement)?.with_partition_index(number))
             });
             let partitions: Vec<_> = partitions.collect();
             if !partitions.is_empty() {
@@ -87,6 +89,64 @@ impl Admin<'_> {
             .with_topics(topics);
         let catalog = &self.control.catalog;
         self.requests.bucket_health(self.config.bucket, catalog, self.groups).tag(result)
+    }
+
+    /// The size of a partition on this shard, or else that of its copy.
+    fn describe_held(&self, placement: &PartitionPlacement) -> Option<DescribeLogDirsPartition> {
+        let held = |group, key| {
+            let log = &self.groups.get(group)?.log;
+            Some((log, log.partitions.by_key(key)?))
+        };
+        let (log, partition) = held(placement.group, placement.key).or_else(|| {
+            let moving = self.control.catalog.move_from(placement.key)?;
+            held(moving.target, moving.copy)
+        })?;
+        let described = DescribeLogDirsPartition::default()
+            .with_partition_size(log.kept(partition).bytes as i64);
+        Some(match log.tiered_size(partition) {
+            Some(size) => size.tag(described),
+            None => described,
+        })
+    }
+
+    /// Answers an AlterReplicaLogDirs request. Kafka's tool sends it for a rollback, with the
+    /// directories that DescribeLogDirs has told.
+    pub(crate) fn alter_replica_log_dirs(
+        &mut self,
+        ticket: Ticket,
+        request: &AlterReplicaLogDirsRequest,
+    ) {
+        let mut response = AlterReplicaLogDirsResponse::default();
+        for directory in &request.dirs {
+            for topic in &directory.topics {
+                let partitions = topic.partitions.iter().map(|number| {
+                    let outcome = self.check_log_dir(&directory.path, &topic.name, *number);
+                    AlterReplicaLogDirPartitionResult::default()
+                        .with_partition_index(*number)
+                        .with_error_code(outcome.err().unwrap_or_default().code())
+                });
+                let result = AlterReplicaLogDirTopicResult::default();
+                let result = result.with_topic_name(topic.name.clone());
+                response.results.push(result.with_partitions(partitions.collect()));
+            }
+        }
+        self.connections.respond(ticket, &response);
+    }
+
+    /// Checks that this node has a partition in this directory, or is getting it.
+    fn check_log_dir(&self, path: &str, topic: &str, number: i32) -> Result<(), ErrorCode> {
+        self.rights().cluster()?;
+        if path != self.config.data_directory {
+            return Err(ErrorCode::LOG_DIR_NOT_FOUND);
+        }
+        let catalog = &self.control.catalog;
+        let placement = catalog.topic(topic.as_bytes()).and_then(|topic| place(topic, number));
+        let is_here = placement.is_some_and(|placement| {
+            let replicas = self.cluster.replicas(catalog, &placement, Naming::AsRun);
+            replicas.all.iter().any(|replica| replica.node == self.config.node)
+        });
+        // Kafka's tool asks again after this error, since the reassignment may not be known here.
+        if is_here { Ok(()) } else { Err(ErrorCode::REPLICA_NOT_AVAILABLE) }
     }
 
     fn health(&self) -> NodeHealth {

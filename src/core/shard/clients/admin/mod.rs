@@ -264,14 +264,27 @@ impl Admin<'_> {
         &mut self,
         ticket: Ticket,
         deadline: Time,
-        mut response: Response,
+        response: Response,
         commands: Vec<Option<Command>>,
+        validate_only: bool,
+    ) {
+        let parts = commands.into_iter().enumerate();
+        let parts = parts.filter_map(|(part, command)| Some((part, command?)));
+        self.run_parts(ticket, deadline, response, parts, validate_only);
+    }
+
+    /// The same for commands with the numbers of their parts. They are proposed in this order.
+    fn run_parts(
+        &mut self,
+        ticket: Ticket,
+        deadline: Time,
+        mut response: Response,
+        commands: impl IntoIterator<Item = (usize, Command)>,
         validate_only: bool,
     ) {
         let may_refuse = quotas::knows_quota_error(&response, ticket.version());
         let mut proposed = Vec::new();
-        for (part, command) in commands.into_iter().enumerate() {
-            let Some(command) = command else { continue };
+        for (part, command) in commands {
             let mut checked = self.control.catalog.check(&command);
             if checked.is_ok() && !validate_only {
                 checked = self.spend_partitions(ticket.connection(), &command, may_refuse);

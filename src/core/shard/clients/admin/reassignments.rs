@@ -1,7 +1,8 @@
 //! The requests that move partitions, and list their moves.
 //!
 //! Kafka names the brokers that are to hold a partition. Here a partition moves to a Raft group, so
-//! the catalog finds or creates one on those brokers' nodes (`metadata/move_target`).
+//! the catalog finds or creates one on those brokers' nodes (`metadata/move_target`). Kafka's
+//! clients are also told of the partitions whose Raft group is changing its nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,20 +18,35 @@ use kafka_protocol::messages::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, TopicName,
 };
 
-use crate::metadata::{Command, Move, MoveChange, Proposed, Target, Topic};
+use crate::metadata::{
+    Assignment, Command, Move, MoveChange, PartitionPlacement, Proposed, Target, Topic,
+};
 use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::clients::admin::describe::broker_ids;
 use crate::shard::clients::admin::{Admin, Refusal, Response, split, text};
 use crate::shard::clients::fetch::place;
+use crate::shard::cluster::replicas::Naming;
 use crate::shard::log::Log;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::move_fields::{Goal, Listed, Listing, Progress};
 use hutong_protocol::limits::MOVES_MAX;
-use hutong_protocol::model::ids::{RaftGroupId, node_and_shard_of};
+use hutong_protocol::model::ids::{RaftGroupId, ShardId};
 use hutong_protocol::model::moves::Cancellation;
 use hutong_protocol::model::release::FeatureLevel;
 
-/// A partition in a list: its topic, its number and its state.
-type Row<'a> = (&'a Topic, i32, Listed);
+/// A partition in a list.
+struct Row<'a> {
+    topic: &'a Topic,
+    number: i32,
+    /// `None` if the partition stays in its Raft group, and that group is changing its nodes.
+    listed: Option<Listed>,
+}
+
+impl Row<'_> {
+    fn new(topic: &Topic, number: i32, listed: Listed) -> Row<'_> {
+        Row { topic, number, listed: Some(listed) }
+    }
+}
 
 impl Admin<'_> {
     /// Answers a ListPartitionReassignments request. `progress` tells how far a move is, given the
@@ -47,9 +63,9 @@ impl Admin<'_> {
                 response.error_code = code.code();
                 Vec::new()
             }
-            (Ok(()), None) => self.moving(progress),
+            (Ok(()), None) => self.moving(progress).chain(self.in_changing_groups()).collect(),
             (Ok(()), Some(Listing::WithCancelled)) => {
-                [self.moving(progress), self.cancelled()].concat()
+                self.moving(progress).chain(self.cancelled()).collect()
             }
             (Ok(()), Some(Listing::Proposed)) => self.proposed(),
         };
@@ -57,12 +73,12 @@ impl Admin<'_> {
             let named = BTreeSet::from_iter(topics.iter().flat_map(|topic| {
                 topic.partition_indexes.iter().map(|number| (topic.name.as_str(), *number))
             }));
-            rows.retain(|(topic, number, _)| named.contains(&(&*topic.name, *number)));
+            rows.retain(|row| named.contains(&(&*row.topic.name, row.number)));
         }
-        rows.sort_by_key(|(_, number, _)| *number);
+        rows.sort_by_key(|row| row.number);
         let mut topics = BTreeMap::<&str, Vec<_>>::new();
-        for (topic, number, listed) in rows {
-            topics.entry(&topic.name).or_default().push(self.describe_move(number, listed));
+        for row in rows {
+            topics.entry(&row.topic.name).or_default().push(self.describe_row(&row));
         }
         response.topics.extend(topics.into_iter().map(|(name, partitions)| {
             let topic = OngoingTopicReassignment::default().with_name(TopicName(text(name)));
@@ -71,25 +87,43 @@ impl Admin<'_> {
         self.connections.respond(ticket, &response);
     }
 
-    fn moving(&self, progress: impl Fn(&Move, &Log) -> Option<Progress>) -> Vec<Row<'_>> {
+    fn moving(
+        &self,
+        progress: impl Fn(&Move, &Log) -> Option<Progress>,
+    ) -> impl Iterator<Item = Row<'_>> {
         let catalog = &self.control.catalog;
-        let rows = catalog.moves().filter_map(|moving| {
+        catalog.moves().filter_map(move |moving| {
             let (topic, number) = catalog.partition(moving.from)?;
             let from = place(topic, number)?.group;
             let led = self.groups.get(from).filter(|group| group.log.is_serving());
             let progress = led.and_then(|group| progress(moving, &group.log));
-            Some((topic, number, Listed::Moving { from, to: moving.target, progress }))
-        });
-        rows.collect()
+            Some(Row::new(topic, number, Listed::Moving { from, to: moving.target, progress }))
+        })
     }
 
-    fn cancelled(&self) -> Vec<Row<'_>> {
+    /// The partitions that aren't moving, and whose groups don't have their planned voters yet.
+    fn in_changing_groups(&self) -> Vec<Row<'_>> {
         let catalog = &self.control.catalog;
-        let rows = catalog.cancellations().filter_map(|(key, why)| {
+        let groups = catalog.layout().group_ids();
+        let changing = BTreeSet::from_iter(groups.filter(|group| self.cluster.is_changing(*group)));
+        let mut rows = Vec::new();
+        for topic in catalog.topics().take_while(|_| !changing.is_empty()) {
+            for (number, placement) in (0..).zip(&topic.partitions) {
+                if changing.contains(&placement.group) && catalog.move_from(placement.key).is_none()
+                {
+                    rows.push(Row { topic, number, listed: None });
+                }
+            }
+        }
+        rows
+    }
+
+    fn cancelled(&self) -> impl Iterator<Item = Row<'_>> {
+        let catalog = &self.control.catalog;
+        catalog.cancellations().filter_map(|(key, why)| {
             let (topic, number) = catalog.partition(catalog.present_key(key))?;
-            Some((topic, number, Listed::Cancelled(why)))
-        });
-        rows.collect()
+            Some(Row::new(topic, number, Listed::Cancelled(why)))
+        })
     }
 
     fn proposed(&self) -> Vec<Row<'_>> {
@@ -98,33 +132,41 @@ impl Admin<'_> {
         let room = if may_move { MOVES_MAX - catalog.moves().len() } else { 0 };
         let row = |Proposed { topic, partition, target, motive }| {
             let from = place(topic, partition)?.group;
-            Some((topic, partition, Listed::Proposed { from, to: target, motive }))
+            Some(Row::new(topic, partition, Listed::Proposed { from, to: target, motive }))
         };
         let staying = catalog.topics().filter(|_| may_move).flat_map(|topic| {
             (0..).zip(&topic.partitions).filter_map(move |(number, placement)| {
-                Some((topic, number, Listed::Stays(catalog.stay_of(topic, placement)?)))
+                Some(Row::new(topic, number, Listed::Stays(catalog.stay_of(topic, placement)?)))
             })
         });
         let planned = catalog.spreading(room, self.config.shards).into_iter().filter_map(row);
         planned.chain(staying.take(MOVES_MAX)).collect()
     }
 
-    /// A listed partition as Kafka describes it: the brokers of both groups, the target's first.
-    fn describe_move(&self, number: i32, listed: Listed) -> OngoingPartitionReassignment {
-        let mut described = OngoingPartitionReassignment::default().with_partition_index(number);
-        if let Listed::Moving { from, to, .. } | Listed::Proposed { from, to, .. } = listed {
-            let brokers = |group: RaftGroupId| {
-                Vec::from_iter(self.cluster.replicas(group).into_iter().map(BrokerId))
-            };
-            let without = |all: &[BrokerId], others: &[BrokerId]| {
-                Vec::from_iter(all.iter().copied().filter(|broker| !others.contains(broker)))
-            };
-            let (old, new) = (brokers(from), brokers(to));
-            described.adding_replicas = without(&new, &old);
-            described.removing_replicas = without(&old, &new);
-            described.replicas = [new, described.removing_replicas.clone()].concat();
+    /// A listed partition as Kafka describes it.
+    fn describe_row(&self, row: &Row<'_>) -> OngoingPartitionReassignment {
+        let (catalog, placement) =
+            (&self.control.catalog, &row.topic.partitions[row.number as usize]);
+        let mut described =
+            OngoingPartitionReassignment::default().with_partition_index(row.number);
+        let replicas = match row.listed {
+            None | Some(Listed::Moving { .. }) => {
+                Some(self.cluster.replicas(catalog, placement, Naming::AsAssigned))
+            }
+            Some(Listed::Proposed { to, .. }) => {
+                Some(self.cluster.replicas_if_moved(catalog, placement, to))
+            }
+            Some(Listed::Cancelled(_) | Listed::Stays(_)) => None,
+        };
+        if let Some(replicas) = replicas {
+            described.replicas = broker_ids(&replicas.all);
+            described.adding_replicas = broker_ids(replicas.adding());
+            described.removing_replicas = broker_ids(replicas.removing());
         }
-        listed.tag(described)
+        match row.listed {
+            Some(listed) => listed.tag(described),
+            None => described,
+        }
     }
 
     /// Handles an AlterPartitionReassignments request. It is answered once the moves have begun.
@@ -158,7 +200,8 @@ impl Admin<'_> {
             .with_error_code(denied.unwrap_or_default().code())
             .with_error_message(denied.map(|code| text(&self.rights().message(code))));
         let deadline = self.deadline_after(request.timeout_ms);
-        self.run(ticket, deadline, Response::Reassign(response), commands, false);
+        let commands = in_order_of_shards(commands);
+        self.run_parts(ticket, deadline, Response::Reassign(response), commands, false);
     }
 
     /// The change that one partition of a request asks for. `None` if it has those replicas.
@@ -178,17 +221,18 @@ impl Admin<'_> {
         })?;
         let moving = catalog.move_from(placement.key);
         let Some(replicas) = &asked.replicas else {
-            let none = (ErrorCode::NO_REASSIGNMENT_IN_PROGRESS, "It isn't moving.".to_owned());
-            let copy = moving.ok_or(none)?.copy;
+            let copy = moving.ok_or_else(|| self.nothing_to_cancel(&placement))?.copy;
             return Ok(Some(MoveChange::Cancel { copy, why: Cancellation::Asked }));
         };
-        let present = self.cluster.replicas(placement.group);
+        let assignment = catalog.assignment(placement.key);
+        let present =
+            self.cluster.planned_replicas(placement.group, assignment, Naming::AsAssigned);
         let goal = Goal::of(asked);
         let target = match goal {
             Some(Goal::Group(group) | Goal::Planned(group)) => Target::Group(group),
             Some(Goal::Unpinned) => Target::Group(catalog.destination(&placement)),
             Some(Goal::Replicas(copies)) => Target::Copies { copies, down: self.cluster.down() },
-            None if replicas.iter().map(|broker| broker.0).eq(present.iter().copied()) => {
+            None if *replicas == broker_ids(&present) => {
                 match (moving, catalog.cancellation(placement.first_key)) {
                     (None, None) => return Ok(None),
                     _ => Target::Group(placement.group),
@@ -205,21 +249,31 @@ impl Admin<'_> {
         Ok(Some(MoveChange::Begin { id, partition, target, pins }))
     }
 
-    /// The nodes of these brokers, with the shard of the first. The catalog checks them.
+    /// The refusal to cancel the move of a partition that has none.
+    fn nothing_to_cancel(&self, PartitionPlacement { group, .. }: &PartitionPlacement) -> Refusal {
+        if !self.cluster.is_changing(*group) {
+            return (ErrorCode::NO_REASSIGNMENT_IN_PROGRESS, "It isn't moving.".to_owned());
+        }
+        let why = format!(
+            "Its whole Raft group {group} is changing nodes, which can't be cancelled for one \
+             partition: see 'hutong cluster status'."
+        );
+        (ErrorCode::INVALID_REPLICA_ASSIGNMENT, why)
+    }
+
+    /// The target that a list of brokers stands for. The catalog checks their nodes.
     pub(super) fn target_of(&self, brokers: &[BrokerId]) -> Result<Target, Refusal> {
         if let Some(group) = self.group_of_single_node(brokers) {
             return Ok(Target::Group(group));
         }
-        let places: Option<Vec<_>> = brokers.iter().map(|id| node_and_shard_of(id.0)).collect();
-        match places.as_deref() {
-            Some(all @ &[(_, shard), ..]) => {
-                Ok(Target::Nodes { nodes: all.iter().map(|(node, _)| *node).collect(), shard })
-            }
-            _ => {
-                let why = "Name at least one broker, and no negative id.".to_owned();
-                Err((ErrorCode::INVALID_REPLICA_ASSIGNMENT, why))
-            }
-        }
+        let Some(assignment) = Assignment::new(brokers.iter().map(|id| id.0).collect()) else {
+            let why = "Name at least one broker, and no negative id.".to_owned();
+            return Err((ErrorCode::INVALID_REPLICA_ASSIGNMENT, why));
+        };
+        Ok(match self.control.catalog.level() >= FeatureLevel::ASSIGNMENTS {
+            true => Target::Brokers(assignment),
+            false => Target::Nodes { nodes: assignment.nodes(), shard: assignment.leading_shard() },
+        })
     }
 
     /// The emptiest group on the one named broker of a single node. The catalog can't choose it,
@@ -228,9 +282,31 @@ impl Admin<'_> {
         let catalog = &self.control.catalog;
         let ([broker], 1) = (brokers, catalog.layout().count_members()) else { return None };
         let groups = catalog.layout().group_ids();
-        let on_it = groups.filter(|group| self.cluster.replicas(*group) == [broker.0]);
+        let planned = |group| self.cluster.planned_replicas(group, None, Naming::AsRun);
+        let on_it = groups.filter(|group| broker_ids(&planned(*group)) == [*broker]);
         on_it.min_by_key(|group| catalog.partitions_in(*group))
     }
+}
+
+/// Orders the commands of a request's parts, so that their wishes for leaders go round the shards.
+///
+/// A new group's number decides its shard, and the catalog adds groups until it comes to the wished
+/// one. In this order, few of these groups are added in vain.
+fn in_order_of_shards(commands: Vec<Option<Command>>) -> Vec<(usize, Command)> {
+    let parts = commands.into_iter().enumerate();
+    let mut parts = Vec::from_iter(parts.filter_map(|(part, command)| Some((part, command?))));
+    // For each shard, the round of each leader with its set of nodes.
+    let mut rounds = BTreeMap::<ShardId, BTreeMap<_, usize>>::new();
+    parts.sort_by_cached_key(|(_, command)| {
+        let Command::Move(MoveChange::Begin { target, .. }) = command else { return None };
+        let assignment = target.assignment()?;
+        let (mut nodes, shard) = (assignment.nodes(), assignment.leading_shard());
+        nodes[1..].sort_unstable();
+        let of_shard = rounds.entry(shard).or_default();
+        let next = of_shard.len();
+        Some((*of_shard.entry(nodes).or_insert(next), shard))
+    });
+    parts
 }
 
 fn too_many() -> Refusal {
