@@ -40,6 +40,10 @@ impl Plan {
                 self.groups = 3;
                 self.wipe_at = 5 * SECOND;
             }
+            Lie::ListsPlannedHolders => {
+                (self.groups, self.topics) = (3, 3);
+                (self.spares, self.change_every) = (2, SECOND);
+            }
             Lie::ForgetsGroups => self.faults_for = 30 * SECOND,
             Lie::ForgetsCommit | Lie::GivesTwice => {
                 self.consumer_groups = 2;

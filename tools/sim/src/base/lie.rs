@@ -211,6 +211,8 @@ pub enum Lie {
     LosesInheritedMarker,
     /// The shards' reports of their loads are many seconds old when the balancer gets them.
     ReportsOldLoads,
+    /// Metadata lists only the nodes that the layout plans for a group, whoever its voters are.
+    ListsPlannedHolders,
 }
 
 /// Raft's type for the answer to a candidate.

@@ -11,7 +11,8 @@
 //! `erasure` searches the disks for values that compaction has removed. `packs` checks the bucket.
 //! `service` checks what clients get while a fault lasts, and `epochs` the leader epochs of a name
 //! that is used again. `moves` compares the copy of a moving partition with its source, and
-//! `balancer` checks why it moves.
+//! `balancer` checks why it moves. `replicas` compares the replicas that clients are told with the
+//! voters of their groups.
 
 pub mod access;
 pub mod balancer;
@@ -37,6 +38,7 @@ pub mod placement;
 pub mod progress;
 pub mod queues;
 pub mod repairs;
+pub mod replicas;
 pub mod responses;
 pub mod retention;
 pub mod service;
@@ -69,6 +71,7 @@ pub struct Checks {
     pub consensus: consensus::Consensus,
     pub majority: majority::Majority,
     pub mirror: mirror::Source,
+    pub replicas: replicas::Replicas,
     pub shares: shares::Shares,
     /// When each node began to serve each Raft group after its last election.
     pub serves_since: BTreeMap<(usize, u32), u64>,
@@ -103,6 +106,7 @@ impl Checks {
     ) -> Result<Vec<(u32, u64)>, String> {
         self.progress.turned(place.node, shard)?;
         queues::turned(shard)?;
+        self.replicas.turned(shard, now);
         let elected = self.consensus.turned(place.node, shard, now)?;
         self.shares.terms.extend(elected.iter().map(|(group, term)| ((place.node, *group), *term)));
         for (group, _) in &elected {
@@ -145,6 +149,7 @@ impl Checks {
         self.groups.restarted(node);
         self.consensus.restarted(node);
         self.majority.restarted(node);
+        self.replicas.restarted(node);
     }
 
     /// A node drops a group.

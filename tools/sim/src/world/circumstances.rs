@@ -23,6 +23,11 @@ impl World {
     fn circumstances_of(&self, asked: &Asked) -> Circumstances {
         let is_packed = self.reads_packed(asked);
         let mut found = Circumstances { is_packed, ..Circumstances::default() };
+        if matches!(asked.what, What::Metadata) {
+            let placed =
+                |partition| Some((partition, self.group_known_at(asked.place, &partition)?));
+            found.groups.extend(self.topics.partitions().filter_map(placed));
+        }
         let What::Fetch { wanted, .. } = &asked.what else { return found };
         let host = &self.hosts[asked.place.node];
         for (partition, from) in wanted {

@@ -88,6 +88,11 @@ mod membership {
         breaks(large_journals(1), Lie::ForgetsGroups, 4, "starts after");
         breaks(large_journals(3), Lie::ForgetsGroups, 5, LOST);
     }
+
+    #[test]
+    fn taking_the_planned_holders_for_the_replicas() {
+        breaks(large_journals(3), Lie::ListsPlannedHolders, 1, "is a voter");
+    }
 }
 
 /// Bugs of a coordinator of consumer groups.

@@ -1,8 +1,10 @@
 //! Decodes the node's responses, checks them, and makes the replies for the clients.
 //!
 //! `groups`, `shares` and `transactions` read the responses of these parts of the protocol.
+//! `replicas` reads the replicas in Metadata responses.
 
 mod groups;
+mod replicas;
 mod shares;
 mod transactions;
 
@@ -45,6 +47,9 @@ impl World {
         self.trace.event(self.now, &[9, id, asked.correlation as u64], || {
             format!("  connection {id} is answered: {:.120?}", asked.what)
         });
+        if matches!(asked.what, What::Metadata) {
+            self.check_replicas(&asked, response(asked.version, frame)?)?;
+        }
         Ok(Some(asked))
     }
 
