@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 
 use hutong::dense::{Block, Class, Directory};
+use hutong::journal::cluster_tag::ClusterTag;
 use hutong::journal::format::{
     ENTRY_HEADER_BYTES, Entry, EntryHeader, RUN_BYTES, Run, RunKind, SegmentHeader, checksum,
     entry_bytes, write_entry,
@@ -41,8 +42,9 @@ fn a_segment_header_is_as_drawn() {
         segment_bytes: 7 << 20,
         node: NodeId(9),
     };
-    let bytes = header.encode();
-    let values = [("group", 3), ("segment", 5), ("segment bytes", 7 << 20), ("node", 9)];
+    let bytes = header.encode_tagged(ClusterTag(11));
+    let values =
+        [("group", 3), ("segment", 5), ("segment bytes", 7 << 20), ("node", 9), ("cluster", 11)];
     Drawing::find("\"HTJS\"").compare(&bytes, &values);
     assert_eq!(number_behind("## Segment header, "), bytes.len() as u64);
 }
@@ -151,7 +153,7 @@ fn the_end_of_a_dense_file_is_as_drawn() {
     let (file, class, first, next) = (DenseId(41), Class::Lasting, Offset(43), Offset(44));
     let block = Block { first, next, max_timestamp: 45, at: 0, bytes: 46, file };
     let directory = Directory::new(file, class, vec![(PartitionKey(42), block)]);
-    let bytes = directory.encode(GROUP);
+    let bytes = Directory { cluster_tag: ClusterTag(47), ..directory }.encode(GROUP);
     let pages: Vec<&[u8]> = bytes.chunks(4096).collect();
     assert!(pages.len() == 4 && pages[0] == pages[1] && pages[2] == pages[3]);
     let line =
@@ -165,6 +167,7 @@ fn the_end_of_a_dense_file_is_as_drawn() {
         ("file", 41),
         ("directory crc", crc),
         ("directory size", 4096),
+        ("cluster", 47),
     ];
     Drawing::find("\"HTDF\"").compare(pages[2], &footer);
 }

@@ -7,6 +7,7 @@
 use crate::dense::block::{Block, SEAL_BYTES};
 use crate::dense::cleaned::Cleaned;
 use crate::dense::remains::Remains;
+use crate::journal::cluster_tag::ClusterTag;
 use crate::journal::format::checksum;
 use crate::journal::page::align_up;
 use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, ENTRY_BYTES_MAX};
@@ -53,6 +54,7 @@ impl Class {
 pub struct Directory {
     pub file: DenseId,
     pub class: Class,
+    pub cluster_tag: ClusterTag,
     /// The file's length.
     pub file_bytes: u64,
     /// The file's blocks, in the order in which they lie in it.
@@ -75,6 +77,7 @@ struct Footer {
     has_remains: bool,
     directory_crc: u32,
     directory_bytes: u64,
+    cluster_tag: ClusterTag,
 }
 
 impl Directory {
@@ -83,6 +86,7 @@ impl Directory {
         Directory {
             file,
             class,
+            cluster_tag: ClusterTag::NONE,
             file_bytes: 0,
             blocks,
             cleaned: Vec::new(),
@@ -145,6 +149,7 @@ impl Directory {
         footer.extend(self.file.0.to_le_bytes());
         footer.extend(checksum(&lines).to_le_bytes());
         footer.extend((lines.len() as u64).to_le_bytes());
+        footer.extend(self.cluster_tag.0.to_le_bytes());
         footer.resize(FOOTER_BYTES, 0);
         let crc = checksum(&footer[8..]);
         footer[4..8].copy_from_slice(&crc.to_le_bytes());
@@ -170,9 +175,14 @@ impl Directory {
             let is_intact = checksum(bytes) == footer.directory_crc;
             is_intact.then(|| bytes.to_vec()).ok_or("its directory is damaged".into())
         })?;
-        let (class, is_frail) = (footer.class, is_frail || is_damaged);
-        let mut directory =
-            Directory { file_bytes, is_frail, ..Directory::new(file, class, Vec::new()) };
+        let Footer { class, cluster_tag, .. } = footer;
+        let is_frail = is_frail || is_damaged;
+        let mut directory = Directory {
+            file_bytes,
+            is_frail,
+            cluster_tag,
+            ..Directory::new(file, class, Vec::new())
+        };
         directory
             .decode(&mut Reader::new(&lines), end - 2 * footer.directory_bytes, footer.has_remains)
             .map_err(|why| format!("its directory is wrong: {why}"))?;
@@ -251,6 +261,7 @@ impl Footer {
             has_remains,
             directory_crc: reader.u32()?,
             directory_bytes: reader.u64()?,
+            cluster_tag: ClusterTag(reader.u32()?),
         })
     }
 }

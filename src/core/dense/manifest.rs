@@ -128,8 +128,9 @@ impl Manifest {
     /// different lanes end in any order, so there may be higher numbers already. A file may come in
     /// parts, each with all that it has of some partitions.
     pub fn add(&mut self, directory: Directory) {
-        let Directory { file, class, file_bytes: bytes, blocks, cleaned, remains, is_frail } =
-            directory;
+        let Directory {
+            file, class, file_bytes: bytes, blocks, cleaned, remains, is_frail, ..
+        } = directory;
         let known_rows = self.rows.len();
         let empty = File {
             class,

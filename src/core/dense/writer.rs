@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use crate::dense::{Block, Class, Cleaned, Directory, Storage};
+use crate::journal::cluster_tag::ClusterTag;
 use crate::journal::page::align_up;
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::limits::{DENSE_BLOCK_BYTES, ENTRY_ALIGN_BYTES};
@@ -28,6 +29,12 @@ impl Writer {
     pub fn new(group: RaftGroupId, file: DenseId, class: Class) -> Writer {
         let directory = Directory::new(file, class, Vec::new());
         Writer { group, directory, open: None, buffer: Vec::new(), is_in_memory: false }
+    }
+
+    /// Makes the file name its cluster.
+    pub fn tagged(mut self, cluster_tag: ClusterTag) -> Writer {
+        self.directory.cluster_tag = cluster_tag;
+        self
     }
 
     /// Makes the writer keep the whole file in memory, with room for about this many bytes.

@@ -9,6 +9,7 @@
 
 use bytes::Bytes;
 
+use crate::journal::cluster_tag::ClusterTag;
 use crate::journal::page::align_up;
 use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, ENTRY_BYTES_MAX};
 use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId, SegmentId};
@@ -42,6 +43,11 @@ pub struct SegmentHeader {
 impl SegmentHeader {
     /// The encoded header, padded with zeros to a whole block.
     pub fn encode(&self) -> Bytes {
+        self.encode_tagged(ClusterTag::NONE)
+    }
+
+    /// Like [`encode`](SegmentHeader::encode), for a segment that names its cluster.
+    pub fn encode_tagged(&self, cluster: ClusterTag) -> Bytes {
         let mut block = vec![0; SEGMENT_HEADER_BYTES as usize];
         block[0..4].copy_from_slice(&SEGMENT_MAGIC);
         block[8..10].copy_from_slice(&FORMAT_VERSION.to_le_bytes());
@@ -49,9 +55,15 @@ impl SegmentHeader {
         block[16..24].copy_from_slice(&self.segment.0.to_le_bytes());
         block[24..32].copy_from_slice(&self.segment_bytes.to_le_bytes());
         block[32..36].copy_from_slice(&self.node.0.to_le_bytes());
+        block[36..40].copy_from_slice(&cluster.0.to_le_bytes());
         let crc = checksum(&block[8..]);
         block[4..8].copy_from_slice(&crc.to_le_bytes());
         block.into()
+    }
+
+    /// The cluster that an intact header names.
+    pub fn cluster_tag(block: &[u8]) -> ClusterTag {
+        ClusterTag(u32_at(block, 36))
     }
 
     /// Decodes a segment's header from `block`, the first bytes of its file.

@@ -6,7 +6,7 @@
 //!
 //! Read the files in this order:
 //!
-//! - `format`: the bytes on disk
+//! - `format`, `cluster_tag`: the bytes on disk
 //! - `page`, `recent`, `older`: entries in memory
 //! - `segments`: which segment files exist, and where the next entry goes
 //! - `flush`: up to where everything is certainly on disk
@@ -27,6 +27,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use crate::journal::cache::Lending;
+use crate::journal::cluster_tag::ClusterTag;
 use crate::journal::entry_starts::EntryStarts;
 use crate::journal::flush::Flush;
 use crate::journal::format::{EntryHead, EntryHeader, Run, SegmentHeader, entry_bytes};
@@ -40,6 +41,7 @@ use hutong_protocol::model::position::{LogIndex, Position, Term};
 use hutong_protocol::model::time::{Time, Wallclock};
 
 pub mod cache;
+pub mod cluster_tag;
 pub mod entry_starts;
 pub mod flush;
 pub mod format;
@@ -59,6 +61,8 @@ mod writes;
 pub struct Journal {
     group: RaftGroupId,
     node: NodeId,
+    /// The tag that the group's new files get.
+    pub cluster_tag: ClusterTag,
     segments: Segments,
     recent: RecentEntries,
     older: OlderEntries,
@@ -169,6 +173,7 @@ impl Journal {
         Journal {
             group,
             node,
+            cluster_tag: ClusterTag::NONE,
             segments,
             recent: RecentEntries::new(recent_bytes_max),
             older: OlderEntries::default(),
@@ -462,7 +467,8 @@ impl Journal {
 
     fn segment_header(&self, segment: SegmentId) -> Bytes {
         let segment_bytes = self.segments.segment_bytes();
-        SegmentHeader { group: self.group, segment, segment_bytes, node: self.node }.encode()
+        SegmentHeader { group: self.group, segment, segment_bytes, node: self.node }
+            .encode_tagged(self.cluster_tag)
     }
 
     /// A requested segment, or part of one, now exists.

@@ -12,6 +12,7 @@ mod kept;
 mod kills;
 mod limited;
 mod members;
+mod misplaced;
 mod remains;
 mod rot;
 mod tools;

@@ -131,6 +131,7 @@ impl Keep {
         let (group, Stretch { until, segment_bytes, .. }) = (job_files.group, self.stretch);
         if !directory.blocks.is_empty() {
             end.resize(align_up(end.len()), 0);
+            directory.cluster_tag = job_files.cluster_tag;
             end.extend(directory.encode(group));
             directory.file_bytes = segment_bytes + end.len() as u64;
             if let Err(why) = storage.keep(group, self.segment(), self.file, &end) {

@@ -19,6 +19,7 @@ use crate::dense::cached::{CachedBlocks, WithCache};
 use crate::dense::reader::BlockReader;
 use crate::dense::writer::Writer;
 use crate::dense::{Block, Class, Cleaned, Directory, Storage};
+use crate::journal::cluster_tag::ClusterTag;
 use crate::journal::lent::LentEntries;
 use hutong_protocol::limits::READ_CHUNK_BYTES;
 use hutong_protocol::model::failure::IoFailure;
@@ -159,6 +160,7 @@ impl From<IoFailure> for Stop {
 #[derive(Debug)]
 struct JobFiles {
     group: RaftGroupId,
+    cluster_tag: ClusterTag,
     reader: BlockReader,
     writer: Option<Writer>,
     files: Vec<Directory>,
@@ -184,8 +186,19 @@ impl Job {
             outranks_producers: false,
             task,
             cached_entries: None,
-            job_files: JobFiles { group, reader, writer: None, files: Vec::new() },
+            job_files: JobFiles {
+                group,
+                cluster_tag: ClusterTag::NONE,
+                reader,
+                writer: None,
+                files: Vec::new(),
+            },
         }
+    }
+
+    /// Makes the job's new files name their cluster.
+    pub(crate) fn tag_files(&mut self, cluster_tag: ClusterTag) {
+        self.job_files.cluster_tag = cluster_tag;
     }
 
     /// Lets the job read these entries in place of the journal's files.
@@ -265,7 +278,7 @@ impl JobFiles {
         bytes: u64,
         frees_space: bool,
     ) -> Result<Progress, Stop> {
-        self.writer = Some(Writer::new(self.group, file, class));
+        self.writer = Some(Writer::new(self.group, file, class).tagged(self.cluster_tag));
         storage.create(self.group, file, bytes, frees_space)?;
         Ok(Progress::Bytes(0))
     }

@@ -1,7 +1,7 @@
 //! The marker replaces a group's checkpoint file while the group receives a snapshot. It says that
 //! the group has given up its journal.
 
-use crate::journal::format::checksum;
+use crate::journal::format::{checksum, u32_at};
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::{LogIndex, Term};
 
@@ -39,6 +39,12 @@ pub(crate) fn term_of(marker: &[u8]) -> Option<Term> {
 /// Whether a checkpoint file is a marker.
 pub fn is_marker(file: &[u8]) -> bool {
     file.starts_with(&MARKER)
+}
+
+/// The group that an intact marker names.
+pub(crate) fn group_of(file: &[u8]) -> Option<RaftGroupId> {
+    let body = file.get(8..20).filter(|_| is_marker(file))?;
+    (u32_at(file, 4) == checksum(body)).then(|| RaftGroupId(u32_at(body, 0)))
 }
 
 /// The last discarded entry that anyone may rely on, as a marker states it. Older markers don't.

@@ -97,6 +97,7 @@ impl Lanes {
         let NewJob { task, is_urgent, reads, needs_bytes } = job;
         let memory_bytes = context.config.memory.settle / 4;
         let mut job = Box::new(Job::new(context.group.log.id, task, is_urgent, memory_bytes));
+        job.tag_files(context.group.log.journal.cluster_tag);
         job.outranks_producers =
             job.lane() == Lane::Answer && context.group.gains.outrank_producers();
         lend_cache(&mut context.group.log, &mut job, context.config.step_items);

@@ -11,12 +11,13 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::coordinator::{CommittedOffset, Record, Store};
+use crate::journal::cluster_tag::ClusterTag;
 use crate::journal::source::{GroupFiles, SegmentSource};
 use crate::metadata::placement::coordinator_of;
 use crate::metadata::{Catalog, Command, Layout};
 use crate::replica::vote::VOTE_FILE_BYTES;
 use crate::replica::{Members, Vote};
-use crate::shard::log::checkpoint::Checkpoint;
+use crate::shard::log::checkpoint::{Checkpoint, Owner};
 use crate::shard::log::entry::{AppendedEntry, ControlItem, Undecodable};
 use crate::shard::log::marker::is_marker;
 use crate::shard::log::states::StateKind;
@@ -25,6 +26,7 @@ use crate::shard::start::fence::fence;
 use crate::shard::start::loss::{Loss, loss_of, vote_of};
 use crate::shard::start::moves::{Unusable, arrived_behind, end_moves};
 use crate::shard::start::open::{Replayed, replay_group};
+use crate::shard::start::owner;
 use crate::shard::start::progress::Progress;
 use crate::shard::start::unmarked::Unmarked;
 use crate::transactions::{self, KnownEnds};
@@ -296,6 +298,8 @@ impl LastNode<'_> {
             CATALOG_GROUP => why,
             _ => format!("{why}. To give the group up, move the folder group-{group} away"),
         };
+        let expected = Owner { group, cluster_tag: ClusterTag::NONE };
+        owner::check_journal(expected, files, source).map_err(refusal)?;
         let found = replay_group(self.node, self.segment_bytes, files, source).map_err(refusal)?;
         // A change of members in a journal without a checkpoint shows that the checkpoint is lost,
         // since each such change is soon followed by one.

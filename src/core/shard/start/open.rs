@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use crate::dense::Manifest;
+use crate::journal::cluster_tag::ClusterTag;
 use crate::journal::format::{Entry, SEGMENT_HEADER_BYTES};
 use crate::journal::recovery::{self, JournalFiles, Later, RecoverError, Recovered};
 use crate::journal::salvage::Salvage;
@@ -16,7 +17,7 @@ use crate::replica::{Descriptor, Members, Replica, ReplicaStart};
 use crate::shard::boundary::config::ShardConfig;
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::log::LogParts;
-use crate::shard::log::checkpoint::{self, Checkpoint, CheckpointState};
+use crate::shard::log::checkpoint::{self, Checkpoint, CheckpointState, Owner};
 use crate::shard::log::entry::{AppendedEntry, ControlItem};
 use crate::shard::log::marker::is_marker;
 use crate::shard::log::partitions::Partitions;
@@ -27,6 +28,7 @@ use crate::shard::repair::at_start::{self, Believed, DamageAtStart, Doubt};
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::snapshot_transfer::fill::Filling;
 use crate::shard::start::loss::{CURE_ALONE, Loss, loss_of, vote_of};
+use crate::shard::start::owner;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::{Chain, Position, Term};
 use hutong_protocol::model::time::{Time, Wallclock};
@@ -49,9 +51,17 @@ pub(crate) fn open_group(
     files: &GroupFiles,
     source: &mut dyn SegmentSource,
 ) -> Result<Opened, String> {
+    let (group, expected) = (files.group, owner_in(config, files));
+    owner::check_journal(expected, files, source).map_err(|why| refusal(config, group, &why))?;
     let mut opened = open_journal(config, files, source)?;
-    let group = files.group;
-    let mut settled = Settled::new(Manifest::open(files, source));
+    let mut foreign = None;
+    let manifest = Manifest::open_with(files, source, |directory| {
+        foreign = foreign.take().or(owner::check_dense(expected, directory).err());
+    });
+    if let Some(why) = foreign {
+        return Err(refusal(config, group, &why));
+    }
+    let mut settled = Settled::new(manifest);
     for (file, why) in &settled.manifest.unreadable {
         let line = format!("group {group}: dense file {file} can't be read: {why}");
         opened.notes.push((LogLevel::Info, line));
@@ -61,6 +71,19 @@ pub(crate) fn open_group(
     }
     opened.group.log.settled = settled;
     Ok(opened)
+}
+
+/// The owner that these files must have.
+fn owner_in(config: &ShardConfig, files: &GroupFiles) -> Owner {
+    Owner { group: files.group, cluster_tag: ClusterTag::of(&config.cluster_id) }
+}
+
+/// The tag for new files. A directory gets them from its first start at a level that has them.
+fn tag_to_write(config: &ShardConfig) -> ClusterTag {
+    match config.marked_level >= ClusterTag::LEVEL {
+        true => ClusterTag::of(&config.cluster_id),
+        false => ClusterTag::NONE,
+    }
 }
 
 fn open_journal(
@@ -132,6 +155,7 @@ fn open_replayed(
         recovered.tail,
         config.journal_cache_bytes,
     );
+    journal.cluster_tag = tag_to_write(config);
     journal.prepare_segments();
     let mut replica = start_replica(config, group, &vote_file, members, applied, found.raft);
     if replica.is_alone() {
@@ -270,6 +294,7 @@ fn open_filling(config: &ShardConfig, files: &GroupFiles, level: LogLevel, why: 
         checkpoint: CheckpointState::new(nothing.end),
         entries: VecDeque::new(),
     });
+    group.log.journal.cluster_tag = tag_to_write(config);
     group.filling = Some(Box::new(Filling::found(&files.segments, marker)));
     let note = format!("group {id}: {why}: it takes no part in the group until it has a snapshot");
     Opened { group, catalog: None, notes: vec![(level, note)] }
@@ -396,6 +421,8 @@ pub fn damage_at_start(
     files: &GroupFiles,
     source: &mut dyn SegmentSource,
 ) -> Option<DamageAtStart> {
+    // Files of another owner are put back, and not written over.
+    owner::check_journal(owner_in(config, files), files, source).ok()?;
     let applied = checkpoint_of(files).ok()?.applied;
     let mut believed = vec![Believed { end: applied.end, term: applied.term, crc: applied.crc }];
     let segment_bytes = config.segment_bytes;

@@ -31,7 +31,7 @@ impl Log {
     ) {
         self.settled.on_checkpoint_taken();
         self.settled.packed.on_checkpoint_taken(&self.stores.packs);
-        let (content, applied) = (Content::of(self, catalog), self.applied());
+        let (content, applied) = (Content::of(self, catalog, level), self.applied());
         let groups = &self.stores.consumer_groups;
         let count = self.partitions.len();
         let items: usize = groups.groups().map(|(_, group)| group.items()).sum();

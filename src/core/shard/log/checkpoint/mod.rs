@@ -15,6 +15,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::journal::cluster_tag::ClusterTag;
 use crate::journal::format::{SEGMENT_HEADER_BYTES, checksum, u32_at, u64_at};
 use crate::metadata::Catalog;
 use crate::packs::adoption::KeptRecords;
@@ -26,7 +27,7 @@ use crate::shard::log::marker::is_marker;
 use crate::shard::log::partitions::Partitions;
 use crate::shard::log::states::Stores;
 use hutong_protocol::model::codec::{DecodeError, Reader, put_count};
-use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
 use hutong_protocol::model::release::FeatureLevel;
 
@@ -50,6 +51,13 @@ pub struct Checkpoint {
     pub catalog: Option<Catalog>,
 }
 
+/// The Raft group and the cluster that a file belongs to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Owner {
+    pub group: RaftGroupId,
+    pub cluster_tag: ClusterTag,
+}
+
 /// The state that is written, borrowed from a log or from a [`Checkpoint`].
 struct Content<'a> {
     applied: Chain,
@@ -59,6 +67,7 @@ struct Content<'a> {
     stores: &'a Stores,
     members: &'a Members,
     catalog: Option<&'a Catalog>,
+    owner: Option<Owner>,
 }
 
 impl Checkpoint {
@@ -94,7 +103,8 @@ impl Checkpoint {
     pub fn encode(&self, level: FeatureLevel) -> Vec<u8> {
         let Checkpoint { applied, partitions, stores, members, catalog } = self;
         let (unapplied, catalog) = (BTreeMap::new(), catalog.as_ref());
-        Content { applied: *applied, partitions, unapplied, stores, members, catalog }.encode(level)
+        Content { applied: *applied, partitions, unapplied, stores, members, catalog, owner: None }
+            .encode(level)
     }
 
     fn decode_partitions(&mut self, reader: &mut Reader<'_>) -> Result<(), String> {
@@ -122,7 +132,7 @@ impl Checkpoint {
 
 /// Encodes a checkpoint of a group's state after the last applied entry, all at once.
 pub fn encode(log: &Log, catalog: Option<&Catalog>, level: FeatureLevel) -> Vec<u8> {
-    Content::of(log, catalog).encode(level)
+    Content::of(log, catalog, level).encode(level)
 }
 
 /// Fills in the version and the checksum in the header of an encoded checkpoint.
@@ -134,10 +144,12 @@ fn seal(mut out: Vec<u8>, version: u32) -> Vec<u8> {
 }
 
 impl<'a> Content<'a> {
-    fn of(log: &'a Log, catalog: Option<&'a Catalog>) -> Content<'a> {
+    fn of(log: &'a Log, catalog: Option<&'a Catalog>, level: FeatureLevel) -> Content<'a> {
         let (applied, unapplied) = (log.applied(), log.unapplied_bytes());
         let (partitions, members) = (&log.partitions, log.replica.group_members());
-        Content { applied, partitions, unapplied, stores: &log.stores, members, catalog }
+        let owner = Owner { group: log.id, cluster_tag: log.journal.cluster_tag };
+        let owner = (level >= ClusterTag::LEVEL).then_some(owner);
+        Content { applied, partitions, unapplied, stores: &log.stores, members, catalog, owner }
     }
 
     fn header(&self) -> Vec<u8> {
@@ -201,6 +213,14 @@ fn end_sized(out: &mut [u8], at: usize) {
 fn read_sized<'a>(reader: &mut Reader<'a>) -> Result<&'a [u8], &'static str> {
     let length = reader.u64().ok().and_then(|length| usize::try_from(length).ok());
     length.and_then(|length| reader.take(length).ok()).ok_or("it ends too early")
+}
+
+/// The owner that an intact checkpoint names, if it names one.
+pub fn owner_of(bytes: &[u8]) -> Option<Owner> {
+    let body = bytes.get(HEADER_BYTES..)?;
+    let has_sections = bytes[0..4] == MAGIC && u32_at(bytes, 8) == sections::VERSION;
+    let is_intact = has_sections && u32_at(bytes, 4) == checksum(&bytes[8..]);
+    sections::find_owner(Reader::new(body)).filter(|_| is_intact)
 }
 
 /// Decodes a checkpoint.

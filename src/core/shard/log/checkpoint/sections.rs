@@ -2,11 +2,13 @@
 //! u64, and its bytes. The sections are sorted by their tags. A new kind of state adds a tag, and
 //! changes no other section.
 
-use super::{Checkpoint, Content, put_sized, read_sized};
+use super::{Checkpoint, Content, Owner, put_sized, read_sized};
+use crate::journal::cluster_tag::ClusterTag;
 use crate::metadata::Catalog;
 use crate::replica::Members;
 use crate::shard::log::states::StateKind;
 use hutong_protocol::model::codec::Reader;
+use hutong_protocol::model::ids::RaftGroupId;
 
 pub(super) const VERSION: u32 = 5;
 
@@ -16,6 +18,7 @@ pub(super) const PARTITIONS: u32 = 1;
 const MEMBERS: u32 = 2;
 const CATALOG: u32 = 3;
 const PARTITION_TRANSACTIONS: u32 = 4;
+const OWNER: u32 = 5;
 
 /// Appends the body, and returns its version. An empty store has no section.
 pub(super) fn encode(content: &Content<'_>, out: &mut Vec<u8>) -> u32 {
@@ -34,6 +37,9 @@ pub(super) fn encode_middle(content: &Content<'_>, out: &mut Vec<u8>) {
     }
     if content.with_transactions().next().is_some() {
         put(out, PARTITION_TRANSACTIONS, |out| content.encode_partition_transactions(out));
+    }
+    if let Some(Owner { group, cluster_tag }) = content.owner {
+        put(out, OWNER, |out| out.extend([group.0, cluster_tag.0].map(u32::to_le_bytes).concat()));
     }
 }
 
@@ -68,6 +74,21 @@ pub(super) fn decode(mut body: Reader<'_>, into: &mut Checkpoint) -> Result<(), 
     Ok(())
 }
 
+/// Reads the section with the owner, and decodes no other.
+pub(super) fn find_owner(mut body: Reader<'_>) -> Option<Owner> {
+    loop {
+        let (tag, section) = (body.u32().ok()?, read_sized(&mut body).ok()?);
+        if tag == OWNER {
+            return read_owner(&mut Reader::new(section));
+        }
+    }
+}
+
+fn read_owner(section: &mut Reader<'_>) -> Option<Owner> {
+    let group = RaftGroupId(section.u32().ok()?);
+    Some(Owner { group, cluster_tag: ClusterTag(section.u32().ok()?) })
+}
+
 fn decode_section(tag: u32, mut section: Reader<'_>, into: &mut Checkpoint) -> Result<(), String> {
     match tag {
         PARTITIONS => into.decode_partitions(&mut section)?,
@@ -81,6 +102,7 @@ fn decode_section(tag: u32, mut section: Reader<'_>, into: &mut Checkpoint) -> R
         PARTITION_TRANSACTIONS => into
             .decode_partition_transactions(&mut section)
             .map_err(|why| format!("its transactions can't be read: {why}"))?,
+        OWNER => _ = read_owner(&mut section).ok_or("its owner can't be read")?,
         _ => {
             // An unknown section is an error, since a replica that skipped it would differ from the
             // others.

@@ -1,0 +1,61 @@
+//! Notices files that lie in the folder of another Raft group, or of another cluster.
+//!
+//! An entry names neither its group nor its cluster, and a start only follows the chain of
+//! checksums from the checkpoint on. So each file is asked whose it is. A file that can't say so is
+//! damaged, and is left to the code that handles damage.
+
+use crate::dense::Directory;
+use crate::journal::cluster_tag::ClusterTag;
+use crate::journal::format::{SEGMENT_HEADER_BYTES, SegmentHeader};
+use crate::journal::source::{GroupFiles, SegmentSource};
+use crate::shard::log::checkpoint::{self, Owner};
+use crate::shard::log::marker;
+
+/// Checks that a group's checkpoint and segments belong to `expected`. If that names no cluster,
+/// the files must agree on one.
+///
+/// # Errors
+/// A sentence that names the first file of another owner.
+pub(super) fn check_journal(
+    mut expected: Owner,
+    files: &GroupFiles,
+    source: &mut dyn SegmentSource,
+) -> Result<(), String> {
+    let mut block = [0; SEGMENT_HEADER_BYTES as usize];
+    for &segment in &files.segments {
+        if source.read(files.group, segment, 0, &mut block).is_ok()
+            && let Ok(SegmentHeader { group, .. }) = SegmentHeader::decode(&block)
+        {
+            let found = Owner { group, cluster_tag: SegmentHeader::cluster_tag(&block) };
+            check(&mut expected, found, &format!("segment {segment}"))?;
+        }
+    }
+    let bytes = files.checkpoint.as_deref().unwrap_or_default();
+    let of_marker = |group| Owner { group, cluster_tag: ClusterTag::NONE };
+    let found = checkpoint::owner_of(bytes).or(marker::group_of(bytes).map(of_marker));
+    found.map_or(Ok(()), |found| check(&mut expected, found, "the checkpoint"))
+}
+
+/// Checks that a dense file is of the expected cluster. A file of another group has no directory
+/// that could be read.
+///
+/// # Errors
+/// A sentence that names the file.
+pub(super) fn check_dense(mut expected: Owner, directory: &Directory) -> Result<(), String> {
+    let found = Owner { cluster_tag: directory.cluster_tag, ..expected };
+    check(&mut expected, found, &format!("dense file {}", directory.file))
+}
+
+fn check(expected: &mut Owner, found: Owner, file: &str) -> Result<(), String> {
+    if expected.cluster_tag == ClusterTag::NONE {
+        expected.cluster_tag = found.cluster_tag;
+    }
+    let group = expected.group;
+    if ![ClusterTag::NONE, expected.cluster_tag].contains(&found.cluster_tag) {
+        Err(format!("group {group}: {file} belongs to another cluster"))
+    } else if found.group != group {
+        Err(format!("group {group}: {file} belongs to group {}", found.group))
+    } else {
+        Ok(())
+    }
+}
