@@ -8,6 +8,7 @@ mod memory;
 mod moving;
 mod packing;
 mod reading;
+mod searching;
 
 use std::ops::Range;
 

@@ -5,9 +5,12 @@ use std::collections::BTreeSet;
 use kafka_protocol::messages::share_fetch_request::ForgottenTopic;
 
 use crate::queues::*;
-use hutong_protocol::kafka::record_batch::CODEC_ZSTD;
+use hutong_protocol::kafka::record_batch::{
+    CODEC_ZSTD, NewRecord, Producer as Batcher, build_timed_batch,
+};
 use hutong_protocol::kafka::share::Flags;
 use hutong_protocol::kafka::share::Verdict::{Accept, Gap, Reject, Release, Renew};
+use hutong_testkit::requests::produce_batch;
 use hutong_testkit::shares::{Got, share_frame};
 use hutong_testkit::transactions::{LAYOUTS, Producer, Protocol};
 
@@ -245,4 +248,18 @@ fn a_pause_holds_deliveries_but_no_acknowledgement() {
     assert_eq!(position(cluster), (1, 1));
     configure(cluster, On::Group(G), &[("hutong.paused", "false")]);
     assert_eq!(own.result(cluster, 0).unwrap().records, nth(1, [1]));
+}
+
+#[test]
+fn a_queue_that_begins_by_time_is_not_misled_by_a_deleted_record() {
+    let cluster = &mut lone(&[("share.auto.offset.reset", "by_duration:PT1M")]);
+    let record =
+        |timestamp_delta_ms| NewRecord { key: None, value: Some(b"x"), timestamp_delta_ms };
+    let batch = build_timed_batch(&[record(600_000), record(0)], now(cluster), Batcher::NONE);
+    cluster.call(0, 11, &produce_batch("t", 0, batch));
+    fill(cluster, 2..5, 1);
+    cluster.pass_until(61_000, |_| false);
+    fill(cluster, 5..8, 2);
+    cluster.delete_records(0, "t", 1);
+    assert_eq!(worker(cluster).drain(cluster), nth(1, 5..8));
 }

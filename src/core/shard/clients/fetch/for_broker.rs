@@ -9,7 +9,8 @@ use crate::queues::QueueId;
 use crate::replicated::Caller;
 use crate::shard::clients::fetch::job::{Job, Purpose};
 use crate::shard::clients::fetch::progress::{Asked, Budget, FetchPartition, Progress};
-use crate::shard::clients::fetch::reader::{Goal, Piece};
+use crate::shard::clients::fetch::reader::Piece;
+use crate::shard::clients::fetch::search::Search;
 use crate::shard::clients::fetch::{FetchContext, Fetches};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::{self, BatchHeader};
@@ -48,7 +49,8 @@ pub(crate) struct Read {
     /// With this limit on its bytes, the read may end before its last offset once it has one batch.
     pub bytes_max: Option<usize>,
     pub committed_only: bool,
-    /// If set, only the first batches with this timestamp or a later one are wanted.
+    /// If set, no batches are wanted. The read ends at the first record with this timestamp or a
+    /// later one.
     pub since: Option<i64>,
 }
 
@@ -72,6 +74,10 @@ impl Found {
         match part.reader {
             _ if !part.error.is_none() => Err(part.error),
             None => Ok(Found::nothing(from..from)),
+            Some(reader) if reader.is_search() => {
+                let end = progress.found(0).map_or(reader.end.0, |record| record.offset);
+                Ok(Found::nothing(from..end))
+            }
             Some(reader) => Ok(Found {
                 covered: from..reader.next_offset().0,
                 pieces: reader.sieve.map_or(reader.pieces, |sieve| sieve.pieces),
@@ -98,15 +104,21 @@ impl Fetches {
         context: &mut FetchContext<'_>,
     ) -> Option<Result<Found, ErrorCode>> {
         let Read { place, offsets, bytes_max, committed_only, since } = read;
-        let (offset, until) = (Offset(offsets.start), Some(Offset(offsets.end)));
-        let asked = Asked { committed_only, until, ..Asked::all(place.key, offset) };
-        let part = match since {
-            Some(timestamp) => FetchPartition::of_lookup(place, Goal::Timestamp(timestamp), offset),
-            None => FetchPartition::new(0, Some(place.group), ErrorCode::NONE, asked),
+        let offsets = Offset(offsets.start)..Offset(offsets.end);
+        let progress = match since.map(Search::first_from) {
+            Some(search) => {
+                let part = FetchPartition::of_search(place, &search, offsets);
+                Progress::of_searches(vec![part], vec![search])
+            }
+            None => {
+                let until = Some(offsets.end);
+                let asked = Asked { committed_only, until, ..Asked::all(place.key, offsets.start) };
+                let part = FetchPartition::new(0, Some(place.group), ErrorCode::NONE, asked);
+                let budget = bytes_max.map(|bytes_max| Budget { bytes_max, bytes_min: 1 });
+                Progress::new(vec![part], budget)
+            }
         };
-        let part = FetchPartition { asked, ..part };
-        let budget = bytes_max.map(|bytes_max| Budget { bytes_max, bytes_min: 1 });
-        let job = Job::new(Purpose::Broker(reader), Progress::new(vec![part], budget));
+        let job = Job::new(Purpose::Broker(reader), progress);
         let (id, before) = (self.jobs.insert(job), self.found.len());
         self.run(id, now, context);
         self.found.drain(before..).next().map(|(_, found)| found)

@@ -10,6 +10,7 @@ use crate::replica::lead_checks::LeadCheck;
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::fetch::context::{FetchContext, check_leader, place};
 use crate::shard::clients::fetch::for_broker::ReadFor;
+use crate::shard::clients::fetch::lookups::Lookups;
 use crate::shard::clients::fetch::progress::{Asked, Budget, FetchPartition, Progress};
 use crate::shard::clients::fetch::racks::{LEAVES_FOLLOWER_FROM, check_rack};
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -38,7 +39,7 @@ pub struct Job {
 #[derive(Debug)]
 pub(crate) enum Purpose {
     Fetch(Fetch),
-    ListOffsets(Ticket),
+    ListOffsets(Box<Lookups>),
     Broker(ReadFor),
 }
 

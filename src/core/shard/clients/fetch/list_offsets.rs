@@ -18,17 +18,16 @@ use kafka_protocol::messages::{
     OffsetForLeaderEpochResponse,
 };
 
-use crate::dense::Manifest;
 use crate::metadata::PartitionPlacement;
 use crate::partition::Partition;
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::fetch::Fetches;
 use crate::shard::clients::fetch::context::{FetchContext, check_leader, place};
-use crate::shard::clients::fetch::lookups::{Lookup, Lookups, Search, Wanted, name_epoch};
-use crate::shard::clients::fetch::progress::readable_end;
-use crate::shard::clients::fetch::reader::Goal;
+use crate::shard::clients::fetch::lookups::{Lookup, Lookups, name_epoch};
+use crate::shard::clients::fetch::progress::{FetchPartition, Progress, readable_end};
+use crate::shard::clients::fetch::search::{Search, search_from};
+use crate::shard::log::Log;
 use crate::shard::log::moves::LeaderEpochs;
-use crate::shard::log::settled::Settled;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::fetch::READ_COMMITTED;
 use hutong_protocol::kafka::records_end;
@@ -50,7 +49,12 @@ enum Found {
     /// The latest offset, the current leader epoch, and the offset at which the records end if
     /// trailing transaction markers are left out.
     Latest(Offset, i32, Offset),
-    Lookup(Wanted, Goal, Range<Offset>),
+    /// A search among `offsets`. The client may not see a record from `end` on.
+    Lookup {
+        search: Search,
+        offsets: Range<Offset>,
+        end: Offset,
+    },
     Nothing,
     Error(ErrorCode),
 }
@@ -66,6 +70,7 @@ pub(crate) fn on_list_offsets(
     let committed_only = request.isolation_level == READ_COMMITTED;
     let mut lookups = Vec::new();
     let mut searches = Vec::new();
+    let mut parts = Vec::new();
     let mut topics = Vec::new();
     for (topic_at, asked) in request.topics.iter().enumerate() {
         let allowed = context.sessions.rights(context.catalog).topic(&asked.name);
@@ -93,10 +98,11 @@ pub(crate) fn on_list_offsets(
                 }
                 Found::Nothing => {}
                 Found::Error(error) => answer.error_code = error.code(),
-                Found::Lookup(wanted, goal, Range { start: from, end }) => {
-                    lookups.push(Lookup { topic: topic_at, partition: partition_at, wanted, end });
+                Found::Lookup { search, offsets, end } => {
+                    lookups.push(Lookup { topic: topic_at, partition: partition_at, end });
                     let placement = placement.expect("it was found");
-                    searches.push(Search { placement, goal, from });
+                    parts.push(FetchPartition::of_search(placement, &search, offsets));
+                    searches.push(search);
                 }
             }
             partitions.push(answer);
@@ -111,8 +117,8 @@ pub(crate) fn on_list_offsets(
     if searches.is_empty() {
         context.connections.respond(ticket, &response);
     } else {
-        let lookups = Lookups::new(response, lookups, ticket.version());
-        fetches.on_list_offsets(now, ticket, lookups, searches, context);
+        let lookups = Lookups { ticket, response, lookups };
+        fetches.on_list_offsets(now, lookups, Progress::of_searches(parts, searches), context);
     }
 }
 
@@ -132,7 +138,7 @@ fn find(
         Some((group, partition)) if error.is_none() => {
             let end = readable_end(partition, committed_only);
             let epochs = group.log.epochs_of(partition, placement);
-            find_in(partition, &epochs, &group.log.settled, wanted.timestamp, end)
+            find_in(partition, &epochs, &group.log, wanted.timestamp, end)
         }
         _ => Found::Error(error),
     }
@@ -142,10 +148,12 @@ fn find(
 fn find_in(
     partition: &Partition,
     epochs: &LeaderEpochs<'_>,
-    settled: &Settled,
+    log: &Log,
     timestamp: i64,
     end: Offset,
 ) -> Found {
+    let settled = &log.settled;
+    let start_of = |timestamp| search_from(partition, settled, partition.log_start(), timestamp);
     let at = |offset| Found::Offset(offset, epochs.at(offset));
     match timestamp {
         LATEST => Found::Latest(end, epochs.current(), partition.records_end()),
@@ -157,60 +165,17 @@ fn find_in(
         },
         LARGEST_TIMESTAMP if partition.log_start() == end => Found::Nothing,
         LARGEST_TIMESTAMP => {
-            // The last record mostly has the largest timestamp, so it is a good guess if the
-            // partition doesn't know its largest one.
-            let last = Offset(partition.high_watermark().0 - 1);
-            let (largest, offset) =
-                largest_known(partition, &settled.manifest).unwrap_or((i64::MIN, last));
-            let from = offset.max(partition.log_start());
-            Found::Lookup(Wanted::Largest, Goal::Timestamp(largest), from..end)
+            let (search, until) = (Search::largest(log, partition), partition.high_watermark());
+            let from = start_of(search.timestamp()).unwrap_or(until);
+            Found::Lookup { search, offsets: from..until, end }
         }
         timestamp if timestamp < 0 => Found::Error(ErrorCode::INVALID_REQUEST),
-        timestamp => match search_from(partition, settled, timestamp) {
-            Some(offset) => {
-                let from = offset.max(partition.log_start());
-                Found::Lookup(Wanted::From(timestamp), Goal::Timestamp(timestamp), from..end)
-            }
-            None => Found::Nothing,
-        },
+        timestamp => start_of(timestamp).map_or(Found::Nothing, |from| Found::Lookup {
+            search: Search::first_from(timestamp),
+            offsets: from..end,
+            end,
+        }),
     }
-}
-
-/// The offset from which to search for the first record with this timestamp or a later one.
-pub(crate) fn search_from(
-    partition: &Partition,
-    settled: &Settled,
-    timestamp: i64,
-) -> Option<Offset> {
-    let mut next = settled.packed.search_from(partition.key, partition.log_start(), timestamp);
-    for block in settled.manifest.blocks_from(partition.key, next) {
-        // A gap before this block means that records are missing, and the one with the wanted
-        // timestamp may be among them. The search then begins at the gap, and ends with an error.
-        if block.first > next || block.max_timestamp >= timestamp {
-            return Some(next);
-        }
-        next = block.next;
-    }
-    match next < partition.journal_from() {
-        true => Some(next),
-        false => partition.index.offset_for_timestamp(timestamp).map(|offset| offset.max(next)),
-    }
-}
-
-/// The largest timestamp, and the offset from which to search for its record.
-fn largest_known(partition: &Partition, manifest: &Manifest) -> Option<(i64, Offset)> {
-    let (key, start) = (partition.key, partition.log_start());
-    let (largest, offset) = partition.largest_timestamp()?;
-    if manifest.cleaned(key).is_none() || manifest.find(key, offset).is_none() {
-        return Some((largest, offset));
-    }
-    // Compaction may have dropped the record with the largest timestamp, so the largest timestamp
-    // is taken from the partition's blocks and its newer batches in the journal.
-    let blocks = manifest.blocks_from(key, start);
-    let journal_from = blocks.last()?.next;
-    let recent = partition.index.largest_recent_timestamp(journal_from, partition.high_watermark());
-    let all = blocks.iter().map(|block| (block.max_timestamp, block.first)).chain(recent);
-    all.min_by_key(|(timestamp, _)| std::cmp::Reverse(*timestamp))
 }
 
 /// Answers an OffsetForLeaderEpoch request.

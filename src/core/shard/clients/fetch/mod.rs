@@ -12,6 +12,7 @@
 //! - `behind`, `chunks`: parts that lag behind the cache go through chunks of the journal together
 //! - `settled`, `blocks`, `sweeps`: read records from dense files
 //! - `packed`, `pack_cache`: read records from the bucket
+//! - `search`: finds a record by its timestamp
 //! - `sieve`: leaves aborted batches out for readers of committed records
 //!
 //! Answering decides which records are read, and when and how they are sent:
@@ -42,7 +43,7 @@ use crate::shard::clients::fetch::disk_readers::{BROKER, DiskReaders};
 use crate::shard::clients::fetch::ids::{JobId, PartId};
 use crate::shard::clients::fetch::incremental::Route;
 use crate::shard::clients::fetch::job::{Job, Purpose};
-use crate::shard::clients::fetch::lookups::{Lookups, Search};
+use crate::shard::clients::fetch::lookups::Lookups;
 use crate::shard::clients::fetch::progress::{FetchPartition, Progress};
 use crate::shard::clients::fetch::response::{answer_empty, fetch_response};
 use crate::shard::clients::fetch::session_cache::SessionCache;
@@ -76,6 +77,7 @@ mod progress;
 mod racks;
 mod reader;
 mod response;
+mod search;
 mod session;
 mod session_cache;
 mod settled;
@@ -89,6 +91,7 @@ pub(crate) use pack_cache::PackReadFailure;
 pub(crate) use progress::readable_end;
 pub(crate) use reader::Piece;
 pub(crate) use response::Response;
+pub(crate) use search::search_from;
 
 /// All jobs of a shard.
 #[derive(Debug)]
@@ -207,17 +210,12 @@ impl Fetches {
     pub(crate) fn on_list_offsets(
         &mut self,
         now: Time,
-        ticket: Ticket,
         lookups: Lookups,
-        searches: Vec<Search>,
+        progress: Progress,
         context: &mut FetchContext<'_>,
     ) {
-        context.connections.hold(ticket.id);
-        let of_lookup =
-            |Search { placement, goal, from }| FetchPartition::of_lookup(placement, goal, from);
-        let mut progress = Progress::new(searches.into_iter().map(of_lookup).collect(), None);
-        progress.lookups = Some(Box::new(lookups));
-        let id = self.jobs.insert(Job::new(Purpose::ListOffsets(ticket), progress));
+        context.connections.hold(lookups.ticket.id);
+        let id = self.jobs.insert(Job::new(Purpose::ListOffsets(Box::new(lookups)), progress));
         self.run(id, now, context);
     }
 
@@ -394,9 +392,9 @@ impl Fetches {
                 let response = fetch_response(&job, fetch, context);
                 context.connections.answer_parts(fetch.ticket.id, response);
             }
-            Purpose::ListOffsets(ticket) => {
-                let lookups = job.progress.lookups.expect("it has begun with them");
-                let response = lookups.finish(&job.progress.parts, context.catalog);
+            Purpose::ListOffsets(lookups) => {
+                let ticket = lookups.ticket;
+                let response = lookups.finish(&job.progress, context.catalog);
                 context.connections.respond(ticket, &response);
             }
             Purpose::Broker(reader) => {

@@ -65,7 +65,7 @@ impl Fetches {
         let wait = Duration::from_millis(wait_ms as u64);
         let (client, timeout) = match &job.purpose {
             Purpose::Fetch(fetch) => (fetch.ticket.connection().0, wait),
-            Purpose::ListOffsets(ticket) => (ticket.connection().0, SEARCH_TIMEOUT),
+            Purpose::ListOffsets(lookups) => (lookups.ticket.connection().0, SEARCH_TIMEOUT),
             // A queue waits only briefly for a failing bucket, because other queues wait for their
             // turns meanwhile.
             Purpose::Broker(_) => (

@@ -1,12 +1,15 @@
 //! A list of partitions to read, and how far each has come. `source` moves it on.
 
+use std::ops::Range;
+
 use rustc_hash::FxHashMap;
 
 use crate::metadata::PartitionPlacement;
 use crate::partition::Partition;
 use crate::shard::clients::fetch::behind::Behind;
-use crate::shard::clients::fetch::lookups::Lookups;
 use crate::shard::clients::fetch::reader::{Cursor, Goal, PartitionReader};
+use crate::shard::clients::fetch::search::{FoundRecord, Search, Searches};
+use crate::shard::log::Log;
 use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
@@ -38,8 +41,8 @@ pub struct Progress {
     pub lacking: usize,
     /// The parts that have failed at a damaged entry of the journal, with that entry's position.
     damaged: Vec<(usize, Position)>,
-    /// The response in which the partitions of a ListOffsets request leave their results.
-    pub lookups: Option<Box<Lookups>>,
+    /// The search of each part, if the job looks for records by their timestamps.
+    searches: Option<Box<Searches>>,
 }
 
 /// How many bytes all parts together should have.
@@ -75,8 +78,13 @@ impl Progress {
             reads: Reads::default(),
             lacking: 0,
             damaged: Vec::new(),
-            lookups: None,
+            searches: None,
         }
+    }
+
+    /// The progress of a job with one search for each part.
+    pub(super) fn of_searches(parts: Vec<FetchPartition>, searches: Vec<Search>) -> Progress {
+        Progress { searches: Some(Searches::new(searches)), ..Progress::new(parts, None) }
     }
 
     /// Begins again from the first part. The parts must have dropped their readers.
@@ -114,15 +122,20 @@ impl Progress {
         }
     }
 
-    /// Hands the batches that a partition has just found to its ListOffsets lookup, if the job is
-    /// for such a request.
+    /// Hands the batches that a part has just read to its search, if it has one. Returns whether
+    /// the part must read on now.
     #[inline]
-    pub(super) fn conclude(&mut self, at: usize) {
-        if let Some(lookups) = &mut self.lookups
-            && let FetchPartition { reader: Some(reader), asked, .. } = &mut self.parts[at]
-        {
-            lookups.conclude(at, asked.offset, std::mem::take(&mut reader.pieces));
-        }
+    pub(super) fn searches_on(&mut self, at: usize, log: &Log, partition: &Partition) -> bool {
+        let Some(searches) = &mut self.searches else { return false };
+        let FetchPartition { reader, error, .. } = &mut self.parts[at];
+        let Some(reader) = reader.as_mut().filter(|_| error.is_none()) else { return false };
+        self.taken -= reader.bytes;
+        searches.examine(at, reader, log, partition)
+    }
+
+    /// The record that a part has searched for and found.
+    pub(super) fn found(&self, at: usize) -> Option<FoundRecord> {
+        self.searches.as_ref()?.found(at)
     }
 
     /// Notes that the repair for a part is over. Returns whether reading must be continued now.
@@ -222,26 +235,17 @@ impl FetchPartition {
         }
     }
 
-    /// A partition whose records are searched from `offset` on.
-    pub(crate) fn of_lookup(
+    /// A partition whose records with these offsets are searched.
+    pub(super) fn of_search(
         placement: PartitionPlacement,
-        goal: Goal,
-        offset: Offset,
+        search: &Search,
+        offsets: Range<Offset>,
     ) -> FetchPartition {
-        let key = placement.key;
+        let (key, goal) = (placement.key, Goal::Timestamp(search.timestamp()));
+        let asked = Asked { until: Some(offsets.end), ..Asked::all(key, offsets.start) };
         FetchPartition {
-            partition: 0,
-            group_id: Some(placement.group),
-            error: ErrorCode::NONE,
-            reader: Some(Box::new(PartitionReader::new(key, goal, offset, None))),
-            preferred_replica: -1,
-            lacks: None,
-            lacked: None,
-            resumed_behind: None,
-            needs_block: false,
-            is_cold: false,
-            held_at: None,
-            asked: Asked::all(key, offset),
+            reader: Some(Box::new(PartitionReader::new(key, goal, offsets.start, None))),
+            ..FetchPartition::new(0, Some(placement.group), ErrorCode::NONE, asked)
         }
     }
 
@@ -314,7 +318,7 @@ pub struct Asked {
     /// queue, which handles delays by itself, and for a search by timestamp, which must find young
     /// batches too.
     pub is_delayed: bool,
-    /// For a queue, the offset from which on no batch is needed.
+    /// For a queue or a search, the offset from which on no batch is needed.
     pub until: Option<Offset>,
 }
 

@@ -25,7 +25,7 @@ use hutong_protocol::model::position::{Offset, Position};
 pub enum Goal {
     /// All batches up to the size limit.
     Batches,
-    /// The first run that has a record with this timestamp or a later one.
+    /// The first run or block that may have a record with this timestamp or a later one.
     Timestamp(i64),
 }
 
@@ -140,6 +140,21 @@ impl PartitionReader {
     /// Drops everything that was read, and begins again at `offset`.
     pub(crate) fn begin_again(&mut self, offset: Offset) {
         *self = PartitionReader::new(self.key, self.goal, offset, None);
+    }
+
+    /// Hands over the batches that a search by timestamp has found.
+    pub(super) fn take_pieces(&mut self) -> Vec<Piece> {
+        self.bytes = 0;
+        std::mem::take(&mut self.pieces)
+    }
+
+    /// Lets a search go on at `offset`, for records with this timestamp or a later one.
+    pub(super) fn search_on(&mut self, offset: Offset, timestamp: i64) {
+        self.goal = Goal::Timestamp(timestamp);
+        if offset != self.next {
+            self.next = offset;
+            self.forget_place();
+        }
     }
 
     /// Sets the size limit, and whether the first batch may be larger.
@@ -392,11 +407,9 @@ impl PartitionReader {
             let last_offset = Offset(block.next.0 - 1);
             return self.take_from_disk(page, place, last_offset, block.max_timestamp);
         };
-        // A search by timestamp only takes the first two batches that are late enough. It needs the
-        // second if the log start has cut the wanted record off the first.
         let late = record_batch::batches(&page.bytes()[place.clone()])
             .filter(|(_, batch)| batch.max_timestamp >= wanted || batch.max_timestamp < 0);
-        for (range, _) in late.take(2) {
+        for (range, _) in late {
             let (start, end) = (place.start + range.start, place.start + range.end);
             self.bytes += range.len();
             self.disk_bytes += range.len();

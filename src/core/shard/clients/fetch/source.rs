@@ -129,20 +129,32 @@ impl RecordSource {
         allowed: bool,
         context: &mut ReadContext<'_>,
     ) {
+        while self.step_once(id, progress, allowed, context) {}
+    }
+
+    /// Lets a part's reader go as far as it can. Returns whether a search sends it further.
+    #[inline]
+    fn step_once(
+        &mut self,
+        id: PartId,
+        progress: &mut Progress,
+        allowed: bool,
+        context: &mut ReadContext<'_>,
+    ) -> bool {
         let part = &mut progress.parts[id.part];
         if !part.error.is_none() {
-            return;
+            return false;
         }
         let Some(group) = part.group_id.and_then(|group_id| context.groups.get(group_id)) else {
             // The Raft group has left this node since the request came.
             part.error = ErrorCode::NOT_LEADER_OR_FOLLOWER;
-            return;
+            return false;
         };
         let Some(partition) = group.log.partitions.by_key(part.asked.key) else {
             part.error = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
-            return;
+            return false;
         };
-        let Some(end) = part.begin(partition, &mut self.cursors) else { return };
+        let Some(end) = part.begin(partition, &mut self.cursors) else { return false };
         let reader = part.reader.as_mut().expect("it has begun");
         if reader.next_offset() < partition.log_start() {
             // The records were deleted while the disk was being read, so the bytes may belong to
@@ -150,7 +162,7 @@ impl RecordSource {
             // wrong, so it continues at the new start.
             if !reader.is_search() {
                 part.error = ErrorCode::OFFSET_OUT_OF_RANGE;
-                return;
+                return false;
             }
             part.asked.offset = partition.log_start();
             reader.begin_again(part.asked.offset);
@@ -189,7 +201,7 @@ impl RecordSource {
         {
             reader.sift(from, partition);
         }
-        progress.conclude(id.part);
+        progress.searches_on(id.part, &group.log, partition)
     }
 
     fn take_journal(

@@ -16,8 +16,7 @@ use crate::shard::clients::fetch::{Found, Read, ReadFor};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::BatchHeader;
 use hutong_protocol::kafka::slice::OpenBatch;
-use hutong_protocol::kafka::unpack::Unpacked;
-use hutong_protocol::limits::{PRODUCE_DECOMPRESSED_BYTES_MAX, TURN_DECOMPRESSED_BYTES};
+use hutong_protocol::limits::TURN_DECOMPRESSED_BYTES;
 
 /// How often a share request that already has records waits for the disk to get more.
 const DISK_WAITS_MAX: u32 = 8;
@@ -28,8 +27,8 @@ const STEP_BYTES: u64 = 4096;
 /// The purpose of a share request's read.
 #[derive(Clone, Debug)]
 pub(super) enum Reading {
-    /// To find the first record with this timestamp or a later one, at which the queue begins.
-    Start(i64),
+    /// To find the first record that is young enough for the queue to begin at.
+    Start,
     Step(Step),
 }
 
@@ -118,7 +117,7 @@ impl Sharing<'_> {
             Start::Search { from, timestamp } => {
                 let read =
                     Read { committed_only: false, ..read(from..i64::MAX, None, Some(timestamp)) };
-                return Some((Reading::Start(timestamp), read));
+                return Some((Reading::Start, read));
             }
         }
         // The response waits until the queue's beginning is committed. Otherwise a client could see
@@ -255,13 +254,12 @@ impl Sharing<'_> {
                 let batches = found.pieces.iter().flat_map(Batch::all_of);
                 self.take_batches(call, step, found.covered.clone(), batches)
             }
-            Reading::Start(timestamp) => {
+            Reading::Start => {
                 let spot = Spot::find(self.catalog, &call.group, call.parts[at].named)?;
-                if matches!(self.start_of(&spot)?, Start::Search { .. }) {
-                    let first = first_since(found.batches(), found.covered.start, timestamp);
-                    if !self.begin(&spot, first.unwrap_or(found.covered.end)) {
-                        call.parts[at].error = ErrorCode::KAFKA_STORAGE_ERROR;
-                    }
+                if matches!(self.start_of(&spot)?, Start::Search { .. })
+                    && !self.begin(&spot, found.covered.end)
+                {
+                    call.parts[at].error = ErrorCode::KAFKA_STORAGE_ERROR;
                 }
                 Some(0)
             }
@@ -315,21 +313,4 @@ impl Sharing<'_> {
         }
         goes_on?
     }
-}
-
-/// The offset of the first record from `from` on that isn't older than a timestamp.
-fn first_since<'a>(
-    mut batches: impl Iterator<Item = (&'a [u8], BatchHeader)>,
-    from: i64,
-    timestamp: i64,
-) -> Option<i64> {
-    batches.find_map(|(batch, header)| {
-        let Ok(batch) = Unpacked::new(batch, &mut { PRODUCE_DECOMPRESSED_BYTES_MAX }) else {
-            return Some(header.base_offset.max(from));
-        };
-        let mut records = batch.records().map_while(Result::ok);
-        records
-            .find(|record| record.offset >= from && record.timestamp >= timestamp)
-            .map(|record| record.offset)
-    })
 }

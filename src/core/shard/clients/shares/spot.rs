@@ -4,8 +4,7 @@ use crate::metadata::{Catalog, PartitionPlacement, Reset, ShareConfig, Subscript
 use crate::partition::Partition;
 use crate::queues::{Env, Leader, Letters, Live, QueueId, Rules};
 use crate::shard::boundary::output::{LogLevel, Output};
-use crate::shard::clients::fetch::list_offsets::search_from;
-use crate::shard::clients::fetch::{place, readable_end};
+use crate::shard::clients::fetch::{place, readable_end, search_from};
 use crate::shard::log::Log;
 use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::kafka::share_offsets::QueueState;
@@ -139,8 +138,8 @@ impl<'a> Spot<'a> {
             (.., None | Some(Reset::Latest)) => Start::At(end),
             (.., Some(Reset::Ago(ms))) => {
                 let timestamp = now.wallclock.0.saturating_sub(ms).max(0);
-                match search_from(partition, &log.settled, timestamp) {
-                    Some(from) => Start::Search { from: from.0.max(first), timestamp },
+                match search_from(partition, &log.settled, partition.log_start(), timestamp) {
+                    Some(from) => Start::Search { from: from.0, timestamp },
                     None => Start::At(end),
                 }
             }
