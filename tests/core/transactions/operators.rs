@@ -191,3 +191,18 @@ fn an_operators_marker_cannot_undo_a_commit_that_the_member_has_not_heard_of() {
         producer.commit(cluster);
     });
 }
+
+#[test]
+fn a_pattern_that_costs_too_much_work_is_refused() {
+    let cluster = &mut Layout::OneShard.start();
+    for number in 1..=40u64 {
+        let bits = number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        Producer::start_as(cluster, &format!("{bits:064b}").repeat(15), Protocol::V2);
+    }
+    let like = |pattern| {
+        ListTransactionsRequest::default().with_transactional_id_pattern(Some(text(pattern)))
+    };
+    assert_eq!(list(cluster, like("[01]+")).len(), 40);
+    let refused = cluster.call(0, 2, &like("(?:.*1.{20}){0,40}.*"));
+    assert_eq!(refused.error_code, ErrorCode::INVALID_REGULAR_EXPRESSION.0);
+}

@@ -1,12 +1,12 @@
 //! The answers to ConsumerGroupDescribe and ListGroups.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use super::assignor::Assignor;
 use super::member::Subscription;
 use super::partitions::Partitions;
-use super::pattern::Pattern;
+use super::pattern::{Pattern, WORK_MAX};
 use super::state::{GroupState, ModernState};
 
 /// A group as ConsumerGroupDescribe shows it. Topics are ids. The caller looks up their names in
@@ -75,14 +75,11 @@ impl ModernState {
         }
     }
 
-    /// Whether a member reads this topic.
-    pub fn reads(&self, topic: &str) -> bool {
-        self.subscriptions().any(|subscription| {
-            let named = |name: &String| name.as_str().cmp(topic);
-            let matches = |regex: &String| Pattern::compile(regex).is_ok_and(|p| p.matches(topic));
-            subscription.names.binary_search_by(named).is_ok()
-                || subscription.regex.as_ref().is_some_and(matches)
-        })
+    /// The members' subscriptions, ready to be compared with many topics.
+    pub fn readers(&self) -> Readers<'_> {
+        let regexes = self.subscriptions().filter_map(|subscription| subscription.regex.as_deref());
+        let patterns = BTreeSet::from_iter(regexes).into_iter().flat_map(Pattern::compile);
+        Readers { state: self, patterns: patterns.collect() }
     }
 
     /// The assignor that most members ask for. If several have equally many votes, the default
@@ -97,5 +94,29 @@ impl ModernState {
         }
         let best = votes.into_iter().max_by_key(|(assignor, votes)| (*votes, *assignor == default));
         best.map_or(default, |(assignor, _)| assignor)
+    }
+}
+
+/// The subscriptions of a group, with their expressions compiled.
+pub struct Readers<'a> {
+    state: &'a ModernState,
+    patterns: Vec<Pattern>,
+}
+
+impl Readers<'_> {
+    /// Whether a member may read this topic. Once the expressions have cost too much work, every
+    /// topic counts as read, which keeps its offsets.
+    pub fn may_read(&mut self, topic: &str) -> bool {
+        let is_named = self.state.subscriptions().any(|subscription| {
+            subscription.names.binary_search_by(|name| name.as_str().cmp(topic)).is_ok()
+        });
+        let mut work = self.patterns.iter().map(Pattern::work).sum::<usize>();
+        is_named
+            || self.patterns.iter_mut().any(|pattern| {
+                let before = pattern.work();
+                let matches = work >= WORK_MAX || pattern.matches(topic);
+                work += pattern.work() - before;
+                matches
+            })
     }
 }

@@ -68,7 +68,7 @@ mod tests;
 pub use assignor::Assignor;
 pub use batch::{fits, too_large};
 pub use convert::{SwitchedGroup, SwitchedMember};
-pub use describe::{DescribedGroup, DescribedMember};
+pub use describe::{DescribedGroup, DescribedMember, Readers};
 pub use group::ConsumerGroup;
 pub use hutong_protocol::model::codec::DecodeError;
 pub use mixed::{ClassicJoin, ClassicJoinAnswer};

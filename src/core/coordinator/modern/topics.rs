@@ -1,12 +1,12 @@
 //! Finds the topics of a group's subscriptions, and notices when they change.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
 use std::time::Duration;
 
 use super::member::Subscription;
-use super::pattern::Pattern;
+use super::pattern::{Pattern, WORK_MAX};
 use super::state::ModernState;
+use hutong_protocol::limits::CONSUMER_GROUP_REGEXES_MAX;
 use hutong_protocol::model::ids::TopicId;
 use hutong_protocol::model::time::Time;
 
@@ -42,7 +42,46 @@ pub(super) struct Resolution {
     /// The version for which expressions were last matched.
     regexes_seen: Option<u64>,
     regexes_at: Time,
-    regexes: BTreeMap<String, Rc<BTreeSet<String>>>,
+    regexes: BTreeMap<String, Matches>,
+}
+
+/// The topics of one regular expression.
+#[derive(Clone, Debug, Default)]
+struct Matches {
+    names: BTreeSet<String>,
+    /// The names that are yet to be compared. A costly expression takes several heartbeats for
+    /// them, so that it doesn't hold up its shard.
+    unchecked: Vec<String>,
+}
+
+impl Matches {
+    /// Compares all topics with the expression until that has cost `work_max`. Returns the work.
+    fn begin(&mut self, regex: &str, topics: &dyn Topics, work_max: usize) -> usize {
+        // An expression that doesn't compile was accepted by another version of Hutong. It matches
+        // nothing.
+        let Ok(mut pattern) = Pattern::compile(regex) else { return 0 };
+        let earlier = std::mem::take(&mut self.names);
+        topics.each_name(&mut |name| {
+            let is_known = earlier.contains(name);
+            if !is_known && pattern.work() >= work_max {
+                self.unchecked.push(name.to_owned());
+            } else if is_known || pattern.matches(name) {
+                self.names.insert(name.to_owned());
+            }
+        });
+        pattern.work()
+    }
+
+    /// Compares more of the unchecked names, until that has cost `work_max`. Returns the work.
+    fn go_on(&mut self, regex: &str, work_max: usize) -> usize {
+        let mut pattern = Pattern::compile(regex).expect("it has compiled before");
+        while pattern.work() < work_max
+            && let Some(name) = self.unchecked.pop()
+        {
+            self.names.extend(pattern.matches(&name).then_some(name));
+        }
+        pattern.work()
+    }
 }
 
 impl Resolution {
@@ -50,11 +89,17 @@ impl Resolution {
     /// new call is worthwhile.
     pub(super) fn is_stale(&self, now: Time, topics: &dyn Topics) -> bool {
         let version = Some(topics.version());
-        self.seen != version || (self.regexes_seen != version && self.may_match_again(now))
+        self.seen != version
+            || self.has_unchecked()
+            || (self.regexes_seen != version && self.may_match_again(now))
     }
 
     fn may_match_again(&self, now: Time) -> bool {
-        !self.regexes.is_empty() && now >= self.regexes_at + REGEX_REFRESH
+        !self.regexes.is_empty() && !self.has_unchecked() && now >= self.regexes_at + REGEX_REFRESH
+    }
+
+    fn has_unchecked(&self) -> bool {
+        self.regexes.values().any(|matches| !matches.unchecked.is_empty())
     }
 
     /// Looks up the topics in the catalog again. Forgets expressions that no member uses, matches
@@ -67,19 +112,22 @@ impl Resolution {
             return self.hash(state, topics);
         }
         let all_again = self.regexes_seen != version && self.may_match_again(now);
-        let mut regexes = BTreeMap::new();
+        let (mut regexes, mut work) = (BTreeMap::new(), 0);
         for regex in state.subscriptions().filter_map(|subscription| subscription.regex.as_ref()) {
             if regexes.contains_key(regex) {
                 continue;
             }
-            let known = self.regexes.remove(regex).filter(|_| !all_again);
-            let names = known.unwrap_or_else(|| {
-                // An expression that doesn't compile was accepted by another version of Hutong. It
-                // matches nothing.
-                let pattern = Pattern::compile(regex).ok();
-                Rc::new(pattern.map(|pattern| pattern.matching(topics)).unwrap_or_default())
-            });
-            regexes.insert(regex.clone(), names);
+            // Each expression gets some work, so that a costly one doesn't starve the others.
+            let work_max = WORK_MAX.saturating_sub(work).max(WORK_MAX / CONSUMER_GROUP_REGEXES_MAX);
+            let known = self.regexes.remove(regex);
+            let begins = all_again || known.is_none();
+            let mut matches = known.unwrap_or_default();
+            if begins {
+                work += matches.begin(regex, topics, work_max);
+            } else if !matches.unchecked.is_empty() {
+                work += matches.go_on(regex, work_max);
+            }
+            regexes.insert(regex.clone(), matches);
         }
         if all_again || self.regexes_seen.is_none() || regexes.is_empty() {
             (self.regexes_seen, self.regexes_at) = (version, now);
@@ -101,7 +149,7 @@ impl Resolution {
 
     fn names_of<'a>(&'a self, subscription: &'a Subscription) -> impl Iterator<Item = &'a String> {
         let regex = subscription.regex.as_ref().and_then(|regex| self.regexes.get(regex));
-        subscription.names.iter().chain(regex.into_iter().flat_map(|names| names.iter()))
+        subscription.names.iter().chain(regex.into_iter().flat_map(|matches| &matches.names))
     }
 
     /// An FNV-1a hash of the topics' names, ids and partitions, in the order of names. 0 if there

@@ -132,3 +132,40 @@ fn a_group_takes_only_so_many_expressions() {
     assert_eq!(rig.refused(matching("one", "b")), ErrorKind::InvalidRegularExpression);
     rig.beat(matching("one", "a{0,1}")).expect("others have it as well");
 }
+
+#[test]
+fn an_expression_cannot_turn_unicode_on() {
+    let mut rig = Rig::new(&[("a1", 1), ("b", 1)]);
+    let wide = r"[\x00-\x{10FFFF}]";
+    for regex in [format!("(?iu){wide}"), format!("a|((?iu:{wide}))+"), r"(?u)\pL".to_owned()] {
+        let kind = rig.refused(matching("one", &regex));
+        assert_eq!(kind, ErrorKind::InvalidRegularExpression, "{regex}");
+    }
+    let one = rig.beat(matching("one", r"(?iu)A\w")).expect("the flag alone does no harm");
+    assert_eq!(one.assignment, Some(parts("1:0")));
+}
+
+/// Subscribes among 200 topics. Returns how many heartbeats it takes until all are found.
+fn heartbeats_to_find_all(regex: &str) -> usize {
+    let mut rig = Rig::new(&[]);
+    for number in 1..=200u8 {
+        let bits = u64::from(number).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        rig.catalog.set(&format!("{bits:064b}{bits:064b}{bits:064b}.{number}"), number, 1);
+    }
+    let all = Vec::from_iter((1..=200).map(|number| format!("{number}:0")));
+    let (mut answer, mut heartbeats) = (rig.beat(matching("one", regex)).expect("it may join"), 1);
+    while answer.assignment != Some(parts(&all.join(" "))) {
+        rig.after(1);
+        answer = rig.stays("one", answer.member_epoch);
+        heartbeats += 1;
+        assert!(heartbeats < 200, "{regex} gets nowhere");
+    }
+    heartbeats
+}
+
+#[test]
+fn only_a_costly_expression_is_matched_over_several_heartbeats() {
+    assert_eq!(heartbeats_to_find_all(r"[01]{1,249}\..*"), 1);
+    assert_eq!(heartbeats_to_find_all(r".*\.[0-9]{1,36}"), 1);
+    assert!(heartbeats_to_find_all(r"(?:.*1.{20}){0,40}.*") > 1);
+}

@@ -20,7 +20,7 @@ use uuid::Uuid;
 
 use super::{Coordination, Reply, code_of, group_of};
 use crate::coordinator::classic::{Caller, ClassicGroup, Context, Fault, MemberRef, State};
-use crate::coordinator::modern::ModernState;
+use crate::coordinator::modern::Readers;
 use crate::coordinator::modern::embedded::{self, CONSUMER};
 use crate::coordinator::{CommittedOffset, Coordinator, LiveGroup};
 use crate::metadata::Topic;
@@ -198,7 +198,7 @@ impl Coordination<'_> {
         let routed = named.and_then(|_| self.route_recorded(&request.group_id));
         let subscribed =
             routed.and_then(|raft_group| self.subscribed(raft_group, &request.group_id));
-        let (raft_group, subscribed) = match (routed, subscribed) {
+        let (raft_group, mut subscribed) = match (routed, subscribed) {
             (Ok(raft_group), Ok(subscribed)) => (raft_group, subscribed),
             (Err(code), _) | (_, Err(code)) => {
                 let response = OffsetDeleteResponse::default().with_error_code(code.code());
@@ -242,7 +242,7 @@ impl Coordination<'_> {
         let coordinator = self.coordinator(raft_group).ok_or(ErrorCode::NOT_COORDINATOR)?;
         let store = &group_of(self.groups, raft_group).log.stores.consumer_groups;
         match coordinator.group(id) {
-            Some(LiveGroup::Modern(group)) => Ok(Subscribed::As(group.state())),
+            Some(LiveGroup::Modern(group)) => Ok(Subscribed::As(group.state().readers())),
             Some(LiveGroup::Classic(group)) if group.state != State::Empty => {
                 if group.protocol_type == CONSUMER {
                     Ok(Subscribed::of(group))
@@ -260,7 +260,7 @@ impl Coordination<'_> {
 pub(super) enum Subscribed<'a> {
     To(BTreeSet<String>),
     /// Names and regular expressions.
-    As(&'a ModernState),
+    As(Readers<'a>),
     /// A member's subscription can't be decoded, so it may include any topic.
     Unknown,
 }
@@ -278,10 +278,10 @@ impl Subscribed<'_> {
         Subscribed::To(topics)
     }
 
-    pub(super) fn contains(&self, topic: &str) -> bool {
+    pub(super) fn contains(&mut self, topic: &str) -> bool {
         match self {
             Subscribed::To(topics) => topics.contains(topic),
-            Subscribed::As(state) => state.reads(topic),
+            Subscribed::As(readers) => readers.may_read(topic),
             Subscribed::Unknown => true,
         }
     }

@@ -92,20 +92,20 @@ impl Coordination<'_> {
     ) -> Option<Record> {
         // A group that has no recorded state, or that is rebalancing, can wait until a later check.
         let live = coordinator.group(id);
-        let read_by = |subscribed: &Subscribed<'_>| {
+        let read_by = |mut subscribed: Subscribed<'_>| {
             self.old(&stored.offsets, |key, offset| {
                 let topic = self.catalog.partition(self.catalog.present_key(*key));
-                let read = topic.is_some_and(|(topic, _)| subscribed.contains(&topic.name));
-                !read && self.is_past(offset, offset.committed_at)
+                self.is_past(offset, offset.committed_at)
+                    && !topic.is_some_and(|(topic, _)| subscribed.contains(&topic.name))
             })
         };
         let old = match live {
             None => self.old_of_empty(stored),
-            Some(LiveGroup::Modern(group)) => read_by(&Subscribed::As(group.state())),
+            Some(LiveGroup::Modern(group)) => read_by(Subscribed::As(group.state().readers())),
             Some(LiveGroup::Classic(group))
                 if group.state == State::Stable && group.protocol_type == CONSUMER =>
             {
-                read_by(&Subscribed::of(group))
+                read_by(Subscribed::of(group))
             }
             Some(LiveGroup::Classic(_)) => return None,
         };
@@ -127,7 +127,7 @@ impl Coordination<'_> {
     fn old(
         &self,
         offsets: &BTreeMap<FirstKey, CommittedOffset>,
-        is_old: impl Fn(&FirstKey, &CommittedOffset) -> bool,
+        mut is_old: impl FnMut(&FirstKey, &CommittedOffset) -> bool,
     ) -> Vec<(FirstKey, i64)> {
         let gone = |key: &FirstKey| self.catalog.was_deleted(self.catalog.present_key(*key));
         let old = offsets.iter().filter(|(key, offset)| gone(key) || is_old(key, offset));

@@ -14,7 +14,7 @@ use kafka_protocol::messages::{
 
 use super::waiting::{Reply, Waiting};
 use super::{Transacting, text};
-use crate::coordinator::modern::pattern::Pattern;
+use crate::coordinator::modern::pattern::{Pattern, WORK_MAX};
 use crate::metadata::{Catalog, PartitionPlacement};
 use crate::partition::producers::NO_MARKER;
 use crate::shard::boundary::request_ids::Ticket;
@@ -110,7 +110,7 @@ impl Transacting<'_> {
         let pattern =
             request.transactional_id_pattern.as_deref().filter(|pattern| !pattern.is_empty());
         let pattern = pattern.map(Pattern::compile).transpose();
-        let pattern = pattern.map_err(|_| ErrorCode::INVALID_REGULAR_EXPRESSION)?;
+        let mut pattern = pattern.map_err(|_| ErrorCode::INVALID_REGULAR_EXPRESSION)?;
         if self.groups.iter().any(|group| group.log.replica.is_leader() && !group.log.is_serving())
         {
             return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
@@ -120,13 +120,16 @@ impl Transacting<'_> {
         let producers: BTreeSet<i64> = request.producer_id_filters.iter().map(|id| id.0).collect();
         let led = self.groups.iter().filter(|group| group.log.is_serving());
         let ids = led.flat_map(|group| group.log.stores.transactions.ids());
+        let is_too_costly = |pattern: &Pattern| pattern.work() >= WORK_MAX;
         let wanted = ids.filter(|(id, StoredId { state, .. })| {
             let is_old = self.now.wallclock.0 - state.since.0 > request.duration_filter;
             (states.is_empty() || states.contains(STATES[state.phase as usize]))
                 && (producers.is_empty() || producers.contains(&state.producer.id))
                 && (request.duration_filter < 0 || (state.phase == Phase::Ongoing && is_old))
                 && self.rights.may_describe_transaction(id)
-                && pattern.as_ref().is_none_or(|pattern| pattern.matches(id))
+                && pattern
+                    .as_mut()
+                    .is_none_or(|pattern| !is_too_costly(pattern) && pattern.matches(id))
         });
         let listed = wanted.map(|(id, StoredId { state, .. })| {
             Listed::default()
@@ -134,7 +137,11 @@ impl Transacting<'_> {
                 .with_producer_id(ProducerId(state.producer.id))
                 .with_transaction_state(text(STATES[state.phase as usize]))
         });
-        Ok(listed.collect())
+        let listed = listed.collect();
+        match pattern.as_ref().is_some_and(is_too_costly) {
+            true => Err(ErrorCode::INVALID_REGULAR_EXPRESSION),
+            false => Ok(listed),
+        }
     }
 
     /// Handles a DescribeTransactions request. An id that is named twice is described once.
