@@ -6,6 +6,7 @@
 //! - `tasks`: spawns tasks, makes busy ones yield, and drops all at the end
 //! - `timer`, `socket`, `disk_file`: glommio's timers, TCP sockets and direct files
 //! - `closing`: closes sockets in batches
+//! - `sc/`: a crate of its own, which repeats the system calls that glommio would panic at
 
 mod closing;
 mod disk_file;
