@@ -227,7 +227,7 @@ impl Cluster {
         request: &MetadataRequest,
     ) -> anyhow::Result<MetadataResponse> {
         self.replace_broken_seed()?;
-        let answer = self.seed.send(request)?;
+        let answer = self.seed.metadata(request)?;
         if answer.error_code != 0 {
             bail!("the cluster can't tell its topics: {}", error_name(answer.error_code));
         }

@@ -23,7 +23,7 @@ pub fn on_topics(
     let mut request = metadata_request(Some(names), false);
     request.include_topic_authorized_operations =
         broker.version::<MetadataRequest>()? >= OF_TOPICS_FROM;
-    let outcomes = broker.send(&request)?.topics.into_iter().map(|topic| {
+    let outcomes = broker.metadata(&request)?.topics.into_iter().map(|topic| {
         let code = match topic.error_code {
             0 if lacks(topic.topic_authorized_operations, operation) => {
                 ErrorCode::TOPIC_AUTHORIZATION_FAILED.0

@@ -78,7 +78,8 @@ pub fn run(cluster: &mut Cluster, args: &DescribeArgs) -> anyhow::Result<()> {
         args.json,
         |topic| to_json(topic, &told),
         |topic| to_text(topic, &told),
-    )
+    )?;
+    super::list::report_missing(&told.sizes)
 }
 
 /// The answers about the topics, besides their metadata.

@@ -1,9 +1,12 @@
 //! The `hutong topic list` command.
 
+use anyhow::bail;
 use clap::Args;
+use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use serde_json::json;
 
 use super::describe::storage_locations;
+use crate::cli::complain;
 use crate::cli::output::{human_bytes, or_dash, print, print_json, table};
 use hutong_client::cluster::Cluster;
 use hutong_client::topic::metadata::{more_replicas, name, replicas};
@@ -30,7 +33,19 @@ pub fn run(cluster: &mut Cluster, args: &ListArgs) -> anyhow::Result<()> {
     let mut topics = cluster.metadata(None)?.topics;
     topics.sort_by(|left, right| left.name.cmp(&right.name));
     let sizes = Sizes::of_all(cluster, &topics);
-    if args.json {
+    print_topics(&topics, &sizes, args.json)?;
+    report_missing(&sizes)
+}
+
+/// Says why sizes are missing. A node that is down doesn't fail the command, since the topics of a
+/// cluster must be listed during a restart, too.
+pub(super) fn report_missing(sizes: &Sizes) -> anyhow::Result<()> {
+    sizes.unreached.iter().for_each(|why| complain(why));
+    sizes.failure.as_ref().map_or(Ok(()), |why| bail!("{why}"))
+}
+
+fn print_topics(topics: &[MetadataResponseTopic], sizes: &Sizes, json: bool) -> anyhow::Result<()> {
+    if json {
         let items = topics.iter().map(|topic| {
             let size = sizes.of_topic(topic);
             json!({

@@ -5,6 +5,7 @@
 
 mod codes;
 mod counted;
+pub(crate) mod many;
 mod secure;
 
 use std::fmt;

@@ -9,6 +9,7 @@ use kafka_protocol::messages::{BrokerId, ListOffsetsRequest, TopicName};
 
 use super::super::cluster::Cluster;
 use crate::connection::error_name;
+use crate::connection::many::in_requests;
 use hutong_protocol::kafka::records_end;
 
 /// The timestamp that stands for the end of a partition.
@@ -127,6 +128,19 @@ pub fn list_offsets(
     time: i64,
     committed_only: bool,
 ) -> anyhow::Result<BTreeMap<(TopicName, i32), ListOffsetsPartitionResponse>> {
+    let mut found = BTreeMap::new();
+    for some in in_requests(partitions) {
+        let request = request(some, time, committed_only).with_timeout_ms(cluster.timeout_ms());
+        for topic in cluster.broker(leader)?.send(&request)?.topics {
+            for partition in topic.partitions {
+                found.insert((topic.name.clone(), partition.partition_index), partition);
+            }
+        }
+    }
+    Ok(found)
+}
+
+fn request(partitions: &[(TopicName, i32)], time: i64, committed_only: bool) -> ListOffsetsRequest {
     let mut topics: BTreeMap<&TopicName, Vec<ListOffsetsPartition>> = BTreeMap::new();
     for (name, partition) in partitions {
         let asked = ListOffsetsPartition::default()
@@ -138,21 +152,11 @@ pub fn list_offsets(
     let topic = |(name, partitions): (&TopicName, _)| {
         ListOffsetsTopic::default().with_name(name.clone()).with_partitions(partitions)
     };
-    let request = ListOffsetsRequest::default()
+    ListOffsetsRequest::default()
         .with_replica_id(NO_REPLICA)
         .with_isolation_level(i8::from(committed_only))
         .with_unknown_tagged_field(records_end::TAG, bytes::Bytes::new())
-        .with_timeout_ms(cluster.timeout_ms())
-        .with_topics(topics.into_iter().map(topic).collect());
-    let answer = cluster.broker(leader)?.send(&request)?;
-    let answers = answer.topics.into_iter().flat_map(|topic| {
-        let name = topic.name;
-        topic
-            .partitions
-            .into_iter()
-            .map(move |partition| ((name.clone(), partition.partition_index), partition))
-    });
-    Ok(answers.collect())
+        .with_topics(topics.into_iter().map(topic).collect())
 }
 
 fn end<'a>(

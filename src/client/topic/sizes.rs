@@ -7,13 +7,21 @@ use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsPartiti
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{DescribeLogDirsRequest, TopicName};
 
-use super::super::cluster::Cluster;
+use super::super::cluster::{Cluster, Key};
 use super::offsets::{Offsets, by_leader};
+use crate::connection::many::in_requests;
+use crate::connection::{ClientError, Connection};
 use hutong_protocol::kafka::bucket_fields::TieredSize;
 
 /// The sizes of partitions, as far as their leaders have reported them.
-#[derive(Debug)]
-pub struct Sizes(BTreeMap<(TopicName, i32), Size>);
+#[derive(Debug, Default)]
+pub struct Sizes {
+    known: BTreeMap<Key, Size>,
+    /// Why sizes are missing, if a leader can't be reached.
+    pub unreached: Option<String>,
+    /// Why sizes are missing, if a leader was reached and the request has failed.
+    pub failure: Option<String>,
+}
 
 /// The size of one replica of some partitions. With tiered storage, records may be both on the disk
 /// and in the bucket.
@@ -67,36 +75,52 @@ impl Sizes {
         topics: &[MetadataResponseTopic],
         answers: impl Fn(&(TopicName, i32)) -> bool,
     ) -> Sizes {
-        let mut sizes = BTreeMap::new();
+        let mut sizes = Sizes::default();
         for (leader, keys) in by_leader(topics) {
             if !keys.iter().any(&answers) {
                 continue;
             }
-            let asked = keys.chunk_by(|(left, _), (right, _)| left == right).map(|of_topic| {
+            let missing =
+                |why: String| Some(format!("broker {leader} hasn't told its sizes: {why}"));
+            match cluster.broker(leader).map(|connection| sizes.add(connection, &keys)) {
+                Ok(Ok(()) | Err(ClientError::Unsupported { .. })) => {}
+                Ok(Err(why)) => sizes.failure = missing(why.to_string()),
+                Err(why) => sizes.unreached = missing(format!("{why:#}")),
+            }
+        }
+        sizes
+    }
+
+    /// Asks a leader for the sizes of its partitions.
+    fn add(&mut self, leader: &mut Connection, keys: &[Key]) -> Result<(), ClientError> {
+        for some in in_requests(keys) {
+            let asked = some.chunk_by(|(left, _), (right, _)| left == right).map(|of_topic| {
                 let (name, _) = &of_topic[0];
                 DescribableLogDirTopic::default()
                     .with_topic(name.clone())
                     .with_partitions(of_topic.iter().map(|(_, number)| *number).collect())
             });
             let request = DescribeLogDirsRequest::default().with_topics(Some(asked.collect()));
-            let Ok(connection) = cluster.broker(leader) else { continue };
-            let Ok(answer) = connection.send(&request) else { continue };
+            let answer = leader.send(&request)?;
+            if answer.error_code != 0 {
+                break;
+            }
             for topic in answer.results.iter().flat_map(|directory| &directory.topics) {
                 // Kafka also lists copies that are on their way to another of its directories.
                 for partition in
                     topic.partitions.iter().filter(|partition| !partition.is_future_key)
                 {
                     let key = (topic.name.clone(), partition.partition_index);
-                    sizes.extend(Size::of(partition).map(|size| (key, size)));
+                    self.known.extend(Size::of(partition).map(|size| (key, size)));
                 }
             }
         }
-        Sizes(sizes)
+        Ok(())
     }
 
     /// The size of one replica of a partition.
     pub fn of_partition(&self, topic: &MetadataResponseTopic, partition: i32) -> Option<Size> {
-        self.0.get(&(topic.name.clone()?, partition)).copied()
+        self.known.get(&(topic.name.clone()?, partition)).copied()
     }
 
     /// The size of one replica of each partition together, if all are known.

@@ -6,7 +6,10 @@ use serde_json::{Value, json};
 use super::*;
 use crate::broker::{Broker, serve};
 use crate::program::{Ran, ask, hutong};
-use crate::raw::now_ms;
+use crate::raw::{now_ms, topic_name};
+use crate::waiting::LONG_PATIENCE;
+use hutong_client::cluster::Cluster;
+use hutong_client::topic::offsets::offsets;
 
 fn json_of(at: &str, line: &str) -> Value {
     serde_json::from_str(&run(at, &format!("{line} --json"))).unwrap()
@@ -223,4 +226,29 @@ fn misspelt_names(at: &str) {
     ] {
         ask(at, line).expect_line(code, words);
     }
+}
+
+/// The names alone have more bytes than a broker takes in a request for offsets, sizes or metadata.
+#[test]
+fn sizes_and_offsets_are_told_of_more_topics_than_fit_into_a_request() {
+    let broker = Broker::small(1, &[]);
+    let (at, mut client) = (&broker.address(), broker.client());
+    let names = Vec::from_iter((0..17_000).map(|number| format!("{number:0249}")));
+    for some in names.chunks(1000) {
+        let mut request = crate::raw::create_topic("", 1, &[]);
+        let named = |name: &String| request.topics[0].clone().with_name(topic_name(name));
+        request.topics = some.iter().map(named).collect();
+        assert!(client.call(7, &request).topics.iter().all(|topic| topic.error_code == 0));
+    }
+    let last = names.last().unwrap();
+    client.append(last, 0..3, 100);
+    let listed = json_of(at, "topic list");
+    assert!(listed.as_array().unwrap().iter().all(|topic| topic["bytes"].is_u64()));
+    assert!(listed[names.len() - 1]["bytes"].as_u64() > Some(300));
+
+    let mut cluster = Cluster::connect(&[at.parse().unwrap()], LONG_PATIENCE).unwrap();
+    let topics = cluster.metadata(Some(&names)).unwrap().topics;
+    let ends = offsets(&mut cluster, &topics);
+    assert!(ends.len() == names.len() && ends.values().all(Result::is_ok));
+    assert_eq!(ends[&(topic_name(last), 0)].as_ref().map(|ends| ends.latest), Ok(3));
 }
