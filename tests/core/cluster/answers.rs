@@ -248,3 +248,37 @@ fn any_broker_describes_the_group_that_is_asked_for() {
         assert_eq!((all.error_code == 0, all.leader_id), (node == leader, told.leader_id));
     }
 }
+
+/// How far each voter of group 0 is behind the leader, as Kafka's quorum tool computes it from the
+/// answer of a node.
+fn lags_told_by(cluster: &mut Cluster, node: usize) -> Vec<i64> {
+    let told = cluster.call(node, 1, &describe_quorum(&[0])).topics.remove(0).partitions.remove(0);
+    assert_eq!(told.error_code, 0);
+    let leader = told.current_voters.iter().find(|voter| voter.replica_id == told.leader_id);
+    let end = leader.expect("it votes").log_end_offset;
+    told.current_voters.iter().map(|voter| end - voter.log_end_offset).collect()
+}
+
+#[test]
+fn a_follower_tells_the_lags_that_the_leader_knows() {
+    let cluster = &mut Cluster::with_topic(3);
+    let leader = cluster.leader();
+    let (asked, slow) = ((leader + 1) % 3, (leader + 2) % 3);
+    cluster.run_ms(1000);
+    assert_eq!(lags_told_by(cluster, asked), [0; 3]);
+    cluster.stall_disk(slow, true);
+    cluster.fill(leader, -1, 0..5);
+    let lags = lags_told_by(cluster, asked);
+    assert!(lags[slow] == 5 && lags == lags_told_by(cluster, leader), "{lags:?}");
+
+    cluster.pause(leader, true);
+    let call = cluster.send(asked, 1, &describe_quorum(&[0]));
+    assert!(call.within(cluster, 10_000).is_some(), "a silent leader holds no client for good");
+}
+
+#[test]
+fn a_follower_that_cannot_ask_its_leader_tells_no_lag_of_replicas_in_sync() {
+    let cluster = &mut Cluster::with_topic_and(3, |_, config| config.release.protocol = 11);
+    cluster.run_ms(2000);
+    assert_eq!(lags_told_by(cluster, (cluster.leader() + 1) % 3), [0; 3]);
+}

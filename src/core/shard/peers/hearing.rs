@@ -61,6 +61,10 @@ pub enum PeerEvent {
     AsksMembers { group: RaftGroupId, reply: ReplyTo },
     /// The members of a group, as its leader reports them.
     Members { group: RaftGroupId, told: MembersTold },
+    /// Another node asks how far the members of a group are that this node leads.
+    AsksQuorum { group: RaftGroupId, reply: ReplyTo },
+    /// A leader's description of its group. It is empty if that node doesn't lead or can't answer.
+    Quorum { request: u64, told: Bytes },
     /// Another node asks for the layout that this node follows.
     AsksLayout { reply: ReplyTo },
     /// A newer layout, from a node that follows it.
@@ -225,6 +229,7 @@ impl Peers {
             }
             Request::Leads { group, term } => PeerEvent::Leads { node: from, group, term },
             Request::Members { group } => PeerEvent::AsksMembers { group, reply },
+            Request::Quorum { group } => PeerEvent::AsksQuorum { group, reply },
             Request::Unfit { group, is_full } => PeerEvent::Unfit { node: from, group, is_full },
             Request::Leaves => PeerEvent::Leaves { node: from },
             Request::Clock(says) => PeerEvent::Clock { node: from, says },
@@ -280,6 +285,9 @@ impl Peers {
                 let answer = SettledAnswer::Nothing;
                 self.events.push(PeerEvent::Settled { from, group, number, answer });
             }
+            Asked::Quorum { request } => {
+                self.events.push(PeerEvent::Quorum { request, told: Bytes::new() });
+            }
             Asked::Detoured { to, asked } => self.on_unanswered(to, *asked),
             Asked::Relayed { reply, .. } => self.answer(reply, |_| {}),
             _ => {}
@@ -327,6 +335,10 @@ impl Peers {
             (Asked::Entry { group, at }, Some(from)) => {
                 let bytes = (!payload.is_empty()).then(|| Bytes::copy_from_slice(payload));
                 self.events.push(PeerEvent::Entry { from, group, at, bytes });
+            }
+            (Asked::Quorum { request }, _) => {
+                let told = Bytes::copy_from_slice(payload);
+                self.events.push(PeerEvent::Quorum { request, told });
             }
             (Asked::Layout, _) => {
                 let layout = wire::layout(payload)?;

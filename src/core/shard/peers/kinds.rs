@@ -113,4 +113,5 @@ requests! {
     Relay    = 42, since 11, from Nodes, answer Full;
     Probe    = 43, since 11, from Nodes, answer Empty;
     Move     = 44, since 11, from Nodes, answer Empty;
+    Quorum   = 50, since 12, from Nodes, answer Full;
 }

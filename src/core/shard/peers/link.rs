@@ -46,6 +46,9 @@ pub enum Asked {
     CatalogEnd {
         round: u64,
     },
+    Quorum {
+        request: u64,
+    },
     Members {
         group: RaftGroupId,
     },

@@ -70,6 +70,14 @@ impl Peers {
         self.ask_member(to, group, Asked::Members { group }, &request)
     }
 
+    /// Asks the leader of a group how far its members are. The answer comes with `request`. Returns
+    /// whether the question was sent.
+    pub(crate) fn ask_quorum(&mut self, to: NodeId, group: RaftGroupId, request: u64) -> bool {
+        // It takes no detour, since the node at the end of one may speak an earlier version.
+        let (place, asked) = (self.place_of(to, group), Asked::Quorum { request });
+        !self.detours.leads_to(to) && self.ask(place, asked, &Request::Quorum { group })
+    }
+
     /// Tells all connected nodes that this one leads a group.
     pub(crate) fn tell_leads(&mut self, group: RaftGroupId, term: Term) {
         let places: Vec<RemoteShard> = self.up.keys().copied().collect();

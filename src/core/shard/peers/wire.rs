@@ -57,6 +57,11 @@ pub enum Request<'a> {
     Members {
         group: RaftGroupId,
     },
+    /// Asks how far the members of a group are that the receiver leads, for a client's
+    /// DescribeQuorum request.
+    Quorum {
+        group: RaftGroupId,
+    },
     /// Tells the epoch of the layout that the sender follows.
     Epoch {
         epoch: u64,
@@ -183,6 +188,7 @@ impl Request<'_> {
             Request::Propose { .. } => RequestKind::Propose,
             Request::Where { .. } => RequestKind::Where,
             Request::Members { .. } => RequestKind::Members,
+            Request::Quorum { .. } => RequestKind::Quorum,
             Request::Epoch { .. } => RequestKind::Epoch,
             Request::Layout => RequestKind::Layout,
             Request::Refuse(_) => RequestKind::Refuse,
@@ -235,9 +241,10 @@ impl Request<'_> {
                 route.encode(out);
                 out.extend(*request);
             }
-            Request::Where { group } | Request::Members { group } | Request::Damaged { group } => {
-                out.extend(group.0.to_le_bytes())
-            }
+            Request::Where { group }
+            | Request::Members { group }
+            | Request::Quorum { group }
+            | Request::Damaged { group } => out.extend(group.0.to_le_bytes()),
             Request::Unfit { group, is_full } => {
                 out.extend(group.0.to_le_bytes());
                 out.push((*is_full).into());
@@ -309,6 +316,7 @@ impl Request<'_> {
             RequestKind::Propose => Request::Propose { command: rest },
             RequestKind::Where => Request::Where { group: reader.group()? },
             RequestKind::Members => Request::Members { group: reader.group()? },
+            RequestKind::Quorum => Request::Quorum { group: reader.group()? },
             RequestKind::Epoch => Request::Epoch { epoch: reader.u64()? },
             RequestKind::Layout => Request::Layout,
             RequestKind::Refuse => Request::Refuse(Refusal::decode(&mut reader)?),

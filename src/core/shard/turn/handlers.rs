@@ -123,7 +123,7 @@ impl Shard {
             config: &self.config,
             control: &mut self.control,
             cluster: &self.cluster,
-            peers: &self.peers,
+            peers: &mut self.peers,
             groups: &mut self.groups,
             connections: &mut self.connections,
             sessions: &mut self.sessions,

@@ -206,6 +206,8 @@ impl Shard {
             }
             PeerEvent::AsksMembers { group, reply } => self.holding().tell_members(group, reply),
             PeerEvent::Members { group, told } => self.holding().on_members(group, &told),
+            PeerEvent::AsksQuorum { group, reply } => self.admin(now).tell_led_quorum(group, reply),
+            PeerEvent::Quorum { request, told } => self.admin(now).on_led_quorum(request, told),
             PeerEvent::AsksLayout { reply } => self.holding().tell_layout(reply),
             PeerEvent::Layout(layout) => self.holding().on_layout(*layout),
             PeerEvent::Visit { visit, reply } => self.on_visit(visit, reply, now),

@@ -66,7 +66,7 @@ pub struct Admin<'a> {
     pub control: &'a mut CatalogControl,
     pub cluster: &'a Cluster,
     pub(crate) gate: &'a Gate,
-    pub peers: &'a Peers,
+    pub peers: &'a mut Peers,
     pub groups: &'a mut RaftGroups,
     pub connections: &'a mut Connections,
     pub sessions: &'a mut Sessions,

@@ -6,22 +6,24 @@
 //!
 //! A request that names partitions can go to any broker, as in Kafka. If a shard doesn't run the
 //! group, it asks the shard of its node that does. Only the group's leader knows how far all
-//! members are. Another node can only name the leader and the members, and say what is committed
-//! and how far it is itself. A request without partitions asks for all groups. Each broker then
-//! describes only the groups that it leads, and names the leaders of the others.
+//! members are, so that shard asks the leader. If it gets no answer, it says what it knows itself.
+//! A request without partitions asks for all groups. Each broker then describes only the groups
+//! that it leads, and names the leaders of the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use kafka_protocol::messages::describe_quorum_request::TopicData as AskedTopic;
 use kafka_protocol::messages::describe_quorum_response::{
     Listener, Node, PartitionData, ReplicaState, TopicData,
 };
 use kafka_protocol::messages::{BrokerId, DescribeQuorumRequest, DescribeQuorumResponse};
+use kafka_protocol::protocol::{Decodable, Encodable};
 
 use crate::replica::status::Member;
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::Output;
-use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::boundary::request_ids::{ReplyTo, Ticket};
 use crate::shard::clients::admin::{Admin, text};
 use crate::shard::replication::RaftGroup;
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -36,7 +38,10 @@ const UNKNOWN: i64 = -1;
 /// The first version whose response has the addresses of the replicas.
 const NODES_FROM: i16 = 2;
 
-/// Requests that wait for other shards of this node.
+/// The version of the response in whose encoding a leader describes its group to another node.
+const BETWEEN_NODES: i16 = 2;
+
+/// Requests that wait for other shards of this node, or for leaders on other nodes.
 #[derive(Debug, Default)]
 pub(crate) struct QuorumRequests {
     /// Each request has a number that is never used again. A client has one request at a time.
@@ -46,10 +51,21 @@ pub(crate) struct QuorumRequests {
 
 #[derive(Debug)]
 struct QuorumRequest {
-    ticket: Ticket,
+    asker: Asker,
     topics: Vec<TopicData>,
-    /// How many shards haven't replied yet.
+    /// How many shards and leaders haven't replied yet.
     missing: usize,
+}
+
+/// Who gets the answer to a request.
+#[derive(Clone, Copy, Debug)]
+enum Asker {
+    Client(Ticket),
+    /// Another shard of this node, which knows the request by this number.
+    Shard {
+        shard: ShardId,
+        request: u64,
+    },
 }
 
 impl Admin<'_> {
@@ -59,16 +75,14 @@ impl Admin<'_> {
             let response = DescribeQuorumResponse::default().with_error_code(code.code());
             return self.connections.respond(ticket, &response);
         }
-        let mut elsewhere = BTreeMap::<ShardId, BTreeSet<RaftGroupId>>::new();
+        let mut named = BTreeSet::new();
         let topics = request.topics.iter().map(|asked| {
             let is_named = !asked.partitions.is_empty();
             let partitions = self.asked_groups(asked).into_iter();
             let described = partitions.map(|number| match (&**asked.topic_name, is_named) {
                 (GROUPS_TOPIC, false) => self.describe_if_led(number),
                 (GROUPS_TOPIC, true) => {
-                    if let Some((shard, group)) = self.place_elsewhere(number) {
-                        elsewhere.entry(shard).or_default().insert(group);
-                    }
+                    named.extend(self.group_of(number));
                     self.describe_known(number)
                 }
                 _ => failed(number, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
@@ -77,29 +91,70 @@ impl Admin<'_> {
                 .with_topic_name(asked.topic_name.clone())
                 .with_partitions(described.collect())
         });
-        let topics: Vec<TopicData> = topics.collect();
-        if elsewhere.is_empty() {
-            return self.answer_quorum(ticket, topics);
+        let topics = topics.collect();
+        self.complete_quorum(Asker::Client(ticket), topics, named);
+    }
+
+    /// Another shard of this node asks about groups that run on this shard.
+    pub(crate) fn tell_quorum(&mut self, shard: ShardId, request: u64, groups: &[RaftGroupId]) {
+        let known = groups.iter().map(|group| self.describe_known(group.0 as i32)).collect();
+        let topic = TopicData::default().with_topic_name(text(GROUPS_TOPIC).into());
+        let topics = vec![topic.with_partitions(known)];
+        self.complete_quorum(Asker::Shard { shard, request }, topics, groups.iter().copied());
+    }
+
+    /// Asks those who know more about these groups than `topics` has. Answers at once if there is
+    /// nobody to ask.
+    fn complete_quorum(
+        &mut self,
+        asker: Asker,
+        topics: Vec<TopicData>,
+        groups: impl IntoIterator<Item = RaftGroupId>,
+    ) {
+        let (request, mut missing) = (self.requests.quorum.next, 0);
+        let mut elsewhere = BTreeMap::<ShardId, Vec<RaftGroupId>>::new();
+        for group in groups {
+            let shard = shard_of_group(group, self.config.shards);
+            if shard != self.config.shard {
+                elsewhere.entry(shard).or_default().push(group);
+            } else if let Some(leader) = self.cluster.leading(group)
+                && leader.node != self.config.node
+            {
+                missing += usize::from(self.peers.ask_quorum(leader.node, group, request));
+            }
         }
-        self.connections.hold(ticket.id);
-        let request = self.requests.quorum.next;
-        self.requests.quorum.next += 1;
-        let waiting = QuorumRequest { ticket, topics, missing: elsewhere.len() };
-        self.requests.quorum.waiting.insert(request, waiting);
+        missing += elsewhere.len();
         for (to, groups) in elsewhere {
-            let message = ShardMessage::AskQuorum { request, groups: groups.into_iter().collect() };
+            let message = ShardMessage::AskQuorum { request, groups };
             self.outputs.push_back(Output::SendShard { to, message });
         }
+        if missing == 0 {
+            return self.answer_quorum(asker, topics);
+        }
+        if let Asker::Client(ticket) = asker {
+            self.connections.hold(ticket.id);
+        }
+        self.requests.quorum.next += 1;
+        self.requests.quorum.waiting.insert(request, QuorumRequest { asker, topics, missing });
     }
 
-    /// Another shard of this node asks what this shard knows about its groups.
-    pub(crate) fn tell_quorum(&mut self, to: ShardId, request: u64, groups: &[RaftGroupId]) {
-        let told = groups.iter().map(|group| self.describe_known(group.0 as i32)).collect();
-        let message = ShardMessage::Quorum { request, told };
-        self.outputs.push_back(Output::SendShard { to, message });
+    /// Another node asks about a group that it takes this shard to lead.
+    pub(crate) fn tell_led_quorum(&mut self, group: RaftGroupId, reply: ReplyTo) {
+        let described = self.describe_if_led(group.0 as i32);
+        self.peers.answer(reply, |out| {
+            if described.error_code == 0 {
+                described.encode(out, BETWEEN_NODES).expect("that version has all of its fields");
+            }
+        });
     }
 
-    /// Another shard has replied.
+    /// A leader on another node has replied, or will not reply.
+    pub(crate) fn on_led_quorum(&mut self, request: u64, mut told: Bytes) {
+        let described = PartitionData::decode(&mut told, BETWEEN_NODES).ok();
+        self.on_quorum(request, described.as_slice());
+    }
+
+    /// Another shard or a leader has replied.
     pub(crate) fn on_quorum(&mut self, request: u64, told: &[PartitionData]) {
         let requests = &mut self.requests.quorum.waiting;
         let Some(waiting) = requests.get_mut(&request) else { return };
@@ -113,13 +168,21 @@ impl Admin<'_> {
         }
         waiting.missing -= 1;
         if waiting.missing == 0
-            && let Some(QuorumRequest { ticket, topics, .. }) = requests.remove(&request)
+            && let Some(QuorumRequest { asker, topics, .. }) = requests.remove(&request)
         {
-            self.answer_quorum(ticket, topics);
+            self.answer_quorum(asker, topics);
         }
     }
 
-    fn answer_quorum(&mut self, ticket: Ticket, topics: Vec<TopicData>) {
+    fn answer_quorum(&mut self, asker: Asker, topics: Vec<TopicData>) {
+        let ticket = match asker {
+            Asker::Client(ticket) => ticket,
+            Asker::Shard { shard: to, request } => {
+                let told = topics.into_iter().flat_map(|topic| topic.partitions).collect();
+                let message = ShardMessage::Quorum { request, told };
+                return self.outputs.push_back(Output::SendShard { to, message });
+            }
+        };
         let mut response = DescribeQuorumResponse::default();
         if ticket.version() >= NODES_FROM {
             let listener = self.connections.listener(ticket.connection());
@@ -150,13 +213,6 @@ impl Admin<'_> {
         u32::try_from(number).ok().filter(|number| *number < groups).map(RaftGroupId)
     }
 
-    /// The group that a partition stands for, if it belongs to another shard of this node.
-    fn place_elsewhere(&self, number: i32) -> Option<(ShardId, RaftGroupId)> {
-        let group = self.group_of(number)?;
-        let shard = shard_of_group(group, self.config.shards);
-        (shard != self.config.shard).then_some((shard, group))
-    }
-
     /// Describes a group if this shard leads it. Otherwise only names its leader.
     fn describe_if_led(&self, number: i32) -> PartitionData {
         let Some(id) = self.group_of(number) else {
@@ -184,22 +240,25 @@ impl Admin<'_> {
             return described;
         };
         let held = self.groups.get(id).filter(|group| !group.is_filling());
-        let (voters, learners) = match held.map(|group| group.log.replica.group_members()) {
+        let members = held.map(|group| group.log.replica.group_members());
+        let (voters, learners) = match members.or(self.cluster.members_of(id)) {
             Some(members) => (&members.voters[..], &members.learners[..]),
             None => (self.cluster.holders(id), &[][..]),
         };
         // The leader has at least the entries that it has sent.
         let last = held.map_or(UNKNOWN, |group| group.log.replica.last_index().0 as i64);
+        let committed = held.map_or(UNKNOWN, |group| group.log.replica.committed().0.0 as i64);
         let leader = described.leader_id;
         let state = |node: &NodeId| {
             let state = self.replica_state(id, *node);
             let is_known = *node == self.config.node || state.replica_id == leader;
+            // Kafka's tool takes an unknown end for a lag of the whole log.
+            let estimate = if self.cluster.is_in_sync(id, *node) { committed } else { UNKNOWN };
             state
-                .with_log_end_offset(if is_known { last } else { UNKNOWN })
+                .with_log_end_offset(if is_known { last } else { estimate })
                 .with_last_fetch_timestamp(UNKNOWN)
                 .with_last_caught_up_timestamp(UNKNOWN)
         };
-        let committed = held.map_or(UNKNOWN, |group| group.log.replica.committed().0.0 as i64);
         described
             .with_error_code(ErrorCode::NONE.code())
             .with_high_watermark(committed)

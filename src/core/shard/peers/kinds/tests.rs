@@ -77,6 +77,7 @@ fn about_groups() -> Vec<Example> {
         (Request::Leads { group: GROUP, term: TERM }, "02 06000000 0900000000000000"),
         (Request::Where { group: GROUP }, "04 06000000"),
         (Request::Members { group: GROUP }, "05 06000000"),
+        (Request::Quorum { group: GROUP }, "32 06000000"),
         (Request::Transact { group: GROUP, messages: b"ab" }, "18 06000000 6162"),
         (Request::Queues { group: GROUP, message: b"ab" }, "1d 06000000 6162"),
         (Request::Move { group: GROUP, message: b"ab" }, "2c 06000000 6162"),
