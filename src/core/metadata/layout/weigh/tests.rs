@@ -89,7 +89,7 @@ fn any_loads() -> impl Strategy<Value = Loads> {
     let load = (0..6_u32, 0..10_000 * MIB, 0..20 * MIB).prop_map(
         |(partitions, bytes, bytes_per_second)| GroupLoad { partitions, bytes, bytes_per_second },
     );
-    prop::collection::vec(load, 0..60).prop_map(Loads)
+    prop::collection::vec(load, 0..60).prop_map(Loads::of_groups)
 }
 
 proptest! {
@@ -109,7 +109,7 @@ proptest! {
         }
         prop_assert_eq!(&balanced(&once, &loads).groups, &once.groups);
         let mut noisy = loads.clone();
-        for (load, percent) in noisy.0.iter_mut().zip(noise) {
+        for (load, percent) in noisy.groups.iter_mut().zip(noise) {
             load.bytes_per_second = load.bytes_per_second * percent / 100;
         }
         // If the first balance found no wide gap, one may have been almost wide enough.
