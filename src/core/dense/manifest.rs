@@ -70,7 +70,8 @@ pub struct File {
 }
 
 impl File {
-    fn compacted_until(&self, key: PartitionKey) -> Offset {
+    /// The offset at which the round ends that has written a partition's blocks to this file, or 0.
+    pub(crate) fn compacted_until(&self, key: PartitionKey) -> Offset {
         self.compacted.get(&key).copied().unwrap_or_default()
     }
 }

@@ -23,6 +23,7 @@ use crate::metadata::bucket_config::Tiering;
 use hutong_protocol::limits::{RECORD_BATCH_BYTES_DEFAULT, RECORD_BATCH_BYTES_MAX};
 use hutong_protocol::model::MIRROR_SOURCE;
 use hutong_protocol::model::ack_level::AckLevel;
+use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::release::FeatureLevel;
 
 /// The cluster's settings that apply to all topics.
@@ -248,6 +249,16 @@ impl TopicConfig {
         }
         let raw = change_settings(settings, &current, changes, replace_all)?;
         TopicConfig::from_map(&raw, all)
+    }
+
+    /// The offset before which a partition's records belong in the bucket. While uploads are off,
+    /// only those do that were in the bucket before the partition moved: up to `packed_at_source`.
+    pub(crate) fn upload_end(&self, packed_at_source: Offset) -> Offset {
+        match self.compaction {
+            Some(_) => Offset(0),
+            None if self.tiering.packs() => Offset(i64::MAX),
+            None => packed_at_source,
+        }
     }
 
     /// Refuses to change a tiered topic's settings to `next` if its records would be stranded in

@@ -4,6 +4,7 @@
 use bytes::Bytes;
 
 use super::image::ImagePart;
+use super::source_ends::SourceEnds;
 use hutong_protocol::model::codec::{DecodeError, Reader, put_bytes, put_option};
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::moves::Cancellation;
@@ -23,12 +24,24 @@ pub struct Envelope {
 /// The contents of a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Body {
-    /// The source's offer. The copy still lacks about `bytes_left` bytes.
-    Offers { log_start: Offset, bytes_left: u64, offer: Offer },
+    /// The source's offer.
+    Offers { header: Header, offer: Offer },
     /// The target's answer, once all that it has taken is applied.
     Holds(Holding),
     /// The target's answer if the move must be cancelled.
     Refuses(Cancellation),
+}
+
+/// The facts about the partition that come with an offer.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Header {
+    pub log_start: Offset,
+    /// About how many bytes the copy lacks. It is 0 unless the offer is an excerpt.
+    pub bytes_left: u64,
+    /// The part of `bytes_left` that lies before `ends.packed`, if the topic's uploads are off.
+    pub packed_bytes_left: u64,
+    /// They are empty below level 6.
+    pub ends: SourceEnds,
 }
 
 /// The next piece of a partition that the source sends.
@@ -75,10 +88,15 @@ impl Envelope {
         let mut out = [self.from.0, self.copy.0].map(u32::to_le_bytes).as_flattened().to_vec();
         out.extend(self.serial.to_le_bytes());
         match &self.body {
-            Body::Offers { log_start, bytes_left, offer } => {
-                out.push(1);
-                out.extend(log_start.0.to_le_bytes());
-                out.extend(bytes_left.to_le_bytes());
+            Body::Offers { header, offer } => {
+                let has_ends = !header.ends.is_empty();
+                out.push(if has_ends { 4 } else { 1 });
+                out.extend(header.log_start.0.to_le_bytes());
+                out.extend(header.bytes_left.to_le_bytes());
+                if has_ends {
+                    out.extend(header.packed_bytes_left.to_le_bytes());
+                    header.ends.encode(&mut out);
+                }
                 offer.encode(&mut out);
             }
             Body::Holds(holding) => {
@@ -99,11 +117,15 @@ impl Envelope {
         let (from, copy) = (RaftGroupId(reader.u32()?), PartitionKey(reader.u32()?));
         let serial = reader.u64()?;
         let body = match reader.u8()? {
-            1 => Body::Offers {
-                log_start: Offset(reader.i64()?),
-                bytes_left: reader.u64()?,
-                offer: Offer::decode(reader, bytes)?,
-            },
+            tag @ (1 | 4) => {
+                let (log_start, bytes_left) = (Offset(reader.i64()?), reader.u64()?);
+                let mut header = Header { log_start, bytes_left, ..Header::default() };
+                if tag == 4 {
+                    header.packed_bytes_left = reader.u64()?;
+                    header.ends = SourceEnds::decode(reader)?;
+                }
+                Body::Offers { header, offer: Offer::decode(reader, bytes)? }
+            }
             2 => Body::Holds(Holding::decode(reader)?),
             3 => Body::Refuses(Cancellation::decode(reader)?),
             tag => return Err(DecodeError::UnknownTag { what: "message about a move", tag }),

@@ -1,6 +1,7 @@
 //! The records about moves, and their bytes. `docs/dev/journal-format.md` has the drawing.
 
 use super::image::ImagePart;
+use super::source_ends::SourceEnds;
 use super::store::Seal;
 use hutong_protocol::model::codec::{DecodeError, Reader, read_all};
 use hutong_protocol::model::ids::PartitionKey;
@@ -26,6 +27,8 @@ pub enum Record {
     /// In either group: that key was deleted, and its values may lie in the journal before this
     /// position. No compaction will reach them, so each member erases them now.
     Erase(PartitionKey, Position),
+    /// In the target: the source has tiered and compacted the copy's records this far.
+    SourceEnds(PartitionKey, SourceEnds),
 }
 
 impl Record {
@@ -39,6 +42,7 @@ impl Record {
             Record::Forgotten(key) => (5, key),
             Record::HasDeadline(key) => (6, key),
             Record::Erase(key, _) => (7, key),
+            Record::SourceEnds(key, _) => (8, key),
         };
         out.push(tag);
         out.extend(key.0.to_le_bytes());
@@ -50,6 +54,7 @@ impl Record {
                 part.encode(out);
             }
             Record::Erase(_, until) => out.extend(until.0.to_le_bytes()),
+            Record::SourceEnds(_, ends) => ends.encode(out),
             Record::Copying(_) | Record::Forgotten(_) | Record::HasDeadline(_) => {}
         }
     }
@@ -69,6 +74,7 @@ impl Record {
             5 => Record::Forgotten(key),
             6 => Record::HasDeadline(key),
             7 => Record::Erase(key, Position(reader.u64()?)),
+            8 => Record::SourceEnds(key, SourceEnds::decode(reader)?),
             tag => return Err(DecodeError::UnknownTag { what: "record about a move", tag }),
         })
     }

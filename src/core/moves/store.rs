@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::image::{Epochs, Image, ImagePart};
 use super::record::Record;
+use super::source_ends::SourceEnds;
 use hutong_protocol::limits::MOVES_MAX;
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list, put_option, read_list};
 use hutong_protocol::model::ids::PartitionKey;
@@ -38,6 +39,8 @@ pub struct Store {
     /// The sealed partitions and the copies whose values have a deadline. Once such a key is
     /// deleted, it has the position before which the journal must be erased.
     deadlines: BTreeMap<PartitionKey, Option<Position>>,
+    /// How far their sources had tiered and compacted the arrivals, if they had at all.
+    source_ends: BTreeMap<PartitionKey, SourceEnds>,
 }
 
 impl Store {
@@ -56,6 +59,17 @@ impl Store {
     /// deleted have the position before which the journal may have their values.
     pub fn deadlines(&self) -> &BTreeMap<PartitionKey, Option<Position>> {
         &self.deadlines
+    }
+
+    /// How far its source had tiered and compacted a partition that comes or has come from there.
+    #[inline]
+    pub fn source_ends(&self, key: PartitionKey) -> SourceEnds {
+        self.source_ends.get(&key).copied().unwrap_or_default()
+    }
+
+    /// The arrivals whose `source_ends` aren't empty.
+    pub(crate) fn with_source_ends(&self) -> impl Iterator<Item = PartitionKey> {
+        self.source_ends.keys().copied()
     }
 
     /// The deleted keys that had a deadline, each behind the position up to which it is erased.
@@ -94,7 +108,11 @@ impl Store {
                 self.left_by = self.left_by.max(left_by);
             }
             Record::Copying(key) => _ = self.arrivals.insert(key, Arrival::Copying { draft: None }),
-            Record::Forgotten(key) => _ = self.arrivals.remove(&key),
+            Record::Forgotten(key) => {
+                self.arrivals.remove(&key);
+                self.source_ends.remove(&key);
+            }
+            Record::SourceEnds(key, ends) => _ = self.source_ends.insert(key, ends),
             Record::HasDeadline(key) => _ = self.deadlines.entry(key).or_default(),
             Record::Erase(key, until) => self.erase(key, until),
             Record::Image(key, term, part) => {
@@ -145,6 +163,7 @@ impl Store {
         self.left_by = 0;
         self.arrivals
             .retain(|key, arrival| exists(*key) && matches!(arrival, Arrival::Adopted { .. }));
+        self.source_ends.retain(|key, _| exists(*key));
     }
 }
 
@@ -217,6 +236,13 @@ impl crate::replicated::Store for Store {
             out.extend(key.0.to_le_bytes());
             put_option(out, *until, |out, until| out.extend(until.0.to_le_bytes()));
         });
+        // Below level 6 this list is empty, and the section ends before it.
+        if !self.source_ends.is_empty() {
+            put_list(out, &self.source_ends, |out, (key, ends)| {
+                out.extend(key.0.to_le_bytes());
+                ends.encode(out);
+            });
+        }
     }
 
     fn load(&mut self, bytes: &[u8]) -> Result<(), DecodeError> {
@@ -231,6 +257,12 @@ impl crate::replicated::Store for Store {
         self.deadlines = read_list(reader, usize::MAX, |reader| {
             Ok((PartitionKey(reader.u32()?), reader.option(|reader| reader.u64().map(Position))?))
         })?;
+        self.source_ends = match reader.rest {
+            [] => BTreeMap::new(),
+            _ => read_list(reader, usize::MAX, |reader| {
+                Ok((PartitionKey(reader.u32()?), SourceEnds::decode(reader)?))
+            })?,
+        };
         reader.end()
     }
 }

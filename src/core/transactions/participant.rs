@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
 use std::rc::Rc;
+use std::time::Duration;
 
 use super::leader::Leader;
 use super::message::{Enrolment, Message};
@@ -65,6 +66,8 @@ struct Open {
     /// Whether a request of version 2 has come, so that its sequence numbers begin at 0.
     has_own_epoch: bool,
     remind_at: Time,
+    /// When the coordinator has last admitted it in this leader's term.
+    admitted_at: Option<Time>,
 }
 
 /// A message for a coordinator, which is repeated until it is answered.
@@ -116,7 +119,8 @@ impl Participant {
     fn insert(&mut self, opened: Opened, now: Time, remind_ms: u32) {
         let (added, written, remind_at) =
             (BTreeSet::new(), BTreeSet::new(), now.after_ms(remind_ms));
-        let open = Open { opened, added, written, has_own_epoch: false, remind_at };
+        let open =
+            Open { opened, added, written, has_own_epoch: false, remind_at, admitted_at: None };
         self.open.insert(open.opened.producer.id, open);
         self.next_look.get_or_insert(now.after_ms(REPEAT_MS));
     }
@@ -258,6 +262,30 @@ impl Leader {
         }
     }
 
+    /// How long ago a producer's open transaction was last admitted by its coordinator, if this
+    /// leader has heard that. It is zero if this group is the coordinator.
+    pub(crate) fn admission_age(&self, producer_id: i64, now: Time) -> Option<Duration> {
+        let open = self.participant.open.get(&producer_id)?;
+        match open.opened.coordinator == self.outbox.own.group {
+            true => Some(Duration::ZERO),
+            false => Some(now.since(open.admitted_at?)),
+        }
+    }
+
+    /// Asks a coordinator to admit this group once more to a producer's open transaction. That
+    /// changes nothing, but shows whether the coordinator could admit the target of a move. Nobody
+    /// waits for an answer to `caller`.
+    pub(crate) fn renew_admission(&mut self, caller: Caller, producer_id: i64, now: Time) {
+        let Some(open) = self.participant.open.get(&producer_id) else { return };
+        let Opened { id, coordinator, producer, number, .. } = open.opened.clone();
+        if coordinator != self.outbox.own.group {
+            // Without a proven term, the coordinator commits an entry before it answers.
+            let message = Message::Inherit { caller, proven: Term(0), number };
+            let until = now.after_ms(INHERIT_WAIT_MS);
+            self.ask(caller, Question { coordinator, id, producer, message, ended: 0, until }, now);
+        }
+    }
+
     /// Takes on the markers of these transactions in an arriving partition. Does nothing and
     /// returns false unless they are all open in this group.
     pub(crate) fn inherit_all(&mut self, all: &[Opened], key: PartitionKey) -> bool {
@@ -293,6 +321,7 @@ impl Leader {
         }
         if let Some(open) = self.participant.open.get_mut(&producer_id) {
             open.added.extend(parts);
+            open.admitted_at = Some(now.time);
         }
     }
 

@@ -61,10 +61,14 @@ reasons! {
         NoAnswer = 2: "the target group doesn't answer: see 'hutong cluster status'",
         Replicas = 3: "a replica of the target is down, behind or cut off from its leader: see \
                        'hutong cluster status'",
-        Transactions = 4: "an open transaction can't move along: end it",
+        Transactions = 4: "an open transaction can't move along: end it, or start the nodes of \
+                           its coordinator",
         Outrun = 5: "producers write faster than the partition is copied: slow them down",
         Unreadable = 6: "records can't be read: see the log of the partition's leader",
         Backup = 7: "a backup is choosing where its journals end",
+        Uploads = 8: "the target must first upload records, or free its disks of them: see \
+                      'hutong cluster status'",
+        Compaction = 9: "the partition is still being compacted after its last move",
     }
 }
 

@@ -94,6 +94,8 @@ impl FeatureLevel {
 
     /// The first level at which the catalog keeps the brokers that were named for a partition.
     pub const ASSIGNMENTS: FeatureLevel = FeatureLevel(6);
+    /// The first level at which a move's target hears how far the source has tiered and compacted.
+    pub const SOURCE_ENDS: FeatureLevel = FeatureLevel(6);
 
     /// The newest level that this program supports.
     pub const NEWEST: FeatureLevel = FeatureLevel(6);

@@ -1,16 +1,25 @@
 //! Tests that records and values which are deleted around a move stay deleted, and leave the disks.
 
 use super::*;
+use hutong_core::shard::output::Output;
 use hutong_protocol::kafka::record_batch::{NewRecord, build_timed_batch};
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::requests::delete_before;
-use hutong_testkit::transactions::Isolation;
+use hutong_testkit::transactions::{Isolation, values_in};
 
 const SECRET: &str = "a secret";
 const DEADLINE: [(&str, &str); 1] = [("max.compaction.lag.ms", "20000")];
 
 /// A cluster whose topic is compacted. The moving partition has a secret.
 fn with_secret(layout: Layout, settings: &[(&str, &str)]) -> Cluster {
-    let mut cluster = layout.start_with(|config| config.segment_bytes = 1 << 20);
+    with_secret_at(FeatureLevel::NEWEST, layout, settings)
+}
+
+fn with_secret_at(level: FeatureLevel, layout: Layout, settings: &[(&str, &str)]) -> Cluster {
+    let mut cluster = layout.start_with(|config| {
+        config.segment_bytes = 1 << 20;
+        (config.formed_level, config.marked_level) = (level, level);
+    });
     let compacted =
         [("cleanup.policy", "compact"), ("segment.ms", "1"), ("min.cleanable.dirty.ratio", "0")];
     for (name, value) in compacted.iter().chain(settings) {
@@ -67,6 +76,91 @@ fn a_value_does_not_return_if_its_tombstone_expires_during_the_copy() {
     put(cluster, MOVED, "last", Some("last"));
     cluster.run_coarsely_ms(60_000);
     assert!(!cluster.written(MOVED).contains(&SECRET.into()));
+}
+
+/// A cluster with a waiting move whose copy has the secret. The source has removed it by its
+/// deadline.
+fn with_outdated_copy(level: FeatureLevel, settings: &[(&str, &str)]) -> Cluster {
+    let mut cluster = with_secret_at(level, Layout::Nodes, &[&DEADLINE, settings].concat());
+    begin_waiting(&mut cluster);
+    delete_secret(&mut cluster);
+    cluster.run_coarsely_ms(45_000);
+    assert!(!cluster.written(MOVED).contains(&SECRET.into()), "the source is compacted");
+    cluster
+}
+
+/// Asks for the first records until the leader gives some. They must not have the secret.
+#[track_caller]
+fn assert_secret_stays_gone(cluster: &mut Cluster, patience_ms: u64) {
+    let until = cluster.now_ms() + patience_ms;
+    loop {
+        let answer = cluster.fetch_once(MOVED, 0, Isolation::Uncommitted);
+        let (values, next) = values_in(&answer, 0, Isolation::Uncommitted);
+        assert!(answer.error_code == 0 && !values.contains(&SECRET.into()), "{answer:?}");
+        if next > 0 {
+            return;
+        }
+        assert!(cluster.now_ms() < until, "consumers still wait");
+        cluster.run_ms(10);
+    }
+}
+
+#[test]
+fn a_value_that_its_deadline_has_removed_is_not_served_after_a_move() {
+    // A record that is too young to compact shares its block with the tombstone.
+    for settings in [&[][..], &[("min.compaction.lag.ms", "15000")]] {
+        let cluster = &mut with_outdated_copy(FeatureLevel::NEWEST, settings);
+        put(cluster, MOVED, "young", Some("young"));
+        cluster.restart(0);
+        wait_for_end(cluster);
+        assert_eq!(cluster.group_of(MOVED), TARGET);
+        assert_secret_stays_gone(cluster, 2000);
+    }
+}
+
+#[test]
+fn a_removed_value_stays_gone_on_each_replica_after_a_restart_and_after_the_next_move() {
+    let cluster = &mut with_outdated_copy(FeatureLevel::NEWEST, &[]);
+    cluster.restart(0);
+    // No node settles or compacts anything.
+    (0..3).for_each(|node| cluster.hang(node, |output| matches!(output, Output::RunJob(_))));
+    wait_for_end(cluster);
+    for node in 0..3 {
+        cluster.hand_over(MOVED, node);
+        let answer = cluster.fetch_once(MOVED, 0, Isolation::Uncommitted);
+        assert_eq!((answer.error_code, values_in(&answer, 0, Isolation::Uncommitted).1), (0, 0));
+    }
+    let end = cluster.ends(MOVED).1;
+    put(cluster, MOVED, "new", Some("new"));
+    assert_eq!(cluster.read(MOVED, end, Isolation::Uncommitted), ["new"]);
+    begin(cluster, MOVED, SOURCE);
+    cluster.run_ms(1000);
+    assert_eq!(obstacle(cluster), Some(Obstacle::Compaction));
+
+    (0..3).for_each(|node| cluster.hang(node, |_| false));
+    cluster.restart_all();
+    wait_for_end(cluster);
+    assert_eq!(cluster.group_of(MOVED), SOURCE);
+    assert_secret_stays_gone(cluster, 15_000);
+}
+
+#[test]
+fn no_consumer_waits_after_a_move_during_which_nothing_was_compacted() {
+    let cluster = &mut with_secret(Layout::Nodes, &DEADLINE);
+    delete_secret(cluster);
+    cluster.run_coarsely_ms(45_000);
+    (0..3).for_each(|node| cluster.hang(node, |output| matches!(output, Output::RunJob(_))));
+    relocate(cluster, MOVED, TARGET);
+    assert_secret_stays_gone(cluster, 0);
+}
+
+#[test]
+fn below_level_6_a_move_is_cancelled_if_it_would_bring_a_removed_value_back() {
+    let cluster = &mut with_outdated_copy(FeatureLevel::PARTITION_MOVES, &[]);
+    assert_eq!(listed(cluster, MOVED), Some(Listed::Cancelled(Cancellation::Deadline)));
+    cluster.restart(0);
+    relocate(cluster, MOVED, TARGET);
+    assert_secret_stays_gone(cluster, 0);
 }
 
 #[test]

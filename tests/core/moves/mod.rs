@@ -68,7 +68,7 @@ pub(crate) fn begin(cluster: &mut Cluster, (topic, number): Partition, to: RaftG
     assert_eq!(code, ErrorCode::NONE, "{why}");
 }
 
-fn cancel(cluster: &mut Cluster, (topic, number): Partition) -> ErrorCode {
+pub(crate) fn cancel(cluster: &mut Cluster, (topic, number): Partition) -> ErrorCode {
     let asked = ReassignablePartition::default().with_partition_index(number);
     reassign(cluster, topic, asked.with_replicas(None)).0
 }
@@ -99,7 +99,7 @@ pub(crate) fn relocate(cluster: &mut Cluster, partition: Partition, to: RaftGrou
 }
 
 /// The state that a partition's leader lists for the only move.
-fn listed(cluster: &mut Cluster, partition: Partition) -> Option<Listed> {
+pub(crate) fn listed(cluster: &mut Cluster, partition: Partition) -> Option<Listed> {
     let node = cluster.leader_of(partition);
     let topics = cluster.call(node, 0, &Listing::WithCancelled.request()).topics;
     Listed::of(topics.first()?.partitions.first()?)

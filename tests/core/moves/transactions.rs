@@ -123,6 +123,42 @@ fn a_copy_that_has_a_marker_of_its_own_is_deleted_if_the_partition_is_reopened()
 }
 
 #[test]
+fn a_partition_stays_open_while_its_move_waits_for_a_coordinator() {
+    let cluster = &mut Layout::Nodes.start();
+    let (coordinator, beside_coordinator) = (RaftGroupId(0), ("t", 0));
+    let mut producer = open_at(cluster, coordinator, Protocol::V2, "a");
+    // The move waits for a replica until the coordinator can't commit any more.
+    cluster.kill(1);
+    cluster.run_ms(5000);
+    begin(cluster, MOVED, TARGET);
+    cluster.run_ms(500);
+    cluster.restart(1);
+    cluster.stall_everywhere(Some(beside_coordinator));
+    for _ in 0..150 {
+        cluster.run_ms(100);
+        assert!(!is_sealed(cluster));
+    }
+    assert_eq!(obstacle(cluster), Some(Obstacle::Transactions));
+    cluster.stall_everywhere(None);
+    wait_for_end(cluster);
+    producer.commit(cluster);
+    assert_eq!((cluster.group_of(MOVED), cluster.committed(MOVED)), (TARGET, vec!["a".into()]));
+}
+
+#[test]
+fn a_partition_is_closed_less_and_less_often_while_its_attempts_fail() {
+    let cluster = &mut Layout::Shards.start();
+    cluster.stall_group(TARGET.0 as usize, Some(TARGET));
+    begin(cluster, MOVED, TARGET);
+    cluster.run_coarsely_ms(100_000);
+    let attempt = cluster.catalog().moves().next().expect("the move waits").attempt;
+    assert!((2..=6).contains(&attempt), "{attempt}");
+    cluster.stall_group(TARGET.0 as usize, None);
+    cluster.run_coarsely_ms(65_000);
+    assert_eq!(cluster.group_of(MOVED), TARGET);
+}
+
+#[test]
 fn a_move_says_that_it_waits_for_a_transaction_whose_first_records_are_deleted() {
     // The log starts behind the first batch, or in its middle.
     for records_per_batch in [1, 2] {

@@ -1,8 +1,9 @@
 //! A log's part in moves: which partitions are closed to clients, the image of a sealed partition,
-//! and the adoption of a copy.
+//! the adoption of a copy, and the compaction that an arrived partition still needs.
 
+use crate::dense::Cleaned;
 use crate::journal::format::RUN_BYTES;
-use crate::metadata::PartitionPlacement;
+use crate::metadata::{Catalog, PartitionPlacement};
 use crate::moves::{Arrival, Epochs, Excerpt, Image, Record, Seal};
 use crate::partition::Partition;
 use crate::partition::producers::Producers;
@@ -53,6 +54,40 @@ impl Log {
     #[inline]
     pub(crate) fn is_open(&self, placement: &PartitionPlacement, catalog_version: u64) -> bool {
         self.applied.index >= placement.arrived && !self.is_closed(placement.key, catalog_version)
+    }
+
+    /// The offset up to which this replica must compact an arrived partition, before anybody may
+    /// read the records below it. These may have values with a deadline that the source had
+    /// already removed.
+    #[inline]
+    pub(crate) fn owed_compaction(
+        &self,
+        partition: &Partition,
+        catalog: &Catalog,
+    ) -> Option<Offset> {
+        let (key, start) = (partition.key, partition.log_start());
+        let until = self.stores.moves.source_ends(key).compacted;
+        // A partition with records in the bucket isn't compacted, so its consumers would wait in
+        // vain.
+        let is_owed = start < until
+            && self.compacted_until(partition) < until
+            && self.settled.packed.end(key) <= start
+            && catalog.partition(key)?.0.config.compaction?.has_deadline();
+        is_owed.then_some(until)
+    }
+
+    /// The offset before which this replica has compacted all records of a partition.
+    pub(crate) fn compacted_until(&self, partition: &Partition) -> Offset {
+        self.settled.manifest.cleaned(partition.key).map_or(Offset(0), Cleaned::until)
+    }
+
+    /// The offset before which newer records may have removed older ones from this replica. It is
+    /// above [`Log::compacted_until`] while a round has only replaced its first blocks.
+    pub(crate) fn compaction_reach(&self, partition: &Partition) -> Offset {
+        let (key, manifest) = (partition.key, &self.settled.manifest);
+        let first = manifest.blocks_from(key, partition.log_start()).first();
+        let of_round = first.map(|block| manifest.files()[&block.file].compacted_until(key));
+        self.compacted_until(partition).max(of_round.unwrap_or_default())
     }
 
     /// Whether records about moves wait to be appended or applied. A leader makes its next decision

@@ -6,6 +6,7 @@
 //! and is read from index objects in the bucket.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use crate::dense::block::bytes_of;
@@ -27,6 +28,13 @@ pub struct Saved {
     pub ends: BTreeMap<PartitionKey, End>,
 }
 
+impl Saved {
+    /// The offset up to which the checkpoint knows a partition to be in the bucket, or 0.
+    pub(crate) fn end(&self, key: PartitionKey) -> Offset {
+        self.ends.get(&key).map_or(Offset(0), |end| end.next)
+    }
+}
+
 /// This node's knowledge of a group's records in the bucket, beyond the list of packs and indexes
 /// that all replicas build from the journal.
 #[derive(Debug, Default)]
@@ -46,6 +54,8 @@ pub struct Packed {
     pub local: Option<PackList>,
     /// The objects that were found lost, by their numbers.
     pub lost: BTreeMap<u32, Lost>,
+    /// Whether the disk is too full for the copies of moving partitions to keep uploaded records.
+    pub frees_copies: bool,
 }
 
 /// How long an object counts as lost, unless it is found lost again.
@@ -197,13 +207,32 @@ impl Log {
     pub(crate) fn tiered_size(&self, partition: &Partition) -> Option<TieredSize> {
         let key = partition.key;
         let packed = &self.settled.packed;
-        let manifest = &self.settled.manifest;
         let end = Some(packed.end(key)).filter(|end| partition.log_start() < *end)?;
         Some(TieredSize {
             packed_bytes: packed.whole_list().map(|list| list.bytes(key)),
-            unpacked_bytes: bytes_of(manifest.blocks_from(key, end))
-                + partition.journal_bytes_from(manifest.end(key).max(end)),
+            unpacked_bytes: self.bytes_from(partition, end),
         })
+    }
+
+    /// The size of a partition's records on this disk, from an offset on.
+    pub(crate) fn bytes_from(&self, partition: &Partition, offset: Offset) -> u64 {
+        let (key, manifest) = (partition.key, &self.settled.manifest);
+        bytes_of(manifest.blocks_from(key, offset))
+            + partition.journal_bytes_from(manifest.end(key).max(offset))
+    }
+
+    /// The size of a partition's blocks on this disk that have any of these offsets.
+    pub(crate) fn settled_bytes_within(&self, key: PartitionKey, offsets: Range<Offset>) -> u64 {
+        let blocks = self.settled.manifest.blocks_from(key, offsets.start).iter();
+        bytes_of(blocks.take_while(|block| block.first.max(offsets.start) < offsets.end))
+    }
+
+    /// The offset before which a partition's records are in the bucket, or were there before it
+    /// moved here. It is 0 if all such records are deleted.
+    pub(crate) fn packed_end(&self, partition: &Partition) -> Offset {
+        let at_source = self.stores.moves.source_ends(partition.key).packed;
+        let end = self.settled.packed.end(partition.key).max(at_source);
+        if partition.log_start() < end { end } else { Offset(0) }
     }
 
     /// Whether the group has records in the bucket, or is group 0 of a cluster that still uses one.

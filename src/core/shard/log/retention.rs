@@ -259,7 +259,7 @@ fn moves(
         let mut offset = kept_from(config.retention_ms, config.retention_bytes);
         if config.tiering.deletes_on_disable && !config.tiering.is_on {
             let local = kept_from(config.tiering.local_ms, config.tiering.local_bytes);
-            offset = offset.max(local.min(log.settled.packed.end(partition.key)));
+            offset = offset.max(local.min(log.packed_end(partition)));
         }
         let offset = offset.min(finished);
         if config.drops_finished && finished > partition.log_start() {

@@ -3,20 +3,18 @@
 //! The leader takes one offer at a time into its journal. It answers once that is applied, with the
 //! committed state of the copy. So an offer that doesn't fit needs no error of its own.
 
-use super::intake::{self, Fitting};
+use super::intake::Fitting;
+use super::room::Room;
 use super::{Moving, is_led};
 use crate::metadata::Move;
-use crate::moves::{Adoption, Arrival, Body, Envelope, Holding, Offer};
-use crate::shard::boundary::output::Output;
+use crate::moves::{Adoption, Arrival, Body, Envelope, Header, Holding, Offer};
 use crate::shard::log::Log;
 use crate::transactions;
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::moves::Cancellation;
-use hutong_protocol::model::position::{LogIndex, Offset, Term};
+use hutong_protocol::model::position::{LogIndex, Term};
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Time;
-
-/// How often the disk is measured while offers come.
-const MEASUREMENT_MS: u32 = 1000;
 
 /// The latest offer for a copy, until it is answered.
 #[derive(Debug)]
@@ -30,8 +28,8 @@ pub(super) struct Offered {
 
 #[derive(Debug)]
 enum Stage {
-    /// The offer waits for the journal.
-    New { log_start: Offset, bytes_left: u64, offer: Offer },
+    /// The offer waits for the journal, or for room.
+    New { header: Header, offer: Offer },
     /// The offer fits. An image waits here until the group takes part in its open transactions.
     Fits(Fitting),
     /// The journal has all that fits of the offer.
@@ -42,20 +40,33 @@ enum Stage {
 
 impl Moving<'_> {
     /// Notes an offer for a group that this shard leads. It is dropped if this shard's catalog
-    /// doesn't have the move.
+    /// doesn't have the move, or the level that the offer needs.
     pub(super) fn on_offer(&mut self, target: RaftGroupId, envelope: Envelope) {
         let Envelope { from: source, copy, serial, body } = envelope;
         let is_known = self.catalog.move_to(copy).is_some_and(|moving| moving.target == target);
-        let (Body::Offers { log_start, bytes_left, offer }, Some(log), true) =
-            (body, self.led(target), is_known)
+        let (Body::Offers { header, offer }, Some(log), true) = (body, self.led(target), is_known)
         else {
             return;
         };
-        let (term, stage) = (log.replica.term(), Stage::New { log_start, bytes_left, offer });
+        if !header.ends.is_empty() && self.catalog.level() < FeatureLevel::SOURCE_ENDS {
+            return;
+        }
+        let (term, stage) = (log.replica.term(), Stage::New { header, offer });
         self.state.offers.insert(copy, Offered { source, serial, target, term, stage });
-        if self.state.next_measurement <= self.now.time {
-            self.state.next_measurement = self.now.time.after_ms(MEASUREMENT_MS);
-            self.outputs.push_back(Output::MeasureDisk);
+        self.measure_disk();
+    }
+
+    /// Has the work on dense files planned in the groups whose consumers wait for the compaction of
+    /// a partition that has arrived.
+    pub(super) fn hurry_owed_compaction(&mut self) {
+        for log in self.groups.iter_mut().map(|group| &mut group.log) {
+            let keys = log.stores.moves.with_source_ends();
+            let is_owed = keys
+                .filter_map(|key| log.partitions.by_key(key))
+                .any(|partition| log.owed_compaction(partition, self.catalog).is_some());
+            if is_owed {
+                log.settled.plan_now();
+            }
         }
     }
 
@@ -87,21 +98,20 @@ impl Moving<'_> {
         if !matches!(offered.stage, Stage::Applied(_)) && log.has_unapplied_moves() {
             return None;
         }
-        let is_excerpt = matches!(offered.stage, Stage::New { offer: Offer::Excerpt(_), .. });
-        if is_excerpt && is_busy(log, now.time) {
-            return None;
+        if let Stage::New { header, offer: Offer::Excerpt(_) } = &offered.stage {
+            if is_busy(log, now.time) {
+                return None;
+            }
+            match self.room_for(moving, header) {
+                Room::Enough => {}
+                Room::Later => return None,
+                Room::Lacking => return Some(Body::Refuses(Cancellation::NoSpace)),
+            }
         }
+        let log = &mut self.groups.get_mut(offered.target)?.log;
         match std::mem::replace(&mut offered.stage, Stage::Taken) {
-            Stage::New { log_start, bytes_left, offer } => {
-                let spaces = &self.cluster.overview.spaces;
-                let others = log.replica.voters().iter().filter_map(|node| spaces.get(node));
-                if others
-                    .chain(&self.state.space)
-                    .any(|space| intake::would_fill(*space, bytes_left))
-                {
-                    return Some(Body::Refuses(Cancellation::NoSpace));
-                }
-                match Fitting::of(log, moving, log_start, offer, has_deadline) {
+            Stage::New { header, offer } => {
+                match Fitting::of(log, moving, header, offer, has_deadline) {
                     Ok(Some(fitting)) => {
                         for opened in &fitting.open {
                             let caller = self.transactions.waitlist.take_caller();

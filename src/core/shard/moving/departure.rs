@@ -7,10 +7,11 @@
 use std::time::Duration;
 
 use super::Moving;
+use super::coordinators::Questions;
 use super::excerpts::{self, Reading};
 use crate::journal::format::checksum;
 use crate::metadata::{Handover, Move, MoveChange, PartitionPlacement};
-use crate::moves::{Body, Envelope, Holding, ImagePart, Offer, Seal};
+use crate::moves::{Body, Envelope, Header, Holding, ImagePart, Offer, Seal, SourceEnds};
 use crate::partition::Partition;
 use crate::shard::boundary::output::LogLevel;
 use crate::shard::clients::fetch::Found;
@@ -20,6 +21,7 @@ use hutong_protocol::limits::MOVE_PART_BYTES;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::moves::{Cancellation, Obstacle};
 use hutong_protocol::model::position::{Offset, Term};
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Time;
 
 /// After this long without an answer, the source asks the target or the catalog again.
@@ -37,8 +39,12 @@ const IDLE_MS: u32 = 5;
 /// A copy isn't compacted. So a move that waits for longer than its topic's deadline is cancelled,
 /// but not before this time.
 const DEADLINE_PATIENCE: Duration = Duration::from_secs(60);
-/// The pause after a failed attempt to close the partition, in which its clients catch up.
-const CLOSING_PAUSE_MS: u32 = 5000;
+/// The pause after a failed attempt to close the partition, in which its clients catch up. It
+/// doubles with each failure, up to the second value.
+const CLOSING_PAUSE: Duration = Duration::from_secs(5);
+const CLOSING_PAUSE_MAX: Duration = Duration::from_secs(60);
+/// A target that takes no excerpt of tiered records for this long is waiting for its uploads.
+const UPLOAD_PATIENCE: Duration = Duration::from_secs(10);
 /// The move is cancelled if the partition's records can't be read for this long.
 const READ_PATIENCE: Duration = Duration::from_secs(60);
 /// How often the source checks that the copy gains on the producers, and logs an obstacle.
@@ -70,7 +76,15 @@ pub(super) struct Departure {
     unreadable_since: Option<Time>,
     /// Since when the move has had an obstacle.
     waiting_since: Option<Time>,
+    /// Since when excerpts of tiered records have been offered, and none was taken.
+    held_since: Option<Time>,
+    /// How far the partition was compacted when the copy got its first records. It is 0 if these
+    /// came from an earlier leader, and `None` until this leader reads any.
+    compacted_at_first: Option<Offset>,
+    questions: Questions,
     may_close_at: Time,
+    /// The pause that follows if the next attempt to close the partition fails.
+    closing_pause: Duration,
     sealed: Option<Sealed>,
     /// The command that ends the move or its attempt. It is proposed until the catalog shows that.
     decided: Option<MoveChange>,
@@ -110,7 +124,11 @@ impl Departure {
             is_near: false,
             unreadable_since: None,
             waiting_since: None,
+            held_since: None,
+            compacted_at_first: None,
+            questions: Questions::default(),
             may_close_at: now,
+            closing_pause: CLOSING_PAUSE,
             sealed: None,
             decided: None,
             next_watch: now.after_ms(WATCH_MS),
@@ -148,9 +166,11 @@ impl Departure {
             }
             return;
         }
-        self.sealed = sealed;
+        if std::mem::replace(&mut self.sealed, sealed).is_some() {
+            self.may_close_at = now + self.closing_pause;
+            self.closing_pause = (2 * self.closing_pause).min(CLOSING_PAUSE_MAX);
+        }
         self.decided.take_if(|decided| !matches!(decided, MoveChange::Cancel { .. }));
-        self.may_close_at = now.after_ms(CLOSING_PAUSE_MS);
         if self.holding.is_some() {
             self.due = now;
         }
@@ -176,6 +196,15 @@ impl Departure {
             _ => None,
         };
         self.obstacle.is_none() && !log.has_closed(u64::MAX) && !log.has_unapplied_moves()
+    }
+
+    /// The offset before which the copy may have values that compaction has since removed from the
+    /// partition, or 0.
+    fn outdated_until(&self, log: &Log, partition: &Partition) -> Offset {
+        let reached = log.compaction_reach(partition);
+        let is_outdated = self.end > Offset(0)
+            && reached > self.compacted_at_first.unwrap_or_default().max(partition.log_start());
+        if is_outdated { reached } else { Offset(0) }
     }
 
     /// Decides how a sealed partition's attempt ends, once that is clear.
@@ -227,7 +256,11 @@ impl Departure {
     /// Finds out now and then whether the copy gains. Returns a warning if the move waits.
     fn watch(&mut self, partition: &Partition, now: Time) -> Option<String> {
         if now.since(self.answered_at) >= SILENCE && self.holding.is_none() {
-            self.obstacle = Some(Obstacle::NoAnswer);
+            (self.obstacle, self.held_since) = (Some(Obstacle::NoAnswer), None);
+        }
+        if self.held_since.is_some_and(|since| now.since(since) >= UPLOAD_PATIENCE) {
+            self.obstacle.take_if(|obstacle| *obstacle == Obstacle::Outrun);
+            self.obstacle.get_or_insert(Obstacle::Uploads);
         }
         if now < self.next_watch {
             return None;
@@ -277,6 +310,10 @@ impl Moving<'_> {
                 let delivered = holding.draft.map_or(0, |(_, bytes)| bytes as usize);
                 let took = departure.offered_at.take().map(|at| now.since(at));
                 departure.holding = Some(holding);
+                if has_grown {
+                    departure.held_since = None;
+                    departure.obstacle.take_if(|obstacle| *obstacle == Obstacle::Uploads);
+                }
                 match &mut departure.sealed {
                     Some(sealed) if has_grown || delivered > sealed.delivered => {
                         (sealed.progress_at, sealed.delivered) = (now, delivered);
@@ -298,11 +335,13 @@ impl Moving<'_> {
         let log = &mut self.groups.get_mut(departure.placement.group).expect("it is led").log;
         departure.follow_seal(log, moving, now);
         departure.keep_deadline(moving.copy, deadline, now);
-        let is_open = departure.sealed.is_none() && departure.decided.is_none();
-        if is_open && departure.may_seal(log, moving, now, self.state.held_until) {
-            let seal = Seal { copy: moving.copy, attempt: moving.attempt };
-            log.seal(moving.from, seal, deadline.is_some());
+        if deadline.is_some() && departure.decided.is_none() {
+            self.cancel_if_values_would_return(departure, moving);
         }
+        if departure.sealed.is_none() && departure.decided.is_none() {
+            self.seal_if_ready(departure, moving);
+        }
+        let log = &self.groups.get(departure.placement.group).expect("it is led").log;
         let Some(partition) = log.partitions.by_key(moving.from) else {
             departure.due = now.after_ms(REPEAT_MS);
             return;
@@ -310,7 +349,11 @@ impl Moving<'_> {
         if departure.decided.is_none() {
             departure.decide(partition, moving.copy, now);
         }
-        let end = partition.high_watermark();
+        let (end, compacted) = (partition.high_watermark(), log.compacted_until(partition));
+        let is_readable = log.owed_compaction(partition, self.catalog).is_none();
+        if is_readable {
+            departure.obstacle.take_if(|obstacle| *obstacle == Obstacle::Compaction);
+        }
         if let Some(line) = departure.watch(partition, now) {
             self.log(LogLevel::Warn, line);
         }
@@ -324,7 +367,14 @@ impl Moving<'_> {
         match departure.holding {
             _ if departure.reading.is_under_way => {}
             None => self.offer(departure, moving, Offer::Nothing),
+            Some(holding) if holding.end < end && !is_readable => {
+                departure.obstacle = Some(Obstacle::Compaction);
+                departure.due = now.after_ms(REPEAT_MS);
+            }
             Some(holding) if holding.end < end => {
+                let is_empty = holding.end == Offset(0);
+                let compacted = if is_empty { compacted } else { Offset(0) };
+                departure.compacted_at_first.get_or_insert(compacted);
                 if let Some(read) =
                     self.read(departure.placement, moving, &mut departure.reading, holding.end)
                 {
@@ -342,6 +392,42 @@ impl Moving<'_> {
                 departure.due = departure.answered_at.after_ms(REPEAT_MS);
             }
             Some(_) => self.offer(departure, moving, Offer::Nothing),
+        }
+    }
+
+    /// Closes the partition if nothing is known that would keep the target from adopting it.
+    fn seal_if_ready(&mut self, departure: &mut Departure, moving: &Move) {
+        let (source, now) = (departure.placement.group, self.now.time);
+        let log = self.led(source).expect("it is led");
+        if !departure.may_seal(log, moving, now, self.state.held_until) {
+            return;
+        }
+        if self.coordinators_answer(source, moving, &mut departure.questions) {
+            let has_deadline = self.deadline_of(moving).is_some();
+            let seal = Seal { copy: moving.copy, attempt: moving.attempt };
+            let log = &mut self.groups.get_mut(source).expect("it is led").log;
+            log.seal(moving.from, seal, has_deadline);
+        } else if departure.questions.are_overdue(now) {
+            departure.obstacle = Some(Obstacle::Transactions);
+        }
+    }
+
+    /// Below level 6, a target can't be told that it must compact a copy before it serves it. So
+    /// the move of a topic with a deadline is cancelled once its copy is outdated.
+    fn cancel_if_values_would_return(&mut self, departure: &mut Departure, moving: &Move) {
+        let log = self.led(departure.placement.group).expect("it is led");
+        let is_outdated = |partition| departure.outdated_until(log, partition) > Offset(0);
+        if self.catalog.level() < FeatureLevel::SOURCE_ENDS
+            && log.partitions.by_key(moving.from).is_some_and(is_outdated)
+        {
+            let (copy, why) = (moving.copy, Cancellation::Deadline);
+            departure.decided = Some(MoveChange::Cancel { copy, why });
+            let line = format!(
+                "the copy of {} may have values that compaction has removed since: begin the move \
+                 again, or first run 'hutong cluster upgrade', after which such a move goes on",
+                departure.name
+            );
+            self.log(LogLevel::Warn, line);
         }
     }
 
@@ -382,17 +468,53 @@ impl Moving<'_> {
         let (from, now) = (departure.placement.group, self.now.time);
         let log = self.led(from).expect("it is led");
         let Some(partition) = log.partitions.by_key(moving.from) else { return };
-        let (_, bytes_left) = excerpts::sizes(log, partition, Some(departure.end));
-        // Until the first answer, the source doesn't know how much the copy lacks.
-        let bytes_left = if matches!(offer, Offer::Excerpt(_)) { bytes_left } else { 0 };
+        let header = self.header(departure, log, partition, &offer);
         let is_large = matches!(offer, Offer::Excerpt(_)) && departure.sealed.is_none();
+        let topic = self.catalog.partition(moving.from).map(|(topic, _)| &topic.config);
+        let upload_end = topic.map(|topic| topic.upload_end(log.packed_end(partition)));
+        if is_large && Some(departure.end) < upload_end {
+            departure.held_since.get_or_insert(now);
+        }
         departure.offered_at = (offer != Offer::Nothing).then_some(now).or(departure.offered_at);
-        let body = Body::Offers { log_start: partition.log_start(), bytes_left, offer };
+        let body = Body::Offers { header, offer };
         self.state.last_serial += 1;
         departure.serial = self.state.last_serial;
         departure.holding = None;
         departure.due = now.after_ms(if is_large { EXCERPT_REPEAT_MS } else { REPEAT_MS });
         let envelope = Envelope { from, copy: moving.copy, serial: departure.serial, body };
         self.send(moving.target, &envelope);
+    }
+
+    /// The facts about a partition that the target needs for this offer.
+    fn header(
+        &self,
+        departure: &Departure,
+        log: &Log,
+        partition: &Partition,
+        offer: &Offer,
+    ) -> Header {
+        let mut header = Header { log_start: partition.log_start(), ..Header::default() };
+        let is_excerpt = matches!(offer, Offer::Excerpt(_));
+        // Until the first answer, the source doesn't know how much the copy lacks.
+        if is_excerpt {
+            (_, header.bytes_left) = excerpts::sizes(log, partition, Some(departure.end));
+        }
+        let has_level = self.catalog.level() >= FeatureLevel::SOURCE_ENDS;
+        let found = self.catalog.partition(partition.key);
+        let Some((topic, _)) = found.filter(|_| has_level && *offer != Offer::Nothing) else {
+            return header;
+        };
+        let has_deadline = topic.config.compaction.is_some_and(|rules| rules.has_deadline());
+        // An image comes after the seal, so no client has seen a later round of compaction.
+        let compacted = match has_deadline && !is_excerpt {
+            true => departure.outdated_until(log, partition),
+            false => Offset(0),
+        };
+        header.ends = SourceEnds { packed: log.packed_end(partition), compacted };
+        if is_excerpt && header.ends.packed > Offset(0) && !topic.config.tiering.packs() {
+            let unpacked_bytes = log.bytes_from(partition, header.ends.packed);
+            header.packed_bytes_left = header.bytes_left.saturating_sub(unpacked_bytes);
+        }
+        header
     }
 }

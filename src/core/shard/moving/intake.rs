@@ -1,12 +1,11 @@
-//! Checks at a move's target whether an offer fits the copy and the disks. No replica can refuse
-//! what is committed, so all checks come before the journal.
+//! Checks at a move's target whether an offer fits the copy. No replica can refuse what is
+//! committed, so all checks come before the journal.
 
 use super::excerpts;
 use crate::journal::format::checksum;
 use crate::metadata::Move;
-use crate::moves::{Arrival, Excerpt, Image, ImagePart, Offer, Record};
+use crate::moves::{Arrival, Excerpt, Header, Image, ImagePart, Offer, Record};
 use crate::partition::Partition;
-use crate::shard::boundary::input::DiskSpace;
 use crate::shard::log::entry::ControlItem;
 use crate::shard::log::{Log, moves};
 use crate::transactions::Opened;
@@ -14,11 +13,6 @@ use hutong_protocol::limits::QUEUES_MAX;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::moves::Cancellation;
 use hutong_protocol::model::position::Offset;
-
-/// A copy must not fill a disk above this share, since producers need the rest.
-const DISK_PERCENT_MAX: u128 = 80;
-/// A copy is taken on a fuller disk if it needs at most this share of the free space.
-const NEGLIGIBLE_PERCENT: u128 = 1;
 
 /// An offer that fits, in the form in which the journal gets it.
 #[derive(Debug)]
@@ -30,13 +24,6 @@ pub(super) struct Fitting {
     pub open: Vec<Opened>,
 }
 
-/// Whether a disk has no room for this many more bytes of a copy.
-pub(super) fn would_fill(DiskSpace { total, free }: DiskSpace, bytes: u64) -> bool {
-    let [total, free, bytes] = [total, free, bytes].map(u128::from);
-    let used = total.saturating_sub(free) + bytes;
-    100 * used > DISK_PERCENT_MAX * total && 100 * bytes > NEGLIGIBLE_PERCENT * free
-}
-
 impl Fitting {
     /// `None` if the offer is late or early.
     ///
@@ -45,7 +32,7 @@ impl Fitting {
     pub fn of(
         log: &Log,
         moving: &Move,
-        log_start: Offset,
+        Header { log_start, ends, .. }: Header,
         offer: Offer,
         has_deadline: bool,
     ) -> Result<Option<Fitting>, Cancellation> {
@@ -57,7 +44,9 @@ impl Fitting {
             return if is_over { Err(Cancellation::Interrupted) } else { Ok(None) };
         }
         let is_unnoted = has_deadline && !store.deadlines().contains_key(&key);
-        let records = Vec::from_iter(is_unnoted.then_some(Record::HasDeadline(key)));
+        let mut records = Vec::from_iter(is_unnoted.then_some(Record::HasDeadline(key)));
+        let ends = ends.merged(store.source_ends(key));
+        records.extend((ends != store.source_ends(key)).then_some(Record::SourceEnds(key, ends)));
         let mut fitting = Fitting { log_start, records, excerpt: None, open: Vec::new() };
         let bytes = match offer {
             Offer::Excerpt(excerpt) if fits(&excerpt, copy)? => {

@@ -3,8 +3,10 @@
 //! - `departures`: which partitions a source sends now, and what it forgets after a move
 //! - `departure`: the steps of one move at its source
 //! - `excerpts`: reads and checks the batches of excerpts
+//! - `coordinators`: whether open transactions can move along
 //! - `arrivals`: the steps at the target
-//! - `intake`: whether an offer fits the copy and the target's disks
+//! - `intake`: whether an offer fits the copy
+//! - `room`: whether it fits the target's disks
 //!
 //! Nothing here is stored. A new leader goes on from the catalog, the seals and the copies.
 //! Messages take the same way as those of transactions (`clients/transactions/post`).
@@ -36,10 +38,12 @@ use hutong_protocol::model::ids::{PartitionKey, RaftGroupId, shard_of_group};
 use hutong_protocol::model::time::{Now, Time};
 
 mod arrivals;
+mod coordinators;
 mod departure;
 mod departures;
 mod excerpts;
 mod intake;
+mod room;
 
 pub(crate) use excerpts::sizes;
 
@@ -58,6 +62,8 @@ pub(crate) struct Moves {
     /// The size of this node's disk, when it was last measured.
     pub space: Option<DiskSpace>,
     next_measurement: Time,
+    /// Since when each copy has waited for a disk that is too full.
+    too_full_since: BTreeMap<PartitionKey, Time>,
     /// Messages with their groups, and whether they may still be passed on to another node.
     inbox: Vec<(RaftGroupId, Bytes, bool)>,
     /// The moves that are being sent, and the latest offer for each copy. Both are by the keys of
@@ -115,7 +121,11 @@ impl Moving<'_> {
         self.lift_seals();
         if is_reviewed {
             self.state.next_review = self.now.time.after_ms(REVIEW_MS);
+            if self.state.reviewed != self.catalog.version {
+                self.hurry_owed_compaction();
+            }
             self.state.reviewed = self.catalog.version;
+            self.watch_room();
             let forgets = self.forget_deleted();
             self.choose_departures();
             self.state.is_used = forgets

@@ -131,9 +131,15 @@ impl<'a> Context<'a> {
     }
 
     /// The settings that decide how a partition's records are stored. Unlike [`Context::settings`],
-    /// it also knows the copy of a moving partition, of which nothing may be deleted or uploaded.
+    /// it also knows the copy of a moving partition, of which nothing may be deleted.
     pub(super) fn storage_settings(&self, key: PartitionKey) -> Option<&'a TopicConfig> {
         self.settings(self.catalog.move_to(key).map_or(key, |moving| moving.from))
+    }
+
+    /// The offset before which a partition's records belong in the bucket.
+    pub(super) fn upload_end(&self, key: PartitionKey) -> Offset {
+        let packed_at_source = self.group.log.stores.moves.source_ends(key).packed;
+        self.storage_settings(key).map_or(Offset(0), |topic| topic.upload_end(packed_at_source))
     }
 
     /// The rules of a partition's compaction, if its topic is compacted.

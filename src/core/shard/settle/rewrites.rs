@@ -22,7 +22,7 @@ pub(super) fn piece_bytes(context: &Context<'_>) -> u64 {
 
 /// These blocks of a partition as the input of a job, with the limits on joining them.
 pub(super) fn source(context: &Context<'_>, key: PartitionKey, blocks: Vec<Block>) -> Source {
-    let topic = context.settings(key);
+    let topic = context.storage_settings(key);
     let cleaned = context.group.log.settled.manifest.cleaned(key).cloned();
     let is_dirty = cleaned
         .as_ref()

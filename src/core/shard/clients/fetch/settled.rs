@@ -43,6 +43,17 @@ impl RecordSource {
             part.lacks_block();
             return false;
         }
+        // Values that a move has brought back aren't served. Until they are compacted, a consumer
+        // finds no records. The broker's own reads are no long polls, and wait as for the bucket.
+        if let Some(until) = group.log.owed_compaction(partition, context.catalog)
+            && let Some(reader) = &part.reader
+            && reader.next_offset() < until
+            && !reader.is_search()
+        {
+            part.is_cold = part.asked.until.is_some();
+            reads.has_packed |= part.is_cold;
+            return false;
+        }
         let manifest = &group.log.settled.manifest;
         let of = |block| BlockOf { group: group.log.id, key, block };
         let mut is_counted = std::mem::take(&mut part.needs_block);

@@ -87,6 +87,8 @@ impl Compactor {
                 let age = self.dirty.of(partition, first_dirty, manifest, context.now.wallclock);
                 is_late = age >= Some(rules.max_lag_ms);
                 findings.needs_pass |= is_late && first_dirty >= partition.journal_from();
+                findings.needs_pass |= log.owed_compaction(partition, context.catalog)
+                    > Some(partition.journal_from());
             }
             let Some(evidence) = context.evidence else {
                 findings.waits.push((key, Waits::Members));
@@ -174,6 +176,11 @@ impl Compactor {
             // compact forever.
             self.tombstones.needed_by_others(key).clamp(cleaned, cleanable_end)
         };
+        // The source of a move has found these records old enough and stable. Their last block may
+        // also have records that are neither, so this round may end within it.
+        let owed = log.owed_compaction(partition, context.catalog);
+        let owed = owed.filter(|owed| blocks.last().is_some_and(|last| *owed <= last.next));
+        let (until, is_late) = (until.max(owed.unwrap_or_default()), is_late || owed.is_some());
         let tombstones_before = match around_losses {
             None => self.tombstones.droppable_before(context, partition, rules),
             Some(_) => None,

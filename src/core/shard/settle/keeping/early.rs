@@ -1,5 +1,6 @@
 //! Finds the partitions that must not wait until the journal is full: those that another member
-//! needs settled, and compacted ones for which Kafka would begin a new segment now.
+//! needs settled, compacted ones for which Kafka would begin a new segment now, and those whose
+//! consumers wait for their compaction after a move.
 
 use std::ops::Range;
 
@@ -66,6 +67,7 @@ impl EarlyPasses {
             let manifest = &log.settled.manifest;
             if rules.is_some_and(|rules| self.has_waited_enough(partition, &rules, manifest, now))
                 || log.settled.urged.contains_key(&key)
+                || log.owed_compaction(partition, context.catalog) > Some(partition.journal_from())
             {
                 due.push(key);
             }

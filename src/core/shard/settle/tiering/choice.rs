@@ -10,7 +10,6 @@ use std::time::Duration;
 use rustc_hash::FxHashMap;
 
 use crate::dense::Block;
-use crate::dense::block::bytes_of;
 use crate::metadata::topic_config::TopicConfig;
 use crate::partition::Partition;
 use crate::shard::settle::ages::prune;
@@ -106,12 +105,13 @@ impl Choice {
             let key = partition.key;
             let from = log.stores.packs.end(key).max(partition.log_start());
             let end = log.settled.manifest.end(key);
-            let topic = if from < end { context.settings(key) } else { None };
-            let Some(topic) = topic.filter(|topic| topic.tiering.packs()) else {
+            let end = if from < end { end.min(context.upload_end(key)) } else { end };
+            let topic = if from < end { context.storage_settings(key) } else { None };
+            let Some(topic) = topic else {
                 self.waiting.remove(&key);
                 continue;
             };
-            let bytes = bytes_of(log.settled.manifest.blocks_from(key, from));
+            let bytes = log.settled_bytes_within(key, from..end);
             notes.unpacked_bytes += bytes;
             let is_small = bytes < sizes.block as u64;
             let from_now = Waiting { end, since: now, is_small };
@@ -146,22 +146,22 @@ fn pack_wait(context: &Context<'_>) -> Duration {
     Duration::from_millis(context.catalog.broker_config().bucket.pack_ms as u64)
 }
 
-/// A partition's settled blocks that are neither in the bucket nor on their way, up to the first
-/// gap or flaw.
+/// A partition's settled blocks that belong in the bucket, and are neither there nor on their way,
+/// up to the first gap or flaw.
 fn unpacked(
     context: &Context<'_>,
     uploads: &Uploads,
     partition: &Partition,
 ) -> impl Iterator<Item = Block> {
     let (key, log) = (partition.key, &context.group.log);
-    let manifest = &log.settled.manifest;
+    let (manifest, end) = (&log.settled.manifest, context.upload_end(key));
     let mut next = log.stores.packs.end(key).max(uploads.end(key)).max(partition.log_start());
     let blocks = manifest.blocks_from(key, next).iter().map_while(move |block| {
         let first = std::mem::replace(&mut next, block.next);
-        let is_usable = block.first <= first
+        let is_usable = (block.first..end).contains(&first)
             && manifest.flaw(block).is_none()
             && block.next <= partition.high_watermark();
-        is_usable.then_some(Block { first, ..*block })
+        is_usable.then_some(block.within(first..end))
     });
     blocks.fuse()
 }

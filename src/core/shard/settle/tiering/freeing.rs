@@ -1,6 +1,6 @@
 //! Takes the blocks off this disk whose records are in the bucket: when they pass
 //! `local.retention.*`, or earlier if the disk is *short*, which means 80 % full. Either needs
-//! `checks` of their packs.
+//! `checks` of their packs. The copy of a moving partition gives way first (`moving/room`).
 
 use std::ops::Range;
 use std::time::Duration;
@@ -30,6 +30,8 @@ const SHORT_FOR: Duration = Duration::from_secs(10);
 /// With each report that the disk is 80 % full, another sixteenth of the dense files lose their
 /// uploaded blocks, oldest first.
 const SHORT_STEPS: usize = 16;
+/// The pause between two checkpoints for new packs, if the copy of a move waits for them.
+const COPY_CHECKPOINT_PAUSE: Duration = Duration::from_millis(200);
 /// A topic with at most this local retention, by time or by size, is about to leave the disk.
 const SOON_MS: i64 = 3_600_000;
 const SOON_BYTES: u64 = 1 << 30;
@@ -44,12 +46,13 @@ pub(super) struct Freeing {
     /// While the disk is 80 % full, uploaded blocks are removed from the dense files with lower
     /// numbers than this one.
     first_spared_file: DenseId,
-    next_checkpoint: Time,
+    /// When a checkpoint was last taken for new packs.
+    checkpointed_at: Option<Time>,
 }
 
 /// Whether a partition's settled blocks leave the disk so soon that no copy for faster reads pays.
 pub(in crate::shard::settle) fn leaves_disk_soon(context: &Context<'_>, key: PartitionKey) -> bool {
-    context.settings(key).map(|topic| topic.tiering).is_some_and(|tiering| {
+    context.storage_settings(key).map(|topic| topic.tiering).is_some_and(|tiering| {
         tiering.packs()
             && (tiering.local_ms.is_some_and(|ms| ms <= SOON_MS)
                 || tiering.local_bytes.is_some_and(|bytes| bytes <= SOON_BYTES))
@@ -77,11 +80,17 @@ impl Freeing {
     /// says that they are packed, so that a start doesn't miss them.
     pub fn checkpoint_new_packs(&mut self, context: &mut Context<'_>) {
         let log = &context.group.log;
-        if log.settled.packed.saved.next < log.stores.packs.next
-            && !log.checkpoint.is_writing()
-            && context.has_come(self.next_checkpoint)
-        {
-            self.next_checkpoint = context.now.time + context.config.retention_interval;
+        let (saved, packs) = (&log.settled.packed.saved, &log.stores.packs);
+        if saved.next >= packs.next || log.checkpoint.is_writing() {
+            return;
+        }
+        let mut copies = context.catalog.moves().map(|moving| moving.copy);
+        let pause = match copies.any(|copy| saved.end(copy) < packs.end(copy)) {
+            true => COPY_CHECKPOINT_PAUSE,
+            false => context.config.retention_interval,
+        };
+        if self.checkpointed_at.is_none_or(|at| context.has_come(at + pause)) {
+            self.checkpointed_at = Some(context.now.time);
             context.group.log.checkpoint.hurry(context.group.log.applied().end);
         }
     }
@@ -148,9 +157,12 @@ impl Freeing {
         let Some(oldest) = blocks.first().filter(|block| block.next <= packed_end.next) else {
             return &[];
         };
-        let Some(topic) = context.settings(key).filter(|topic| topic.tiering.is_on) else {
-            return &[];
+        let Some(topic) = context.storage_settings(key) else { return &[] };
+        let until = match topic.tiering.is_on {
+            true => packed_end.next,
+            false => packed_end.next.min(context.upload_end(key)),
         };
+        let is_copy = context.catalog.move_to(key).is_some();
         let (is_short, is_full) = (self.is_disk_short(context), context.is_disk_full());
         let timestamp = evidence.ago(topic.tiering.local_ms);
         let local_retention = Retention { timestamp, bytes: topic.tiering.local_bytes };
@@ -158,7 +170,9 @@ impl Freeing {
         if earlier_end.next < oldest.next {
             *earlier_end = packed_end;
         }
-        let may_expire_until = evidence.end(log, partition).min(first_unfinished(log, key));
+        // A copy grows far between two confirmations, and has only records that are older.
+        let confirmed_end = if is_copy { until } else { evidence.end(log, partition) };
+        let may_expire_until = confirmed_end.min(first_unfinished(log, key));
         let mut bytes_behind =
             manifest.bytes(key) + partition.journal_bytes_from(manifest.end(key));
         let due = blocks.iter().take_while(|block| {
@@ -169,8 +183,10 @@ impl Freeing {
             };
             let has_expired = local_retention.drops(bytes_behind, timestamp) == Some(true)
                 && block.next <= may_expire_until;
-            let must_make_room = is_full || (is_short && block.file < self.first_spared_file);
-            block.next <= packed_end.next && (has_expired || must_make_room)
+            let must_make_room = is_full
+                || (is_short && block.file < self.first_spared_file)
+                || (is_copy && (is_short || log.settled.packed.frees_copies));
+            block.next <= until && (has_expired || must_make_room)
         });
         &blocks[..due.count()]
     }

@@ -209,8 +209,11 @@ impl Uploads {
             && let Stage::Stored(record) = &upload.stage
         {
             // Tiering may have been switched off for a topic while its records were on their way.
-            let mut topics = upload.ends.keys().filter_map(|key| context.settings(*key));
-            if topics.any(|topic| !topic.tiering.is_on) {
+            let is_unwanted = |(key, end): (&PartitionKey, &Offset)| {
+                context.storage_settings(*key).is_some_and(|topic| !topic.tiering.is_on)
+                    && *end > context.upload_end(*key)
+            };
+            if upload.ends.iter().any(is_unwanted) {
                 let name = upload.name;
                 return self.give_up_from(context, name);
             }

@@ -1,0 +1,149 @@
+//! Decides whether the disks of a move's target have room for the next excerpt.
+//!
+//! Most copies need room for all their records. But records that belong in the bucket only *pass*
+//! through the disks: the target uploads them during the move, and frees its disks of them. Such a
+//! copy is kept to the speed of its uploads.
+
+use std::time::Duration;
+
+use super::Moving;
+use crate::metadata::Move;
+use crate::moves::Header;
+use crate::shard::boundary::bucket::BucketState;
+use crate::shard::boundary::input::DiskSpace;
+use crate::shard::boundary::output::Output;
+use hutong_protocol::model::position::Offset;
+use hutong_protocol::model::release::FeatureLevel;
+
+/// A copy must not fill a disk above this share, since producers need the rest.
+const DISK_PERCENT_MAX: u128 = 80;
+/// A copy is taken on a fuller disk if it needs at most this share of the free space.
+const NEGLIGIBLE_PERCENT: u128 = 1;
+/// On a disk that is fuller than this, a copy keeps no uploaded records for `local.retention.*`.
+const KEEPING_PERCENT_MAX: u128 = 70;
+/// A copy waits while this many full packs of its settled records wait for their upload.
+const WAITING_PACKS_MAX: u64 = 2;
+/// A copy whose records pass through the disks is cancelled if a disk stays too full for this long.
+const FULL_DISK_PATIENCE: Duration = Duration::from_secs(60);
+/// How often the disk is measured while a copy arrives.
+const MEASUREMENT_MS: u32 = 250;
+
+/// Whether the target can take an excerpt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Room {
+    Enough,
+    /// Uploads must first make room.
+    Later,
+    /// The move must be cancelled.
+    Lacking,
+}
+
+/// Whether a disk would be over `percent` full with this many more bytes.
+fn exceeds(DiskSpace { total, free }: DiskSpace, bytes: u64, percent: u128) -> bool {
+    let used = u128::from(total.saturating_sub(free)) + u128::from(bytes);
+    100 * used > percent * u128::from(total)
+}
+
+/// Whether a disk has no room for this many more bytes of a copy.
+fn would_fill(space: DiskSpace, bytes: u64) -> bool {
+    let is_negligible = 100 * u128::from(bytes) <= NEGLIGIBLE_PERCENT * u128::from(space.free);
+    exceeds(space, bytes, DISK_PERCENT_MAX) && !is_negligible
+}
+
+impl Moving<'_> {
+    /// Whether the target of a move, which this shard leads, can take the excerpt of this offer.
+    pub(super) fn room_for(&mut self, moving: &Move, header: &Header) -> Room {
+        let (key, now) = (moving.copy, self.now.time);
+        let log = &self.groups.get(moving.target).expect("it is led").log;
+        let Some(copy) = log.partitions.by_key(key) else { return Room::Enough };
+        let packed_at_source = log.stores.moves.source_ends(key).merged(header.ends).packed;
+        let upload_end = match self.catalog.partition(moving.from) {
+            Some((topic, _)) if self.config.bucket != BucketState::None => {
+                topic.config.upload_end(packed_at_source)
+            }
+            _ => Offset(0),
+        };
+        let staying_bytes = match upload_end {
+            Offset(0) => header.bytes_left,
+            Offset(i64::MAX) => 0,
+            _ => header.bytes_left.saturating_sub(header.packed_bytes_left),
+        };
+        let spaces = &self.cluster.overview.spaces;
+        let others = log.replica.voters().iter().filter_map(|node| spaces.get(node));
+        let spaces = others.chain(&self.state.space).copied();
+        let once_passed = |space: DiskSpace| {
+            let passing_bytes = log.settled_bytes_within(key, Offset(0)..upload_end);
+            DiskSpace { free: space.free.saturating_add(passing_bytes), ..space }
+        };
+        let lacks_room = |space| {
+            would_fill(space, staying_bytes) && would_fill(once_passed(space), staying_bytes)
+        };
+        if spaces.clone().any(lacks_room) {
+            return Room::Lacking;
+        }
+
+        let is_too_full =
+            |space| exceeds(space, 0, DISK_PERCENT_MAX) && would_fill(space, header.bytes_left);
+        if spaces.clone().any(is_too_full) {
+            let since = self.state.too_full_since.entry(key).or_insert(now);
+            // No file is removed during a backup.
+            if log.settled.pinned_until.is_some() {
+                *since = now;
+            }
+            return if now.since(*since) < FULL_DISK_PATIENCE {
+                Room::Later
+            } else {
+                Room::Lacking
+            };
+        }
+        self.state.too_full_since.remove(&key);
+
+        // Records that the source hasn't uploaded either needn't wait for a bucket that is down.
+        let is_rest_local =
+            self.catalog.level() >= FeatureLevel::SOURCE_ENDS && packed_at_source <= copy.log_end();
+        if is_rest_local && !spaces.clone().any(|space| would_fill(space, header.bytes_left)) {
+            return Room::Enough;
+        }
+        // Uploaded records only leave the disk once a checkpoint knows of their packs.
+        let saved_end = log.settled.packed.saved.end(key).max(copy.log_start());
+        let waiting_bytes = log.settled_bytes_within(key, saved_end..upload_end);
+        // The last excerpts wait for no upload, since the partition may be closed meanwhile.
+        let pack_bytes = self.config.memory.packs.pack as u64;
+        match waiting_bytes >= WAITING_PACKS_MAX * pack_bytes && header.bytes_left > pack_bytes {
+            true => Room::Later,
+            false => Room::Enough,
+        }
+    }
+
+    /// Has the disk measured, unless that was done a moment ago.
+    pub(super) fn measure_disk(&mut self) {
+        if self.state.next_measurement <= self.now.time {
+            self.state.next_measurement = self.now.time.after_ms(MEASUREMENT_MS);
+            self.outputs.push_back(Output::MeasureDisk);
+        }
+    }
+
+    /// Tells the groups of this shard whether their copies may keep uploaded records on the disk.
+    /// Followers decide that for themselves, too.
+    pub(super) fn watch_room(&mut self) {
+        let (catalog, groups) = (self.catalog, &mut *self.groups);
+        self.state.too_full_since.retain(|copy, _| catalog.move_to(*copy).is_some());
+        let is_crowded =
+            self.state.space.is_some_and(|space| exceeds(space, 0, KEEPING_PERCENT_MAX));
+        let mut has_packed_copy = false;
+        for moving in catalog.moves() {
+            let Some(group) = groups.get_mut(moving.target) else { continue };
+            let settled = &mut group.log.settled;
+            if settled.packed.end(moving.copy) > Offset(0) {
+                has_packed_copy = true;
+                if is_crowded && !settled.packed.frees_copies {
+                    settled.plan_now();
+                }
+                settled.packed.frees_copies = is_crowded;
+            }
+        }
+        if has_packed_copy {
+            self.measure_disk();
+        }
+    }
+}
