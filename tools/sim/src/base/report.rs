@@ -245,6 +245,9 @@ counts! {
         excerpts: "excerpts",
         gaps: "offsets left out of copies",
         inherited: "open transactions that moved along",
+        uploaded: "copies uploaded during their move",
+        /// Their consumers have waited for a round of compaction.
+        outdated: "copies with removed values",
         by_load: "moves by load",
     }
 }

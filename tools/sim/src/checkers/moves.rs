@@ -6,16 +6,19 @@
 //!   source and the copy have only markers. The copy has the source's log start, and no value
 //!   without the tombstone that has deleted it.
 //! - From then on, the source commits only markers, and the leader epoch is higher than all before.
-//! - Once the faults have stopped, every move ends, and nothing of it is left.
+//! - Once the faults have stopped, every move ends, and nothing of it is left. Records that were in
+//!   the bucket return there, even if uploads are off (`packs`).
 //!
 //! The other checks go by a partition's present key. So they show that clients notice nothing else.
 
+use crate::base::PartitionId;
 use crate::checkers::Checker;
 use crate::checkers::ledger::History;
 use crate::checkers::placement::Finished;
 use crate::kafka::{Record, Role};
 use crate::machine::replicas;
 use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::release::FeatureLevel;
 
 impl Checker<'_> {
     /// Checks the records that were committed since the last call, and the moves that have ended.
@@ -39,8 +42,17 @@ impl Checker<'_> {
             let checked = self.check_finished(&finished);
             checked.map_err(|why| format!("moves: partition key {from} becomes {to}, {why}"))?;
             self.report.moves.finished += 1;
+            self.report.moves.uploaded += u64::from(self.checks.packs.end(to).0 > 0);
+            let mut stores = replicas(self.hosts).map(|(_, group)| &group.log.stores.moves);
+            let is_outdated = stores.any(|moves| moves.source_ends(to).compacted.0 > 0);
+            self.report.moves.outdated += u64::from(is_outdated);
         }
         let placement = &self.checks.consensus.placement;
+        if let Some(catalog) = placement.catalog() {
+            for moving in catalog.moves() {
+                self.checks.packs.on_move(moving, catalog.level() >= FeatureLevel::SOURCE_ENDS);
+            }
+        }
         (self.report.moves.reopened, self.report.moves.cancelled) =
             (placement.reopened, placement.cancelled);
         Ok(())
@@ -104,6 +116,14 @@ impl Checker<'_> {
             true => Ok(()),
             false => Err(format!("whose leader epoch falls from {before} to {after}")),
         }
+    }
+
+    /// Whether a move's source has compacted this offset during the copy. Its consumers then wait
+    /// until the target has done so, too.
+    pub fn may_be_outdated(&self, partition: &PartitionId, offset: i64) -> bool {
+        let Some(&key) = self.checks.consensus.placement.keys.get(partition) else { return false };
+        let mut stores = replicas(self.hosts).map(|(_, group)| &group.log.stores.moves);
+        stores.any(|moves| offset < moves.source_ends(key).compacted.0)
     }
 
     /// The faults have stopped. Describes a move that hasn't ended, or what is left of one.

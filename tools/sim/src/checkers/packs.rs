@@ -9,7 +9,8 @@
 //! - A search by time skips no packed record.
 //!
 //! Once the faults have stopped, all records in dense files must get uploaded, and deleted records
-//! must leave the bucket.
+//! must leave the bucket. If uploads are off, that holds for the records that were in the bucket
+//! before their partition moved.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,6 +22,7 @@ use crate::disk::dense;
 use crate::kafka::{Role, wire};
 use crate::machine::Replica;
 use hutong_core::dense::Block;
+use hutong_core::metadata::Move;
 use hutong_core::packs::record::decode_index;
 use hutong_core::packs::{Name, Record};
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
@@ -42,6 +44,9 @@ pub struct Packs {
     /// The offset up to which each partition was in the bucket, by the time at which that was
     /// committed.
     ends_at: BTreeMap<(PartitionKey, u64), Offset>,
+    /// For each copy, the offset up to which its partition belonged in the bucket when the move
+    /// began.
+    ends_before_move: BTreeMap<PartitionKey, Offset>,
 }
 
 /// A pack or an index that the committed journal still refers to. An index has no blocks.
@@ -65,6 +70,17 @@ impl Packs {
     /// `time`, or 0.
     pub fn end_before(&self, key: PartitionKey, time: u64) -> Offset {
         self.ends_at.range((key, 0)..(key, time)).next_back().map_or(Offset(0), |(_, end)| *end)
+    }
+
+    /// Notes how far a moving partition is in the bucket, unless its move is known already. The
+    /// target is only told that if the cluster `has_level` for it.
+    pub fn on_move(&mut self, moving: &Move, has_level: bool) {
+        let end = self.end(moving.from).max(self.end_before_move(moving.from));
+        self.ends_before_move.entry(moving.copy).or_insert(if has_level { end } else { Offset(0) });
+    }
+
+    fn end_before_move(&self, key: PartitionKey) -> Offset {
+        self.ends_before_move.get(&key).copied().unwrap_or_default()
     }
 
     /// Whether any record was ever packed.
@@ -253,8 +269,12 @@ impl Checker<'_> {
         for partition in group.log.partitions.iter() {
             let key = partition.key;
             let next = packs.end(key).max(partition.log_start());
+            let found =
+                self.checks.consensus.placement.catalog().and_then(|all| all.partition(key));
+            let is_off = found.is_some_and(|(topic, _)| topic.config.tiering.is_copy_disabled);
+            let end = if is_off { packs.end_before_move(key) } else { Offset(i64::MAX) };
             if self.history(key).is_some_and(|(topic, _)| topic.is_tiered)
-                && next < group.log.settled.manifest.end(key)
+                && next < group.log.settled.manifest.end(key).min(end)
             {
                 return Some(format!("offset {next} of partition key {key} isn't packed"));
             }

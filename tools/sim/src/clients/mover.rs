@@ -1,4 +1,5 @@
-//! Moves partitions to other Raft groups, and cancels some of the moves.
+//! Moves partitions to other Raft groups, and cancels some of the moves. It also turns the uploads
+//! of tiered topics off and on, since a move then has to tell which records were in the bucket.
 
 use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
@@ -6,7 +7,9 @@ use kafka_protocol::messages::alter_partition_reassignments_request::{
 use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, BrokerId};
 
 use crate::base::{MS, Random, SECOND};
+use crate::checkers::packs::Packs;
 use crate::clients::behaviour::{Behaviour, Link, Next};
+use crate::clients::requests::{TOPIC, alter};
 use crate::kafka::{What, text};
 use crate::world::World;
 use hutong_core::metadata::Catalog;
@@ -35,7 +38,11 @@ impl Mover {
 }
 
 /// Chooses a partition, and what is asked for it. Returns its topic's name, too.
-fn choose(catalog: &Catalog, random: &mut Random) -> Option<(String, ReassignablePartition)> {
+fn choose(
+    catalog: &Catalog,
+    packs: &Packs,
+    random: &mut Random,
+) -> Option<(String, ReassignablePartition)> {
     let moving = Vec::from_iter(catalog.moves().map(|moving| moving.from));
     if !moving.is_empty() && random.chance(8) {
         let (topic, number) = catalog.partition(random.pick(&moving))?;
@@ -47,7 +54,10 @@ fn choose(catalog: &Catalog, random: &mut Random) -> Option<(String, Reassignabl
     if all.is_empty() || moving.len() >= UNFINISHED_MAX {
         return None;
     }
-    let key = random.pick(&all);
+    // Only the copy of a long history is uploaded before its move ends.
+    let longest = all.iter().copied().max_by_key(|key| packs.end(*key));
+    let longest = longest.filter(|key| packs.end(*key).0 > 0 && random.chance(40));
+    let key = longest.unwrap_or_else(|| random.pick(&all));
     let ((topic, number), own) = (catalog.partition(key)?, catalog.placement(key)?.group);
     // A run counts on the usual number of replicas when it takes nodes away.
     let layout = catalog.layout();
@@ -69,6 +79,15 @@ fn choose(catalog: &Catalog, random: &mut Random) -> Option<(String, Reassignabl
     Some((topic.name.to_string(), asked))
 }
 
+/// Chooses a tiered topic, and a value for its `remote.log.copy.disable`.
+fn choose_uploads(catalog: &Catalog, random: &mut Random) -> Option<(String, bool)> {
+    let tiered = Vec::from_iter(catalog.topics().filter(|topic| topic.config.tiering.is_on));
+    if tiered.is_empty() || !random.chance(12) {
+        return None;
+    }
+    Some((random.pick(&tiered).name.to_string(), random.chance(35)))
+}
+
 impl Behaviour for Mover {
     fn step(&mut self, world: &mut World, link: &mut Link) -> Next {
         if !world.is_loaded() {
@@ -80,8 +99,15 @@ impl Behaviour for Mover {
             return again;
         }
         let catalog = world.checks.consensus.placement.catalog();
-        if let Some((name, partition)) =
-            catalog.and_then(|catalog| choose(catalog, &mut world.random))
+        if let Some((name, is_off)) =
+            catalog.and_then(|catalog| choose_uploads(catalog, &mut world.random))
+        {
+            let Some(connection) = link.roam(world, 20) else { return again };
+            let request = alter(TOPIC, &name, &[("remote.log.copy.disable", &is_off.to_string())]);
+            world.ask(connection, 1, What::Reassign, None, &request);
+            self.sent_at = world.now;
+        } else if let Some((name, partition)) =
+            catalog.and_then(|catalog| choose(catalog, &world.checks.packs, &mut world.random))
             && let Some(connection) = link.roam(world, 20)
         {
             let topic = ReassignableTopic::default().with_name(text(&name).into());

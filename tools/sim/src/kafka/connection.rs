@@ -66,7 +66,8 @@ pub enum What {
     /// A request of the `tenant` client, which deletes a topic and creates another of the same
     /// name.
     Reuse,
-    /// A request to move a partition. The catalog shows what has come of it.
+    /// A request to move a partition, or to switch its uploads. The catalog shows what has come of
+    /// it.
     Reassign,
     /// A step of a login, or a request about users, ACLs or quotas.
     Access,

@@ -357,6 +357,7 @@ impl World {
                     self.checker().check_isolation(&checked, part)?;
                     let is_stuck =
                         end == *from && end < checked.end && !self.is_packed(partition, end);
+                    let is_stuck = is_stuck && !self.checker().may_be_outdated(partition, end);
                     if has_gaps && wanted.len() == 1 && is_stuck {
                         return Err(format!("dense: no record below the end in {checked:?}"));
                     }
