@@ -137,6 +137,9 @@ fn sizes(source: &mut Cluster, choice: &Choice) -> Result<BTreeMap<String, u64>>
     let mut topics = source.metadata(None)?.topics;
     topics.retain(|topic| topic.name.as_ref().is_some_and(|name| choice.has(name)));
     let sizes = Sizes::of_all(source, &topics);
+    if let Some(why) = &sizes.failure {
+        anyhow::bail!("{why}");
+    }
     let known = topics.iter().filter_map(|topic| topic.name.as_ref().zip(sizes.of_topic(topic)));
     Ok(known.map(|(name, size)| (name.to_string(), size.bytes)).collect())
 }

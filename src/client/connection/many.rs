@@ -6,8 +6,8 @@ use kafka_protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
 use super::{ClientError, Connection};
 use hutong_protocol::limits::{FETCHED_PARTITION_BYTES, SMALL_FRAME_BYTES_MAX};
 
-/// The most topics in one Metadata request. So many fit even if each name has the greatest length.
-const TOPICS_PER_REQUEST: usize = 3000;
+/// The most topics that one request names. So many fit even if each name has the greatest length.
+pub(crate) const TOPICS_PER_REQUEST: usize = 3000;
 
 impl Connection {
     /// Sends a Metadata request, in several parts if it names many topics. The response has the

@@ -14,6 +14,7 @@ use kafka_protocol::messages::{
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, topic};
+use crate::connection::many::TOPICS_PER_REQUEST;
 use crate::connection::{Connection, check};
 use hutong_protocol::kafka::move_fields::{Listed, Listing};
 use hutong_protocol::kafka::partition_group::group_of;
@@ -134,6 +135,13 @@ pub fn places<'a>(
 /// Asks a broker for the places of all partitions of these topics, which must be sorted. No names
 /// stand for all topics that the login may describe.
 pub fn places_at(broker: &mut Connection, names: &[String]) -> Result<BTreeMap<Partition, Place>> {
+    if names.len() > TOPICS_PER_REQUEST {
+        let mut places = BTreeMap::new();
+        for some in names.chunks(TOPICS_PER_REQUEST) {
+            places.extend(places_at(broker, some)?);
+        }
+        return Ok(places);
+    }
     let (mut places, mut cursor) = (BTreeMap::new(), None::<Cursor>);
     loop {
         let from = cursor.as_ref().map_or("", |cursor| cursor.topic_name.as_str());

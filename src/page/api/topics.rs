@@ -41,7 +41,8 @@ impl Measured {
     }
 
     fn answer(&self, rows: Value, omitted: usize) -> Value {
-        let problem = self.offsets.values().find_map(|ends| ends.as_ref().err());
+        let of_sizes = self.sizes.as_ref().and_then(|sizes| sizes.failure.as_ref());
+        let problem = self.offsets.values().find_map(|ends| ends.as_ref().err()).or(of_sizes);
         let mut answer = json!({ "at": self.at, "omitted": omitted, "problem": problem });
         // The rows are added to the JSON answer outside of `json!`, because the macro would copy
         // them.

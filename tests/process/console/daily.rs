@@ -9,6 +9,7 @@ use crate::program::{Ran, ask, hutong};
 use crate::raw::{now_ms, topic_name};
 use crate::waiting::LONG_PATIENCE;
 use hutong_client::cluster::Cluster;
+use hutong_client::topic::moves::places_at;
 use hutong_client::topic::offsets::offsets;
 
 fn json_of(at: &str, line: &str) -> Value {
@@ -251,4 +252,5 @@ fn sizes_and_offsets_are_told_of_more_topics_than_fit_into_a_request() {
     let ends = offsets(&mut cluster, &topics);
     assert!(ends.len() == names.len() && ends.values().all(Result::is_ok));
     assert_eq!(ends[&(topic_name(last), 0)].as_ref().map(|ends| ends.latest), Ok(3));
+    assert_eq!(places_at(cluster.any(), &names).unwrap().len(), names.len());
 }
