@@ -91,7 +91,7 @@ mod membership {
 
     #[test]
     fn taking_the_planned_holders_for_the_replicas() {
-        breaks(large_journals(3), Lie::ListsPlannedHolders, 1, "is a voter");
+        breaks(large_journals(3), Lie::ListsPlannedHolders, 2, "is a voter");
     }
 }
 
