@@ -144,7 +144,8 @@ impl Writer {
                     self.journal.on_written(write);
                 }
                 JournalOutput::CreateSegment { segment, .. }
-                | JournalOutput::GrowSegment { segment, .. } => {
+                | JournalOutput::GrowSegment { segment, .. }
+                | JournalOutput::ShrinkSegment { segment, .. } => {
                     self.journal.on_segment_created(segment);
                 }
                 JournalOutput::RemoveSegment { .. } => {}

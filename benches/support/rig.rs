@@ -201,7 +201,8 @@ pub fn done_by_disk(output: Output) -> Option<Input> {
         Output::WriteJournal { group, write, .. } => Input::JournalWritten { group, write, result },
         Output::WriteVote { group, .. } => Input::VoteWritten { group, result },
         Output::CreateSegment { group, segment, .. }
-        | Output::GrowSegment { group, segment, .. } => {
+        | Output::GrowSegment { group, segment, .. }
+        | Output::ShrinkSegment { group, segment, .. } => {
             Input::SegmentCreated { group, segment, result }
         }
         Output::WriteCheckpoint { group, position, .. } => {
@@ -246,6 +247,7 @@ fn config(node: u32, nodes: u32, journal_cache_bytes: usize) -> ShardConfig {
         journal_cache_bytes,
         memory: MemorySizes::DEFAULT,
         scrub_bytes_per_second: 0,
+        disk_bytes: u64::MAX,
         checkpoint_bytes: CHECKPOINT_JOURNAL_BYTES,
         retention_interval: RETENTION_INTERVAL,
         journal_bytes: u64::MAX,

@@ -51,6 +51,11 @@ pub enum ShardMail {
         segment: SegmentId,
         result: Result<(), IoFailure>,
     },
+    SegmentShrunk {
+        group: RaftGroupId,
+        segment: SegmentId,
+        result: Result<(), IoFailure>,
+    },
     CheckpointWritten {
         group: RaftGroupId,
         position: Position,

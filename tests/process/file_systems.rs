@@ -13,7 +13,7 @@ use crate::waiting::{PATIENCE, wait_until};
 /// A node is stopped, `copy` gets its directory and a free name, and then another program fills the
 /// disk. Returns the node's log.
 fn survives_a_full_disk(mkfs: &str, copy: impl Fn(&str, &str)) -> Option<String> {
-    let disk = SmallDisk::made_by(&[mkfs], 400 << 20)?;
+    let disk = SmallDisk::made_by(&[mkfs], 440 << 20)?;
     let flags = ["--no-pin", "--segment-bytes", "32MiB"];
     let mut broker = Broker::start_in(Scratch::below(disk.path()), 1, &flags);
     let (mut client, data) = (broker.with_topic("full", 1, &[]), broker.data_dir());

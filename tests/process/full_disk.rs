@@ -6,6 +6,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use crate::broker::{Broker, Scratch};
+use crate::disk::segments;
 use crate::program::system;
 use crate::raw::{KAFKA_STORAGE_ERROR, RawClient, batch_of};
 use crate::scrape::{self, Scrape};
@@ -139,6 +140,44 @@ fn a_full_disk_gets_emptier_although_each_segment_has_a_record_that_stays() {
         let (error, _, _, records) = client.fetch("quiet", 0, offset);
         assert!(error == 0 && records.starts_with(&offset.to_be_bytes()), "{offset}: {error}");
     }
+}
+
+#[test]
+fn each_group_goes_on_although_the_disk_has_no_room_for_their_segments() {
+    let Some(disk) = SmallDisk::made_by(&["mkfs.ext4", "-F", "-m", "0"], 360 << 20) else { return };
+    let flags = ["--no-pin", "--groups", "4", "--segment-bytes", "128MiB"];
+    let mut broker = Broker::start_in(Scratch::below(disk.path()), 1, &flags);
+    let mut client = broker.with_topic("t", 4, &[("retention.bytes", "1000000")]);
+    // Together, the partitions get more than the disk holds.
+    for offset in 0..200 {
+        if offset == 100 {
+            broker.kill_and_restart();
+            client = broker.client();
+        }
+        for partition in 0..4 {
+            wait_until("the record is taken", PATIENCE, || {
+                client.produce("t", partition, batch_of(&value(offset))) == (0, offset)
+            });
+        }
+    }
+}
+
+#[test]
+fn a_directory_from_a_larger_disk_gives_up_its_whole_segments() {
+    let Some(disk) = SmallDisk::made_by(&["mkfs.ext4", "-F", "-m", "0"], 640 << 20) else { return };
+    let flags = ["--no-pin", "--segment-bytes", "32MiB"];
+    let mut broker = Broker::start_in(Scratch::below(disk.path()), 1, &flags);
+    let (mut client, data) = (broker.with_topic("full", 1, &[]), broker.data_dir());
+    let end = (0..26).fold(0, |end, _| produce_again(&mut client, end));
+    wait_until("segments are made ahead", PATIENCE, || segments(&data, 0).len() == 3);
+    broker.stop_cleanly();
+    let ballast = disk.path().join("ballast");
+    system("fallocate", &["-l", "430MiB", ballast.to_str().unwrap()]).unwrap();
+    broker.restart();
+    wait_until("they are given up", PATIENCE, || segments(&data, 0).len() < 3);
+    let mut client = broker.client();
+    let end = (0..26).fold(end, |end, _| produce_again(&mut client, end));
+    check(&mut client, 0, end);
 }
 
 fn is_ready(broker: &Broker) -> String {

@@ -103,7 +103,8 @@ fn more_shards_get_no_groups_that_the_disk_or_the_operator_refuses() {
     node.restart_with(4);
     node.with_topic("t", 8, &[]);
     assert_eq!(leaders(&node, "t").len(), 3);
-    ask(&node.address(), "cluster status").expect(0, "has operations for only 3 busy journals");
+    ask(&node.address(), "cluster status")
+        .expect(0, "has operations or space for only 3 busy journals");
     node.stop_cleanly();
     node.set_flag("--disk-iops", FAST[1]);
     node.set_flag("--groups", "1");

@@ -18,8 +18,9 @@ use super::kernel::{Version, kernel_version};
 use super::report::{Check, Level};
 use super::scratch::ScratchFile;
 use crate::cli::output::human_bytes;
+use hutong_node::disk::disk_room::least_share;
 use hutong_node::os::file_system::{Mount, NO_FALLOCATE, can_reserve, mount_of, weakness};
-use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, SEGMENTS_AHEAD};
+use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 
 /// The smallest block that many disks accept for O_DIRECT. The broker itself always writes
 /// multiples of `ENTRY_ALIGN_BYTES`.
@@ -108,12 +109,11 @@ fn space(directory: &Path, shards: u64, segment_bytes: u64) -> Check {
 fn judge_space(free: u64, all: u64, shards: u64, segment_bytes: u64) -> Check {
     let name = "disk.space";
     let value = format!("{} free of {}", human_bytes(free), human_bytes(all));
-    let segment = human_bytes(segment_bytes);
-    let needed = (SEGMENTS_AHEAD + 1) * segment_bytes * shards;
+    let needed = least_share(Some(segment_bytes)) * shards;
     if free < needed {
         let advice = format!(
-            "a broker with {shards} shards needs {} once its journals are busy: free some, or \
-             give a new data directory segments below {segment}",
+            "a broker with {shards} shards needs {} for its journals: free some, or give a new \
+             data directory fewer --shards",
             human_bytes(needed)
         );
         return Check::bad(name, value, advice);
@@ -245,8 +245,9 @@ mod tests {
     #[test]
     fn space_is_judged() {
         let gib = 1u64 << 30;
-        assert_eq!(judge_space(gib / 8, 100 * gib, 2, gib / 8).level, Level::Bad);
-        assert_eq!(judge_space(gib, 4 * gib, 2, gib / 8).level, Level::Warn);
+        assert_eq!(judge_space(gib / 16, 100 * gib, 2, gib / 8).level, Level::Bad);
+        assert_eq!(judge_space(gib / 5, gib, 2, gib / 8).level, Level::Warn);
+        assert_eq!(judge_space(gib, gib, 2, gib / 8).level, Level::Ok);
         assert_eq!(judge_space(5 * gib, 100 * gib, 2, gib / 8).level, Level::Warn);
         assert_eq!(judge_space(50 * gib, 100 * gib, 2, gib / 8).level, Level::Ok);
     }

@@ -178,7 +178,9 @@ mod tests {
                     file[at as usize..][..page.bytes().len()].copy_from_slice(page.bytes());
                     journal.on_written(write);
                 }
-                JournalOutput::GrowSegment { .. } => unreachable!("there is space"),
+                JournalOutput::GrowSegment { .. } | JournalOutput::ShrinkSegment { .. } => {
+                    unreachable!("there is space")
+                }
                 JournalOutput::RemoveSegment { .. } => {}
             }
         }

@@ -9,10 +9,12 @@
 //! - `format`, `cluster_tag`: the bytes on disk
 //! - `page`, `recent`, `older`: entries in memory
 //! - `segments`: which segment files exist, and where the next entry goes
+//! - `sizes`, `demand`: how much disk space a journal may take, and how much it wants now
 //! - `flush`: up to where everything is certainly on disk
 //! - `entry_starts`: where some of the entries begin, so that a reader can request several chunks
 //!   at once
 //! - `mod`: the writer, which combines all of these
+//! - `space`: requests disk space, gives it back, and closes segments early
 //! - `writes`: which entries go to disk in one write, and when
 //! - `cache`, `lent`: how others read the entries in memory
 //! - `reader`: finds the entries in a page or in the files, for all who read a journal from disk
@@ -28,6 +30,7 @@ use bytes::Bytes;
 
 use crate::journal::cache::Lending;
 use crate::journal::cluster_tag::ClusterTag;
+use crate::journal::demand::Demand;
 use crate::journal::entry_starts::EntryStarts;
 use crate::journal::flush::Flush;
 use crate::journal::format::{EntryHead, EntryHeader, Run, SegmentHeader, entry_bytes};
@@ -42,6 +45,7 @@ use hutong_protocol::model::time::{Time, Wallclock};
 
 pub mod cache;
 pub mod cluster_tag;
+mod demand;
 pub mod entry_starts;
 pub mod flush;
 pub mod format;
@@ -53,7 +57,9 @@ pub mod recent;
 pub mod recovery;
 pub mod salvage;
 pub mod segments;
+pub mod sizes;
 pub mod source;
+mod space;
 pub mod tail;
 mod writes;
 
@@ -64,6 +70,7 @@ pub struct Journal {
     /// The tag that the group's new files get.
     pub cluster_tag: ClusterTag,
     segments: Segments,
+    demand: Demand,
     recent: RecentEntries,
     older: OlderEntries,
     /// When the newest entry that has left the cache had come into it.
@@ -128,6 +135,11 @@ pub enum JournalOutput {
         bytes: Range<u64>,
         header: Bytes,
     },
+    /// Free the segment's space on disk behind this many bytes. With 0 bytes, the file goes.
+    ShrinkSegment {
+        segment: SegmentId,
+        bytes: u64,
+    },
     RemoveSegment {
         segment: SegmentId,
     },
@@ -174,6 +186,7 @@ impl Journal {
             group,
             node,
             cluster_tag: ClusterTag::NONE,
+            demand: space::first_demand(&segments, tail.append),
             segments,
             recent: RecentEntries::new(recent_bytes_max),
             older: OlderEntries::default(),
@@ -210,37 +223,6 @@ impl Journal {
         self.due(bytes).map(|_| ()).ok_or(Blocked::NoSegment)
     }
 
-    /// Checks whether an entry of `bytes` bytes can be appended now. If it can't because the
-    /// journal's first segment has only a part of its disk space, more space is requested.
-    ///
-    /// # Errors
-    /// The reason why the entry has to wait.
-    pub fn make_room(&mut self, bytes: usize) -> Result<(), Blocked> {
-        let room = self.room(bytes);
-        if room == Err(Blocked::NoSegment) {
-            self.grow_for(bytes as u64);
-        }
-        room
-    }
-
-    /// Requests room for this many more bytes of entries, if the journal's first segment has only a
-    /// part of its disk space so far.
-    pub(crate) fn grow_for(&mut self, bytes: u64) {
-        if self.segments.want_space(self.free_from(), bytes) {
-            self.prepare_segments();
-        }
-    }
-
-    fn free_from(&self) -> Position {
-        self.append.max(self.closed)
-    }
-
-    /// Puts the next entry into the next segment, so that this one can be removed. This needs
-    /// cluster level 3.
-    pub(crate) fn close_segment(&mut self) {
-        self.closed = Position(self.append.0.next_multiple_of(self.segment_bytes()));
-    }
-
     /// Lets the next entry go into the current segment again, after `close_segment`.
     pub(crate) fn reopen_segment(&mut self) {
         self.closed = Position(0);
@@ -255,11 +237,6 @@ impl Journal {
         {
             self.close_segment();
         }
-    }
-
-    /// How many bytes are free behind the last entry, in all existing segments.
-    pub(crate) fn space_left(&self) -> u64 {
-        self.segments.left_behind(self.free_from())
     }
 
     /// Whether `copy` may be called for entries that have `bytes` bytes together.
@@ -329,27 +306,18 @@ impl Journal {
         Ok(self.push(position, head.header.index, head.crc, page))
     }
 
-    /// Where an entry of `bytes` bytes would go now, if that segment exists.
-    pub fn due(&self, bytes: usize) -> Option<Position> {
-        self.segments.place(self.free_from(), bytes as u64)
-    }
-
     /// Appends entries of another node's journal as they lie there, in one write. `page` holds them
     /// all, and `last_crc` is the checksum of the last one. They don't enter the cache, since
     /// nobody waits for such old entries. The caller must have called `room_for_copy` in the same
     /// turn, and `due` must have returned `position` for the first entry.
     pub fn copy(&mut self, position: Position, page: Page, last_crc: u32) {
         let end = Position(position.0 + page.bytes().len() as u64);
+        self.demand.written += end.0 - position.0;
         self.write(position, page, 1);
         self.entry_starts.note(position);
         self.append = end;
         self.last_crc = last_crc;
         self.prepare_segments();
-    }
-
-    /// Whether a segment, or a part of one, was requested and isn't answered yet.
-    pub(crate) fn is_making_segment(&self) -> bool {
-        self.segments.is_creating()
     }
 
     /// Whether no write is under way and no segment is being made.
@@ -372,6 +340,9 @@ impl Journal {
         let removed = others.iter().copied().chain(removed);
         self.outputs.extend(removed.map(|segment| JournalOutput::RemoveSegment { segment }));
         self.append = Position(first.0 * self.segments.segment_bytes());
+        let sizes = self.sizes();
+        self.demand = space::first_demand(&self.segments, self.append);
+        self.set_sizes(sizes);
         self.reopen_segment();
         self.written = self.append;
         self.last_crc = last_crc;
@@ -405,6 +376,7 @@ impl Journal {
 
     fn push(&mut self, position: Position, index: LogIndex, crc: u32, page: Page) -> Appended {
         let end = Position(position.0 + page.bytes().len() as u64);
+        self.demand.written += end.0 - position.0;
         self.recent.push(RecentEntry { position, end, index, page, time: Time(0) });
         self.entry_starts.note(position);
         self.append = end;
@@ -442,44 +414,10 @@ impl Journal {
         flushed
     }
 
-    /// Requests the segments that will soon be needed.
-    pub fn prepare_segments(&mut self) {
-        if let Some((segment, bytes)) = self.segments.begin_next(self.append) {
-            self.request_space(segment, bytes);
-        }
-    }
-
-    /// Requests a small part of the next segment, or more of the last one. This is for a disk
-    /// without space for a whole segment, when the journal can't continue otherwise.
-    pub(crate) fn prepare_part(&mut self) {
-        if let Some((segment, bytes)) = self.segments.begin_part() {
-            self.request_space(segment, bytes);
-        }
-    }
-
-    fn request_space(&mut self, segment: SegmentId, bytes: Range<u64>) {
-        let header = self.segment_header(segment);
-        self.outputs.push_back(match bytes == (0..self.segment_bytes()) {
-            true => JournalOutput::CreateSegment { segment, header },
-            false => JournalOutput::GrowSegment { segment, bytes, header },
-        });
-    }
-
     fn segment_header(&self, segment: SegmentId) -> Bytes {
         let segment_bytes = self.segments.segment_bytes();
         SegmentHeader { group: self.group, segment, segment_bytes, node: self.node }
             .encode_tagged(self.cluster_tag)
-    }
-
-    /// A requested segment, or part of one, now exists.
-    pub fn on_segment_created(&mut self, segment: SegmentId) {
-        self.segments.created(segment);
-        self.prepare_segments();
-    }
-
-    /// A segment could not be made. `prepare_segments` requests it again.
-    pub(crate) fn on_segment_failed(&mut self, segment: SegmentId) {
-        self.segments.create_failed(segment);
     }
 
     /// Removes the segments that end before `position`. Returns how many.

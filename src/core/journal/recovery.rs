@@ -72,6 +72,8 @@ pub struct Recovered {
     pub tail: JournalTail,
     /// The last entry of the journal that is intact and continues the chain of checksums.
     pub last: Chain,
+    /// For each segment that was read, the end of its last entry that is believed.
+    pub ends: Vec<Position>,
     /// The torn tail that was cut off, if any.
     pub cut: Option<Cut>,
 }
@@ -155,13 +157,17 @@ pub fn recover(
     let end = files.segments.last().map_or(0, |last| (last.0 + 1) * files.segment_bytes);
     let window = Window::new(files.group, files.segment_bytes, Position(end));
     let mut walk = Walk { window, source, segments, at: from, chain };
+    let mut ends = vec![from];
     while let Some(entry) = walk.next_entry()? {
+        // An entry that follows in the same segment replaces the end before it.
+        ends.pop_if(|end| *end == entry.header.position);
+        ends.push(entry.end());
         visit(&entry);
     }
     let cut = walk.judge_tail(files)?;
     let last = walk.chain.unwrap_or_default();
     let tail = JournalTail { append: walk.at, last_crc: last.crc };
-    Ok(Recovered { segments: walk.segments, tail, last, cut })
+    Ok(Recovered { segments: walk.segments, tail, last, ends, cut })
 }
 
 /// Checks that the segments have no gap and include `from`, and that each segment to be read has a

@@ -1,28 +1,26 @@
-//! Knows which segment files exist, where in them an entry goes, and which file comes next.
+//! Knows which segment files exist, how much disk space each has, and where an entry goes.
 //!
 //! All segments have the same size and follow each other in the space of positions. Each begins
 //! with a header. No entry crosses the end of a segment. The unused rest begins with zeros.
 //!
-//! A segment normally has all its disk space before anything is written to it. There are two
-//! exceptions, in which only the beginning of the last segment has space:
-//!
-//! - A journal is *young* until its segment 0 is whole. That segment grows ahead of the entries, so
-//!   that a journal which is hardly used takes little space.
-//! - The disk is full, and the journal can't continue otherwise. The rest of the segment follows
-//!   when there is space again.
+//! A busy journal on a large disk has all the space of a segment before it writes there. Otherwise
+//! only the beginning of a segment has space, its *part*. `demand` says how much.
 //!
 //! No entry is placed behind the part that has space. So the next part can be filled with zeros
 //! while entries are written.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
+use crate::journal::demand::Demand;
 use crate::journal::format::SEGMENT_HEADER_BYTES;
 use hutong_protocol::limits::{
-    ENTRY_ALIGN_BYTES, SEGMENT_PART_BYTES_MAX, SEGMENTS_AHEAD, YOUNG_AHEAD_BYTES, YOUNG_STEP_BYTES,
-    YOUNG_STEP_BYTES_MAX,
+    ENTRY_ALIGN_BYTES, SEGMENT_PART_BYTES_MAX, YOUNG_STEP_BYTES, YOUNG_STEP_BYTES_MAX,
 };
 use hutong_protocol::model::ids::SegmentId;
 use hutong_protocol::model::position::Position;
+
+const BLOCK_BYTES: u64 = ENTRY_ALIGN_BYTES as u64;
 
 /// The segments of one journal, whose ids have no gaps.
 #[derive(Clone, Debug)]
@@ -31,57 +29,115 @@ pub struct Segments {
     first: u64,
     /// The id of the last existing segment, plus one.
     end: u64,
-    /// How much of the last segment has space on disk.
-    last_bytes: u64,
-    /// How many bytes of a segment are being made, if any.
-    creating: Option<u64>,
-    /// The furthest position up to which an entry has waited for space.
-    needed: u64,
+    /// The disk space of each segment that has only a part of it.
+    parts: BTreeMap<SegmentId, u64>,
+    /// The change of a segment's space that is under way, if any.
+    resizing: Option<Resize>,
+}
+
+/// The disk space that a segment is to get. With 0 bytes, its file goes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Resize {
+    pub segment: SegmentId,
+    pub bytes: u64,
 }
 
 impl Segments {
     /// The segments from `first` up to, but not including, `end`.
     pub fn new(segment_bytes: u64, first: SegmentId, end: SegmentId) -> Segments {
         assert!(first <= end, "segments are a range");
-        let first = first.0;
-        let end = end.0;
-        let last_bytes = segment_bytes;
-        Segments { segment_bytes, first, end, last_bytes, creating: None, needed: 0 }
+        let (first, end) = (first.0, end.0);
+        Segments { segment_bytes, first, end, parts: BTreeMap::new(), resizing: None }
     }
 
-    /// Limits the disk space of the last segment, in a journal that ends at `append`.
-    pub(crate) fn with_last(self, last_bytes: u64, append: Position) -> Segments {
-        // A file system that compresses reports less disk space than the entries take. So the
-        // segment's size is raised to cover them, or they would count as space that is yet to be
-        // allocated.
-        let used = append.0.saturating_sub(self.end.saturating_sub(1) * self.segment_bytes);
-        let blocks = last_bytes - last_bytes % ENTRY_ALIGN_BYTES as u64;
-        let last_bytes = blocks.max(used).max(SEGMENT_HEADER_BYTES).min(self.segment_bytes);
-        Segments { last_bytes, ..self }
+    /// Limits the disk space of the segments in `parts`. `ends` has the end of the last entry of
+    /// each segment that may be written to again.
+    pub(crate) fn with_parts(
+        mut self,
+        parts: &BTreeMap<SegmentId, u64>,
+        ends: &[Position],
+    ) -> Segments {
+        for (&segment, &reported) in parts.range(SegmentId(self.first)..SegmentId(self.end)) {
+            // A file system that compresses reports less disk space than the entries take. So the
+            // segment's size is raised to cover them, or they would count as space that is yet to
+            // be allocated.
+            let offsets = ends.iter().filter_map(|end| end.0.checked_sub(self.base(segment)));
+            let used = offsets.filter(|used| *used <= self.segment_bytes).max().unwrap_or(0);
+            let blocks = reported - reported % BLOCK_BYTES;
+            self.set_space(segment, blocks.max(used).max(SEGMENT_HEADER_BYTES));
+        }
+        self
     }
 
-    /// Where an entry of `bytes` bytes goes if the journal ends at `append`. That is right there,
-    /// or at the start of the next segment. `None` if that segment doesn't exist yet.
+    fn base(&self, segment: SegmentId) -> u64 {
+        segment.0 * self.segment_bytes
+    }
+
+    /// How many bytes of a segment have disk space. It is 0 for one that doesn't exist yet.
+    pub(crate) fn space_of(&self, segment: SegmentId) -> u64 {
+        match segment.0 < self.end {
+            true => self.parts.get(&segment).copied().unwrap_or(self.segment_bytes),
+            false => 0,
+        }
+    }
+
+    fn set_space(&mut self, segment: SegmentId, bytes: u64) {
+        match bytes > 0 && bytes < self.segment_bytes {
+            true => self.parts.insert(segment, bytes),
+            false => self.parts.remove(&segment),
+        };
+    }
+
+    /// Whether a segment has only a part of its disk space, of those from `position` on.
+    pub(crate) fn has_part_from(&self, position: Position) -> bool {
+        self.parts.range(self.locate(position).0..).next().is_some()
+    }
+
+    /// The disk space of all segments together.
+    pub(crate) fn disk_bytes(&self) -> u64 {
+        self.bytes_between(Position(self.first * self.segment_bytes), self.end_position())
+    }
+
+    fn end_position(&self) -> Position {
+        Position(self.end * self.segment_bytes)
+    }
+
+    /// The distance between two positions, without the rests of segments that have no disk space.
+    pub(crate) fn bytes_between(&self, from: Position, to: Position) -> u64 {
+        let passed = self.locate(from.min(to)).0..self.locate(to).0;
+        let holes: u64 = self.parts.range(passed).map(|(_, part)| self.segment_bytes - part).sum();
+        to.0.saturating_sub(from.0).saturating_sub(holes)
+    }
+
+    /// Where an entry of `bytes` bytes belongs if the journal ends at `append`. That is right
+    /// there, or at the start of the next segment.
+    pub(crate) fn position_for(&self, append: Position, bytes: u64) -> Position {
+        match self.locate(append) {
+            (_, 0) => Position(append.0 + SEGMENT_HEADER_BYTES),
+            (_, at) if at + bytes <= self.segment_bytes => append,
+            _ => self.next_segment_start(append),
+        }
+    }
+
+    /// Where an entry of `bytes` bytes goes if the journal ends at `append`. `None` if that place
+    /// has no disk space yet.
     pub fn place(&self, append: Position, bytes: u64) -> Option<Position> {
-        let (segment, at) = self.locate(append);
-        let position = if at == 0 {
-            Position(append.0 + SEGMENT_HEADER_BYTES)
-        } else if at + bytes <= self.segment_bytes {
-            append
-        } else {
-            Position((segment.0 + 1) * self.segment_bytes + SEGMENT_HEADER_BYTES)
-        };
-        let (segment, at) = self.locate(position);
-        let has_space = match segment.0 + 1 == self.end {
-            true => self.last_bytes == self.segment_bytes || at + bytes <= self.last_bytes,
-            false => segment.0 < self.end,
-        };
-        has_space.then_some(position)
+        let position = self.position_for(append, bytes);
+        self.has_space(position, bytes).then_some(position)
     }
 
-    /// How many bytes lie between `append` and the end of the last segment.
+    /// Whether these bytes have disk space, as far as they lie in the segment of `position`.
+    pub(crate) fn has_space(&self, position: Position, bytes: u64) -> bool {
+        let (segment, at) = self.locate(position);
+        (at + bytes).min(self.segment_bytes) <= self.space_of(segment)
+    }
+
+    /// How many bytes behind `append` have disk space, up to the first that hasn't.
     pub(crate) fn left_behind(&self, append: Position) -> u64 {
-        let end = self.end * self.segment_bytes + self.last_bytes - self.segment_bytes;
+        let end = match self.parts.range(self.locate(append).0..).next() {
+            Some((segment, part)) => self.base(*segment) + part,
+            None => self.end_position().0,
+        };
         end.saturating_sub(append.0)
     }
 
@@ -92,106 +148,119 @@ impl Segments {
         (at != 0 && segment != self.locate(position).0).then_some(append)
     }
 
-    /// An entry of `bytes` bytes waits for space behind `append`. Returns whether that is news to a
-    /// young journal. An older one has asked for enough already.
-    pub(crate) fn want_space(&mut self, append: Position, bytes: u64) -> bool {
-        let end = self.entry_start(append).0 + bytes;
-        let is_news = self.is_young() && end > self.needed;
-        if is_news {
-            self.needed = end;
+    /// The bytes of a segment to make now, if `demand` wants more and nothing is being made.
+    pub(crate) fn begin_next(
+        &mut self,
+        append: Position,
+        demand: &Demand,
+    ) -> Option<(SegmentId, Range<u64>)> {
+        let (current, at) = self.locate(append);
+        let wanted = demand.wanted(current, at);
+        let is_lacking =
+            |nth: &u64| self.space_of(SegmentId(current.0 + nth)) < wanted[*nth as usize];
+        // A segment that is due to be closed mustn't take the room that the next one needs.
+        let skipped = u64::from(demand.is_over_limit(at) && self.end == current.0 + 1);
+        let nth = (skipped..wanted.len() as u64).chain(0..skipped).find(is_lacking)?;
+        let segment = SegmentId(current.0 + nth);
+        if demand.takes_whole_segments() {
+            return self.begin_up_to(segment, self.segment_bytes);
         }
-        is_news
+        let space = self.space_of(segment);
+        let step = (wanted[nth as usize] - space).next_multiple_of(YOUNG_STEP_BYTES);
+        self.begin_up_to(segment, self.or_whole(space + step.min(YOUNG_STEP_BYTES_MAX)))
     }
 
-    /// The bytes of a segment to make now, if any are needed and none are being made.
-    pub(crate) fn begin_next(&mut self, append: Position) -> Option<(SegmentId, Range<u64>)> {
-        if self.is_young() {
-            return self.begin_up_to(self.young_bytes(append)?);
-        }
-        let wanted = append.0 / self.segment_bytes + 1 + SEGMENTS_AHEAD;
-        if self.end >= wanted && !self.lacks_part() {
-            return None;
-        }
-        self.begin_up_to(self.segment_bytes)
-    }
-
-    /// The size to which a young journal must grow now, if it must.
-    fn young_bytes(&self, append: Position) -> Option<u64> {
-        let wanted = (2 * append.0 + YOUNG_AHEAD_BYTES).max(self.needed);
-        let missing = wanted.checked_sub(self.part_bytes()).filter(|missing| *missing > 0)?;
-        let step = missing.next_multiple_of(YOUNG_STEP_BYTES).min(YOUNG_STEP_BYTES_MAX);
-        let bytes = self.part_bytes() + step;
-        // A start couldn't tell a file that lacks a few blocks from a whole one.
+    /// Rounds a part up to the whole segment if it is nearly that. A start couldn't tell a file
+    /// that lacks a few blocks from a whole one.
+    fn or_whole(&self, bytes: u64) -> u64 {
         let is_nearly_whole = bytes + SEGMENT_PART_BYTES_MAX > self.segment_bytes;
-        Some(if is_nearly_whole { self.segment_bytes } else { bytes })
+        if is_nearly_whole { self.segment_bytes } else { bytes }
     }
 
     /// Chooses the segment and the range of its bytes to allocate on a nearly full disk. That is a
-    /// small part of the next segment, or more of the last one if it isn't fully allocated.
-    pub(crate) fn begin_part(&mut self) -> Option<(SegmentId, Range<u64>)> {
-        self.begin_up_to(self.part_bytes() + SEGMENT_PART_BYTES_MAX.min(self.segment_bytes / 16))
+    /// little more of the first segment from `append` on that isn't whole.
+    pub(crate) fn begin_part(&mut self, append: Position) -> Option<(SegmentId, Range<u64>)> {
+        let part = self.parts.range(self.locate(append).0..).next();
+        let segment = part.map_or(SegmentId(self.end), |(segment, _)| *segment);
+        let step = SEGMENT_PART_BYTES_MAX.min(self.segment_bytes / 16);
+        self.begin_up_to(segment, self.space_of(segment) + step)
     }
 
-    fn begin_up_to(&mut self, bytes: u64) -> Option<(SegmentId, Range<u64>)> {
-        if self.creating.is_some() {
+    fn begin_up_to(&mut self, segment: SegmentId, bytes: u64) -> Option<(SegmentId, Range<u64>)> {
+        if self.resizing.is_some() {
             return None;
         }
-        let bytes = bytes.next_multiple_of(ENTRY_ALIGN_BYTES as u64).min(self.segment_bytes);
-        self.creating = Some(bytes);
-        Some((self.next_made(), self.part_bytes()..bytes))
+        assert!(segment.0 <= self.end, "segments are made in order");
+        let bytes = bytes.next_multiple_of(BLOCK_BYTES).min(self.segment_bytes);
+        self.resizing = Some(Resize { segment, bytes });
+        Some((segment, self.space_of(segment)..bytes))
     }
 
-    fn is_young(&self) -> bool {
-        self.next_made() == SegmentId(0)
+    /// Gives up space behind `append` that `demand` doesn't want, beginning with the last segment.
+    /// Returns the change to make on disk. No entry is placed there from now on.
+    pub(crate) fn begin_shrink(&mut self, append: Position, demand: &Demand) -> Option<Resize> {
+        if self.resizing.is_some() || demand.takes_whole_segments() {
+            return None;
+        }
+        let (current, at) = self.locate(append);
+        let wanted = demand.wanted(current, at);
+        let resize = (current.0..self.end).rev().map(SegmentId).find_map(|segment| {
+            let bytes = match wanted.get((segment.0 - current.0) as usize) {
+                None | Some(0) => 0,
+                Some(bytes) => self.or_whole(bytes.next_multiple_of(BLOCK_BYTES)),
+            };
+            // A segment that has just grown has up to a step more than is wanted.
+            let is_worth_it = bytes == 0 || bytes + YOUNG_STEP_BYTES < self.space_of(segment);
+            is_worth_it.then_some(Resize { segment, bytes })
+        })?;
+        self.note_resized(resize);
+        self.resizing = Some(resize);
+        Some(resize)
     }
 
-    /// How much there is of the segment that is made next.
-    fn part_bytes(&self) -> u64 {
-        if self.lacks_part() { self.last_bytes } else { 0 }
+    fn note_resized(&mut self, Resize { segment, bytes }: Resize) {
+        self.set_space(segment, bytes);
+        self.end = if bytes == 0 { segment.0 } else { self.end.max(segment.0 + 1) };
     }
 
-    fn lacks_part(&self) -> bool {
-        self.last_bytes < self.segment_bytes
-    }
-
-    fn next_made(&self) -> SegmentId {
-        SegmentId(self.end - u64::from(self.lacks_part()))
-    }
-
-    /// The requested segment, or part of one, now exists.
+    /// The requested change of a segment's space is done.
     pub fn created(&mut self, segment: SegmentId) {
-        assert!(segment == self.next_made(), "segments are made one by one, in order");
-        self.last_bytes = self.creating.take().expect("one was being made");
-        self.end = segment.0 + 1;
+        let resize = self.end_resize(segment);
+        self.note_resized(resize);
     }
 
     /// The requested segment could not be made.
     pub(crate) fn create_failed(&mut self, segment: SegmentId) {
-        assert!(segment == self.next_made(), "segments are made one by one, in order");
-        self.creating.take().expect("one was being made");
+        self.end_resize(segment);
     }
 
-    /// Whether a segment is being made.
+    fn end_resize(&mut self, segment: SegmentId) -> Resize {
+        let resize = self.resizing.take().expect("one was being made");
+        assert!(segment == resize.segment, "segments are made one by one");
+        resize
+    }
+
+    /// Whether a segment is being made, or its space is being changed.
     pub(crate) fn is_creating(&self) -> bool {
-        self.creating.is_some()
+        self.resizing.is_some()
     }
 
     /// Forgets all segments and returns them. The next one will be `first`.
     pub fn restart(&mut self, first: SegmentId) -> Vec<SegmentId> {
-        assert!(self.creating.is_none(), "what is being made would come too late");
+        assert!(self.resizing.is_none(), "what is being made would come too late");
         let removed = (self.first..self.end).map(SegmentId).collect();
-        self.first = first.0;
-        self.end = first.0;
-        self.last_bytes = self.segment_bytes;
-        self.needed = 0;
+        *self = Segments::new(self.segment_bytes, first, first);
         removed
     }
 
-    /// Forgets the segments that end at or before `position`, and returns them.
+    /// Forgets the segments that end at or before `position`, and returns them. A segment stays
+    /// while its space is being changed.
     pub fn trim(&mut self, position: Position) -> Vec<SegmentId> {
-        let keep = (position.0 / self.segment_bytes).min(self.end.saturating_sub(1));
+        let changing = self.resizing.map_or(u64::MAX, |resize| resize.segment.0);
+        let keep = (position.0 / self.segment_bytes).min(self.end.saturating_sub(1)).min(changing);
         let removed = (self.first..keep).map(SegmentId).collect();
         self.first = self.first.max(keep);
+        self.parts.retain(|segment, _| segment.0 >= keep);
         removed
     }
 
@@ -229,65 +298,105 @@ impl Segments {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::journal::sizes::JournalSizes;
 
     const BYTES: u64 = 1 << 20;
+    const LARGE: u64 = 128 << 20;
+
+    fn young(segment_bytes: u64) -> Demand {
+        Demand::new(segment_bytes, Some(0))
+    }
 
     #[test]
     fn a_segment_of_which_there_is_a_part_takes_what_fits_into_that() {
         let mut segments = Segments::new(BYTES, SegmentId(0), SegmentId(1));
-        let full = Position(BYTES);
+        let (full, busy) = (Position(BYTES), Demand::new(BYTES, None));
         assert_eq!((segments.place(full, 4096), segments.left_behind(full)), (None, 0));
         let first = Position(BYTES + SEGMENT_HEADER_BYTES);
-        assert_eq!(segments.begin_part(), Some((SegmentId(1), 0..BYTES / 16)));
-        assert_eq!(segments.begin_part(), None, "one at a time");
+        assert_eq!(segments.begin_part(full), Some((SegmentId(1), 0..BYTES / 16)));
+        assert_eq!(segments.begin_part(full), None, "one at a time");
         segments.created(SegmentId(1));
         assert_eq!(segments.place(full, 4096), Some(first));
         assert_eq!(segments.place(full, BYTES / 16), None);
         assert_eq!(segments.left_behind(full), BYTES / 16);
         // A second part of the segment's disk space is requested. The first attempt fails, and the
         // next one succeeds.
-        assert_eq!(segments.begin_part(), Some((SegmentId(1), BYTES / 16..BYTES / 8)));
+        assert_eq!(segments.begin_part(full), Some((SegmentId(1), BYTES / 16..BYTES / 8)));
         segments.create_failed(SegmentId(1));
         assert_eq!(segments.left_behind(full), BYTES / 16);
-        segments.begin_part();
+        segments.begin_part(full);
         segments.created(SegmentId(1));
         assert_eq!(segments.place(full, BYTES / 16), Some(first));
         // The rest of this segment comes before the next one.
-        assert_eq!(segments.begin_next(full), Some((SegmentId(1), BYTES / 8..BYTES)));
+        assert_eq!(segments.begin_next(full, &busy), Some((SegmentId(1), BYTES / 8..BYTES)));
         segments.created(SegmentId(1));
         assert_eq!(segments.left_behind(full), BYTES);
-        assert_eq!(segments.begin_next(full), Some((SegmentId(2), 0..BYTES)));
+        assert_eq!(segments.begin_next(full, &busy), Some((SegmentId(2), 0..BYTES)));
     }
 
-    /// Makes all that a journal of this many MiB asks for. Returns its space in MiB.
-    fn space_at(segments: &mut Segments, mib: u64) -> u64 {
-        while let Some((segment, _)) = segments.begin_next(Position(mib << 20)) {
+    /// Gives a journal that ends at this many MiB just the space that it wants. Returns the MiB of
+    /// each segment.
+    fn space_at(segments: &mut Segments, demand: &Demand, mib: u64) -> Vec<u64> {
+        let append = Position(mib << 20);
+        while let Some(resize) = segments.begin_shrink(append, demand) {
+            segments.created(resize.segment);
+        }
+        while let Some((segment, _)) = segments.begin_next(append, demand) {
             segments.created(segment);
         }
-        segments.left_behind(Position(0)) >> 20
+        (segments.first..segments.end).map(|id| segments.space_of(SegmentId(id)) >> 20).collect()
     }
 
     #[test]
     fn a_young_journal_grows_with_its_entries_until_it_has_whole_segments_ahead() {
-        let mut segments = Segments::new(128 << 20, SegmentId(0), SegmentId(0));
-        let space = [0, 1, 20, 58, 59, 128].map(|mib| space_at(&mut segments, mib));
+        let mut segments = Segments::new(LARGE, SegmentId(0), SegmentId(0));
+        let space = [0, 1, 20, 58, 59, 128].map(|mib| {
+            let demand = Demand::new(LARGE, Some(mib << 20));
+            space_at(&mut segments, &demand, mib).iter().sum::<u64>()
+        });
         assert_eq!(space, [10, 15, 50, 125, 384, 512]);
     }
 
     #[test]
+    fn on_a_small_disk_a_journal_gives_up_whole_segments_and_prepares_to_close_early() {
+        let mut segments = Segments::new(LARGE, SegmentId(0), SegmentId(3));
+        let mut demand = Demand::new(LARGE, None);
+        demand.sizes = JournalSizes::of_share(160 << 20, LARGE);
+        assert_eq!(space_at(&mut segments, &demand, 10), [30]);
+        assert_eq!(space_at(&mut segments, &demand, 40), [50, 20]);
+        assert_eq!(space_at(&mut segments, &demand, 128 + 5), [50, 25]);
+        assert_eq!(segments.bytes_between(Position(0), Position(133 << 20)), 55 << 20);
+        // A new leader cuts the journal off in the closed segment, and goes on there.
+        assert_eq!(segments.place(Position(45 << 20), 6 << 20), None);
+        assert_eq!(space_at(&mut segments, &demand, 45), [55, 25]);
+    }
+
+    #[test]
+    fn space_that_is_being_given_up_takes_no_entry() {
+        let mut segments = Segments::new(LARGE, SegmentId(0), SegmentId(1));
+        let resize = segments.begin_shrink(Position(BYTES), &young(LARGE));
+        assert_eq!(resize, Some(Resize { segment: SegmentId(0), bytes: 10 << 20 }));
+        assert_eq!(segments.place(Position(BYTES), 10 << 20), None);
+    }
+
+    #[test]
     fn a_large_entry_asks_for_its_space_once() {
-        let mut segments = Segments::new(128 << 20, SegmentId(0), SegmentId(0));
-        assert!(segments.want_space(Position(0), 20 << 20));
-        assert!(!segments.want_space(Position(0), 20 << 20), "or a full disk would get no rest");
-        assert_eq!(space_at(&mut segments, 0), 25);
+        let (mut segments, mut demand) =
+            (Segments::new(LARGE, SegmentId(0), SegmentId(0)), young(LARGE));
+        let needed = Resize { segment: SegmentId(0), bytes: 21 << 20 };
+        assert!(demand.note_waiting(needed));
+        assert!(!demand.note_waiting(needed), "or a full disk would get no rest");
+        assert_eq!(space_at(&mut segments, &demand, 0), [25]);
     }
 
     #[test]
     fn a_new_part_lies_behind_header_and_entries_whatever_the_file_system_reports() {
-        for (reported, append, from) in [(0, 0, 4096), (8192, BYTES, BYTES), (9216, 4096, 8192)] {
-            let found = Segments::new(128 << 20, SegmentId(0), SegmentId(1));
-            let next = found.with_last(reported, Position(append)).begin_next(Position(append));
-            assert_eq!(next.unwrap().1.start, from);
+        for (reported, used, from) in [(0, 0, 4096), (8192, BYTES, BYTES), (9216, 4096, 8192)] {
+            let parts = BTreeMap::from([(SegmentId(0), reported), (SegmentId(1), BYTES)]);
+            let ends = [Position(used), Position(LARGE + 8192)];
+            let mut found =
+                Segments::new(LARGE, SegmentId(0), SegmentId(2)).with_parts(&parts, &ends);
+            assert_eq!(found.begin_next(Position(0), &young(LARGE)).unwrap().1.start, from);
         }
     }
 }

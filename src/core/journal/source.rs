@@ -1,5 +1,7 @@
 //! How recovery and the offline tools read journal files.
 
+use std::collections::BTreeMap;
+
 use hutong_protocol::model::ids::{DenseId, RaftGroupId, SegmentId};
 
 /// The journal files of a data directory, as they were before anything was started.
@@ -58,8 +60,8 @@ pub struct GroupFiles {
     pub group: RaftGroupId,
     /// The segment files, in ascending order. There may be gaps, which recovery judges.
     pub segments: Vec<SegmentId>,
-    /// How much of the last segment has space on disk, if not all of it.
-    pub last_segment_bytes: Option<u64>,
+    /// The disk space of the segments that have only a part of it.
+    pub parts: BTreeMap<SegmentId, u64>,
     /// The dense files with their lengths, in ascending order.
     pub dense: Vec<(DenseId, u64)>,
     /// The content of the vote file. Empty for a new group.
@@ -81,7 +83,7 @@ impl GroupFiles {
         GroupFiles {
             group,
             segments,
-            last_segment_bytes: None,
+            parts: BTreeMap::new(),
             dense: Vec::new(),
             vote,
             vote_copy: Vec::new(),

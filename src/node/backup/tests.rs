@@ -150,7 +150,9 @@ impl Running {
                     fs::rename(path, &spare).unwrap();
                     fs::write(spare, [7; SEGMENT_BYTES as usize]).unwrap();
                 }
-                JournalOutput::GrowSegment { .. } => unreachable!("there is space"),
+                JournalOutput::GrowSegment { .. } | JournalOutput::ShrinkSegment { .. } => {
+                    unreachable!("there is space")
+                }
             }
         }
     }

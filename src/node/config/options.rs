@@ -151,8 +151,9 @@ pub struct RawConfig {
     #[arg(long, value_name = "SIZE")]
     pub segment_bytes: Option<ByteSize>,
 
-    /// How much the journals of this node keep together; older records move to dense files. Each
-    /// group keeps at least one segment [default: 1GiB]
+    /// How much the journals of this node keep together; older records move to dense files. On
+    /// a large disk, each group keeps at least one segment [default: 1GiB, or an eighth of the disk
+    /// if that is less]
     #[arg(long, value_name = "SIZE")]
     pub journal_bytes: Option<ByteSize>,
 

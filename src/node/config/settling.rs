@@ -5,6 +5,7 @@ use super::byte_size::ByteSize;
 use super::checks::{ConfigError, within};
 use super::options::RawConfig;
 use hutong_bucket::{Address, Options};
+use hutong_core::journal::sizes::KEPT_PART;
 use hutong_protocol::limits::{
     COMPACTION_KEY_BYTES, COMPACTION_KEYS_DEFAULT, JOURNAL_BYTES_DEFAULT,
 };
@@ -19,6 +20,9 @@ const COMPACTION_MEMORY_MAX: ByteSize = ByteSize(16 << 30);
 pub struct Settling {
     /// How many bytes the journals of all shards keep together.
     pub journal_bytes: u64,
+    is_journal_bytes_given: bool,
+    /// The space that the data directory has or can get. It is unlimited until `fit_disk`.
+    pub disk_bytes: u64,
     /// How many keys one round of compaction can know. A node does one round at a time.
     pub compaction_keys: usize,
 }
@@ -50,8 +54,18 @@ impl Settling {
         let memory = within("--compaction-memory", raw.compaction_memory, default, min, max)?;
         Ok(Settling {
             journal_bytes: raw.journal_bytes.map_or(JOURNAL_BYTES_DEFAULT, |size| size.0),
+            is_journal_bytes_given: raw.journal_bytes.is_some(),
+            disk_bytes: u64::MAX,
             compaction_keys: memory.0 as usize / COMPACTION_KEY_BYTES,
         })
+    }
+
+    /// Notes the space of the data directory, and lowers the default of `--journal-bytes` to it.
+    pub(crate) fn fit_disk(&mut self, disk_bytes: u64) {
+        self.disk_bytes = disk_bytes;
+        if !self.is_journal_bytes_given {
+            self.journal_bytes = self.journal_bytes.min(disk_bytes / KEPT_PART);
+        }
     }
 }
 

@@ -110,7 +110,8 @@ impl DataDir {
         check_file_system(&path, &lock, config.ephemeral)?;
         let facts = match found {
             Some(facts) => {
-                disk_room::check_first(&path, &facts, false)?;
+                let share = disk_room::least_share(Some(facts.segment_bytes));
+                disk_room::check_first(&path, &facts, share, false)?;
                 facts
             }
             None if config.join => {
@@ -230,9 +231,10 @@ fn files_without_vote(data_dir: &Path, group: RaftGroupId) -> Result<GroupFiles>
     segments.sort_unstable();
     let checkpoint = unless_gone(salvage::read(&dir.join("checkpoint")))
         .with_context(|| format!("can't read {}/checkpoint", dir.display()))?;
-    let last = segments.last().map(|last| segment_path(data_dir, group, *last));
-    let last_segment_bytes = last.and_then(|path| disk_room::allocated(&path));
-    Ok(GroupFiles { segments, last_segment_bytes, dense, checkpoint, ..GroupFiles::new(group) })
+    let allocated = |segment| disk_room::allocated(&segment_path(data_dir, group, segment));
+    let parts = segments.iter().filter_map(|segment| Some((*segment, allocated(*segment)?)));
+    let parts = parts.collect();
+    Ok(GroupFiles { segments, parts, dense, checkpoint, ..GroupFiles::new(group) })
 }
 
 /// Prepares a group's directory at start. It creates missing files, and deletes incomplete ones
@@ -295,9 +297,8 @@ fn reserve_group(data_dir: &Path, group: RaftGroupId) -> Result<()> {
     let segments = BTreeSet::from_iter(segments);
     // A crash, or a leader with other entries, can take the journal's end back by a segment.
     let writable = segments.iter().rev().take(SEGMENTS_AHEAD as usize + 2);
-    for (from_end, segment) in writable.enumerate() {
-        let is_last = from_end == 0;
-        reserve(segment_path(data_dir, group, *segment), is_last)?;
+    for segment in writable {
+        reserve(segment_path(data_dir, group, *segment), true)?;
     }
     Ok(())
 }

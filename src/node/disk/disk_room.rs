@@ -1,15 +1,11 @@
 //! Decides whether the disk has room for another file, and makes room when there is none.
 //!
-//! A segment is only made if there is still room for a checkpoint besides it. Without new
+//! A journal only gets space if there is still room for a checkpoint besides it. Without new
 //! checkpoints, no journal could ever be trimmed. A Raft group also has to wait while another group
 //! has no segment at all. *Spares*, the files that one group keeps for reuse, are room for all
 //! others.
 //!
-//! A *young* journal has only its first segment, which gets its disk space in parts. The rest of
-//! that segment is promised to the journal, and isn't free for others. Otherwise a busy Raft group
-//! could leave the others only the little space that they began with.
-//!
-//! Segments also leave a reserve for settling, which must write before it can free a segment. Other
+//! Journals also leave a reserve for settling, which must write before it can free a segment. Other
 //! dense files leave that reserve and room for a segment.
 
 use std::fs::{self, File};
@@ -23,18 +19,28 @@ use nix::fcntl::{FallocateFlags, fallocate};
 use nix::sys::statvfs::statvfs;
 use nix::unistd::Uid;
 
+use super::ring::Ring;
 use crate::config::ByteSize;
 use crate::data_dir::facts::DirFacts;
 use crate::data_dir::files::{
-    GONE, dense_of_name, group_dir, is_removed, names_in, segment_of_name, segment_path,
+    GONE, dense_of_name, group_dir, is_removed, names_in, segment_of_name,
 };
+use crate::os::process::disk;
 use crate::os::retry::patiently;
-use hutong_protocol::limits::{SEGMENT_PART_BYTES_MAX, SEGMENTS_AHEAD};
-use hutong_protocol::model::ids::{RaftGroupId, SegmentId};
+use hutong_core::journal::sizes::SHARE_BYTES_MIN;
+use hutong_core::metadata::placement::REPLICAS_DEFAULT;
+use hutong_core::shard::input::DiskSpace;
+use hutong_protocol::limits::{
+    SEGMENT_PART_BYTES_MAX, SEGMENTS_AHEAD, YOUNG_AHEAD_BYTES, YOUNG_STEP_BYTES,
+};
+use hutong_protocol::model::ids::RaftGroupId;
 
 /// How much to keep free besides a copy of the largest checkpoint, since the next one may be
 /// larger.
 const CHECKPOINT_GROWTH_BYTES: u64 = 8 << 20;
+
+/// The space with which a journal begins.
+const FIRST_PART_BYTES: u64 = YOUNG_AHEAD_BYTES.next_multiple_of(YOUNG_STEP_BYTES);
 
 /// How many bytes stay free even when a segment grows by its smallest part. A Raft group must be
 /// able to write a marker over its checkpoint before a snapshot can free its space.
@@ -67,13 +73,23 @@ pub struct Listed {
     pub names: Vec<String>,
 }
 
+impl Listed {
+    /// Whether other nodes have taken the group over.
+    fn is_gone(&self) -> bool {
+        self.names.iter().any(|name| name == GONE)
+    }
+}
+
+fn group_ids(data_dir: &Path) -> Vec<RaftGroupId> {
+    let names = names_in(data_dir).unwrap_or_default();
+    let numbers = names.iter().filter_map(|name| name.strip_prefix("group-")?.parse().ok());
+    numbers.map(RaftGroupId).collect()
+}
+
 /// Lists the Raft groups that have a directory in `data_dir`, with their files.
 pub fn groups(data_dir: &Path) -> Vec<Listed> {
-    let names = names_in(data_dir).unwrap_or_default();
-    let groups = names.iter().filter_map(|name| name.strip_prefix("group-")?.parse().ok());
-    let groups = groups.map(RaftGroupId);
     let list = |group| Some(Listed { group, names: names_in(&group_dir(data_dir, group)).ok()? });
-    groups.filter_map(list).collect()
+    group_ids(data_dir).into_iter().filter_map(list).collect()
 }
 
 /// How many of these files are segments, or spares, as the prefix says.
@@ -85,12 +101,36 @@ fn file_bytes(data_dir: &Path, group: RaftGroupId, name: &str) -> u64 {
     fs::metadata(group_dir(data_dir, group).join(name)).map_or(0, |metadata| metadata.len())
 }
 
+/// How much space a data directory has, or could get: its files, and the free space of its disk.
+pub(crate) fn capacity(data_dir: &Path) -> u64 {
+    let files = groups(data_dir).into_iter().flat_map(|Listed { group, names }| {
+        names.into_iter().map(move |name| group_dir(data_dir, group).join(name))
+    });
+    let found = files.filter_map(|path| fs::metadata(path).ok());
+    // A segment that is kept as a dense file has two names for a while.
+    let used: u64 = found.map(|file| file.blocks() * BLOCK_UNIT / file.nlink().max(1)).sum();
+    free_bytes(data_dir).saturating_add(used)
+}
+
+/// The size of a data directory's disk, and how much of it records can still take.
+pub(crate) fn measure(data_dir: &Path, ring: Ring) -> Option<DiskSpace> {
+    let (free, total) = disk(data_dir)?;
+    let journals = group_ids(data_dir).len();
+    // Journals get no space from a rest that is smaller than what they ask for.
+    let step = match ring.sizes(journals).ahead_max {
+        Some(_) => YOUNG_STEP_BYTES,
+        None => ring.segment_bytes,
+    };
+    let kept = CHECKPOINT_GROWTH_BYTES + ring.used_segment_bytes(journals) + step;
+    Some(DiskSpace { total, free: free.saturating_sub(kept) })
+}
+
 /// The free space of a disk, and the reservations on it, in bytes.
 #[derive(Clone, Copy, Debug)]
 struct Room {
-    /// The free bytes, without those that are promised to the first segments of journals.
     free: u64,
     spares: u64,
+    /// How much of a segment is used before the journal goes on in the next one.
     segment: u64,
     checkpoint: u64,
     /// The bytes reserved for settling: one segment, but no more than the node stores beyond the
@@ -100,12 +140,14 @@ struct Room {
 }
 
 impl Room {
-    fn of(data_dir: &Path, groups: &[Listed], segment: u64) -> Room {
+    fn of(data_dir: &Path, groups: &[Listed], ring: Ring) -> Room {
+        let journals = groups.iter().filter(|listed| !listed.is_gone()).count();
+        let segment = ring.used_segment_bytes(journals);
         let mut spares = 0;
         let mut checkpoint = 0;
         let mut beyond = 0;
         for Listed { group, names } in groups {
-            spares += count(names, "spare-") * segment;
+            spares += count(names, "spare-") * ring.segment_bytes;
             checkpoint = file_bytes(data_dir, *group, "checkpoint").max(checkpoint);
             beyond += count(names, "segment-").saturating_sub(SEGMENTS_AHEAD + 1) * segment;
             for name in names {
@@ -116,8 +158,7 @@ impl Room {
         }
         let checkpoint = checkpoint + CHECKPOINT_GROWTH_BYTES;
         let reserve = beyond.min(segment);
-        let free = free_bytes(data_dir).saturating_sub(promised(data_dir, groups, segment));
-        Room { free, spares, segment, checkpoint, reserve }
+        Room { free: free_bytes(data_dir), spares, segment, checkpoint, reserve }
     }
 
     fn with_spares(&self) -> u64 {
@@ -134,15 +175,6 @@ impl Room {
     }
 }
 
-/// How many bytes the journals' first segments still lack on the disk.
-fn promised(data_dir: &Path, groups: &[Listed], segment_bytes: u64) -> u64 {
-    let young = groups.iter().filter(|listed| count(&listed.names, "segment-") == 1);
-    young
-        .filter_map(|listed| allocated(&segment_path(data_dir, listed.group, SegmentId(0))))
-        .map(|bytes| segment_bytes.saturating_sub(bytes))
-        .sum()
-}
-
 fn require(room: u64, needed: u64) -> io::Result<()> {
     if room < needed { Err(Errno::ENOSPC.into()) } else { Ok(()) }
 }
@@ -153,11 +185,11 @@ fn require(room: u64, needed: u64) -> io::Result<()> {
 /// The system's error for a full disk.
 pub(crate) fn make_for_dense(
     data_dir: &Path,
-    segment_bytes: u64,
+    ring: Ring,
     bytes: u64,
     frees_space: bool,
 ) -> io::Result<u64> {
-    let room = Room::of(data_dir, &groups(data_dir), segment_bytes);
+    let room = Room::of(data_dir, &groups(data_dir), ring);
     let leaves = room.left_by_dense(frees_space);
     require(room.with_spares(), bytes + leaves)?;
     if room.free < bytes + room.checkpoint {
@@ -168,36 +200,36 @@ pub(crate) fn make_for_dense(
 
 /// Whether a *spare*, the file of a removed segment, may be reused as a new segment. If settling
 /// has used up its reserve of disk space, the spare must stay to replace that reserve.
-pub(crate) fn may_reuse(data_dir: &Path, segment_bytes: u64) -> bool {
-    let room = Room::of(data_dir, &groups(data_dir), segment_bytes);
+pub(crate) fn may_reuse(data_dir: &Path, ring: Ring) -> bool {
+    let (room, segment_bytes) = (Room::of(data_dir, &groups(data_dir), ring), ring.segment_bytes);
     room.free / 2 >= segment_bytes
         || room.reserve == 0
         || room.with_spares() >= segment_bytes + room.reserve + room.checkpoint
 }
 
-/// Checks whether a group may have a new file for a segment.
+/// Checks whether a group's journal may take `bytes` more bytes of the disk. Only the small part
+/// that a journal can't continue without may take the room of a checkpoint.
 ///
 /// # Errors
 /// The system's error for a full disk, if it may not.
-pub fn check(data_dir: &Path, group: RaftGroupId, segment_bytes: u64) -> io::Result<()> {
+pub fn check(data_dir: &Path, ring: Ring, group: RaftGroupId, bytes: u64) -> io::Result<()> {
+    if bytes <= SEGMENT_PART_BYTES_MAX {
+        return check_copy(data_dir, bytes);
+    }
     let groups = groups(data_dir);
-    let lacks_all = |names: &[String]| count(names, "segment-") == 0;
-    let is_first =
-        groups.iter().any(|Listed { group: of, names }| *of == group && lacks_all(names));
-    let others = groups.iter().filter(|Listed { group: of, names }| {
-        *of != group && lacks_all(names) && !names.iter().any(|name| name == GONE)
-    });
-    let room = Room::of(data_dir, &groups, segment_bytes);
-    let kept = if is_first { 0 } else { others.count() as u64 * segment_bytes + room.reserve };
-    require(room.free, segment_bytes + kept + room.checkpoint)
+    let lacks_all = |listed: &&Listed| count(&listed.names, "segment-") == 0;
+    let is_first = groups.iter().filter(lacks_all).any(|listed| listed.group == group);
+    let others = groups.iter().filter(lacks_all).filter(|listed| !listed.is_gone());
+    let room = Room::of(data_dir, &groups, ring);
+    let kept = if is_first { 0 } else { others.count() as u64 * FIRST_PART_BYTES + room.reserve };
+    require(room.free, bytes + kept + room.checkpoint)
 }
 
-/// Checks whether a segment may grow by this many bytes. Only the small part that a journal
-/// can't continue without may take the room of a checkpoint.
+/// Checks whether a file of this many bytes may be copied.
 ///
 /// # Errors
 /// The system's error for a full disk, if it may not.
-pub(crate) fn check_part(data_dir: &Path, bytes: u64) -> io::Result<()> {
+pub(crate) fn check_copy(data_dir: &Path, bytes: u64) -> io::Result<()> {
     let kept =
         if bytes > SEGMENT_PART_BYTES_MAX { CHECKPOINT_GROWTH_BYTES } else { MARKER_ROOM_BYTES };
     require(free_bytes(data_dir), bytes + kept)
@@ -221,6 +253,18 @@ pub(crate) fn allocate(path: &Path, file: &File, bytes: u64) -> io::Result<()> {
     require(free_bytes(path), missing)?;
     // The file has its length already, and NFS knows no FALLOC_FL_KEEP_SIZE.
     patiently(|| Ok(fallocate(file, FallocateFlags::empty(), 0, bytes as i64)?))
+}
+
+/// Frees the disk space behind the first `bytes` bytes of a file, and keeps its length.
+///
+/// # Errors
+/// The system's error.
+pub(crate) fn deallocate(path: &Path, bytes: u64) -> io::Result<()> {
+    let file = File::options().write(true).open(path)?;
+    let rest = file.metadata()?.len().saturating_sub(bytes);
+    let flags = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
+    patiently(|| Ok(fallocate(&file, flags, bytes as i64, rest as i64)?))?;
+    file.sync_all()
 }
 
 /// Reserves disk space for all of a file that lacks some.
@@ -271,41 +315,54 @@ pub(crate) fn remove_listed(
     any
 }
 
-/// Checks that a new data directory has room for one segment of each group.
+/// The disk space that each journal of a new data directory needs. It is less if somebody has
+/// chosen small segments.
+pub fn least_share(chosen_segment_bytes: Option<u64>) -> u64 {
+    SHARE_BYTES_MIN.min(chosen_segment_bytes.unwrap_or(u64::MAX))
+}
+
+/// Checks that a new data directory has `share` bytes for the journal of each group.
 ///
 /// # Errors
 /// A message that says how much space there is, how much is needed, and what to do.
-pub(crate) fn check_first(data_dir: &Path, facts: &DirFacts, can_choose: bool) -> Result<()> {
+pub(crate) fn check_first(
+    data_dir: &Path,
+    facts: &DirFacts,
+    share: u64,
+    can_choose: bool,
+) -> Result<()> {
     let is_new =
         |names: &[String]| names.iter().all(|name| name == "vote" || name.ends_with(".tmp"));
     if !groups(data_dir).iter().all(|listed| is_new(&listed.names)) {
         return Ok(());
     }
-    let (count, free) = (facts.first_groups().count() as u64, free_bytes(data_dir));
-    let needed = count * facts.segment_bytes + CHECKPOINT_GROWTH_BYTES;
+    // A node that joins gets its groups later. It expects the share of one more node.
+    let shared = u64::from(facts.groups) * REPLICAS_DEFAULT as u64 / (facts.nodes.len() as u64 + 1);
+    let count = match facts.nodes.contains(&facts.node_id) {
+        true => facts.first_groups().count() as u64,
+        false => (1 + shared).min(facts.groups.into()),
+    };
+    let free = free_bytes(data_dir);
+    let needed = count * share + CHECKPOINT_GROWTH_BYTES;
     if free >= needed {
         return Ok(());
     }
-    let otherwise = match can_choose {
-        true => "take a smaller --segment-bytes or fewer --groups, ",
-        false => "",
-    };
+    let otherwise = if can_choose { "take fewer --shards or --groups, " } else { "" };
     bail!(
-        "the disk of {} has {} left, and a new data directory there takes {}, with a segment of {} \
-         for each of {count} groups: free some space, {otherwise}or choose another disk with \
-         --data-dir",
+        "the disk of {} has {} left, and a new data directory there takes {}, with {} for each of \
+         {count} groups: free some space, {otherwise}or choose another disk with --data-dir",
         data_dir.display(),
         ByteSize(free >> 20 << 20),
         ByteSize(needed),
-        ByteSize(facts.segment_bytes)
+        ByteSize(share)
     )
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::data_dir::files::dense_path;
-    use hutong_protocol::model::ids::DenseId;
+    use crate::data_dir::files::{dense_path, segment_path};
+    use hutong_protocol::model::ids::{DenseId, SegmentId};
     use hutong_testkit::TempDir;
 
     const BYTES: u64 = 3 << 20;
@@ -318,20 +375,22 @@ mod tests {
         dir
     }
 
+    fn ring(segment_bytes: u64) -> Ring {
+        Ring { segment_bytes, journal_bytes: 0, disk_bytes: u64::MAX }
+    }
+
+    fn check(dir: &Path, group: RaftGroupId, bytes: u64) -> io::Result<()> {
+        super::check(dir, ring(bytes), group, bytes)
+    }
+
     #[test]
-    fn a_segment_leaves_room_for_a_checkpoint_and_for_groups_that_have_none() {
+    fn a_segment_leaves_room_for_a_checkpoint_and_none_for_the_rest_of_young_journals() {
         let dir = new_dir(2);
-        let segment = |group, number| segment_path(&dir, RaftGroupId(group), SegmentId(number));
+        let segment = |group| segment_path(&dir, RaftGroupId(group), SegmentId(0));
         // One segment of this size fits on the disk, but not two.
         let large = free_bytes(&dir) / 8 * 5;
-        assert!(check(&dir, RaftGroupId(0), BYTES).is_ok());
-        assert!(check(&dir, RaftGroupId(0), large).is_ok(), "its first comes first");
-        fs::write(segment(0, 0), []).unwrap();
-        assert!(check(&dir, RaftGroupId(0), large).is_err(), "the other group has none");
-        assert!(check(&dir, RaftGroupId(1), large).is_ok());
-        File::create(segment(1, 0)).unwrap().set_len(large).unwrap();
-        assert!(check(&dir, RaftGroupId(0), large).is_err(), "the other group is young");
-        fs::write(segment(1, 0), []).unwrap();
+        fs::write(segment(0), []).unwrap();
+        File::create(segment(1)).unwrap().set_len(large).unwrap();
         assert!(check(&dir, RaftGroupId(0), large).is_ok());
         let checkpoint = File::create(group_dir(&dir, RaftGroupId(1)).join("checkpoint")).unwrap();
         checkpoint.set_len(large).unwrap();
@@ -346,18 +405,18 @@ mod tests {
         fs::write(segment_path(&dir, group, SegmentId(1)), []).unwrap();
         let dense = File::create(dense_path(&dir, group, DenseId(1))).unwrap();
         assert!(check(&dir, group, large).is_ok(), "a small disk needs no reserve");
-        assert!(make_for_dense(&dir, large, BYTES, false).is_ok());
+        assert!(make_for_dense(&dir, ring(large), BYTES, false).is_ok());
         dense.set_len(large).unwrap();
         assert!(check(&dir, group, large).is_err());
-        assert!(make_for_dense(&dir, large, BYTES, false).is_err());
-        assert!(make_for_dense(&dir, large, large, true).is_ok());
-        assert!(make_for_dense(&dir, large, 2 * large, true).is_err());
+        assert!(make_for_dense(&dir, ring(large), BYTES, false).is_err());
+        assert!(make_for_dense(&dir, ring(large), large, true).is_ok());
+        assert!(make_for_dense(&dir, ring(large), 2 * large, true).is_err());
         let spare = group_dir(&dir, group).join(format!("spare-{:020}.journal", 0));
         fs::write(&spare, []).unwrap();
-        assert!(make_for_dense(&dir, large, BYTES, false).is_ok() && spare.exists());
+        assert!(make_for_dense(&dir, ring(large), BYTES, false).is_ok() && spare.exists());
         dense.set_len(2 * large).unwrap();
-        assert!(may_reuse(&dir, large) && !may_reuse(&dir, 2 * large));
-        assert!(make_for_dense(&dir, large, 2 * large, true).is_ok() && !spare.exists());
+        assert!(may_reuse(&dir, ring(large)) && !may_reuse(&dir, ring(2 * large)));
+        assert!(make_for_dense(&dir, ring(large), 2 * large, true).is_ok() && !spare.exists());
     }
 
     #[test]
@@ -387,5 +446,7 @@ mod tests {
         assert!(half <= BYTES / 2 && half + MAP_BYTES_MAX >= BYTES / 2, "{half}");
         allocate(&path, &file, BYTES).unwrap();
         assert_eq!(allocated(&path), None);
+        deallocate(&path, BYTES / 2).unwrap();
+        assert!(allocated(&path).is_some_and(|bytes| bytes.abs_diff(half) <= MAP_BYTES_MAX));
     }
 }

@@ -99,7 +99,7 @@ fn has_shared_blocks(file: &File) -> bool {
 
 /// Gives a file blocks of its own, so that writes to it need no free space. The file must not be
 /// open elsewhere. With `may_grow` its holes stay, since a journal itself requests the space for
-/// the rest of its last segment.
+/// the rest of a segment.
 ///
 /// # Errors
 /// The system's error. The file's content is unchanged in any case.
@@ -119,7 +119,7 @@ pub(crate) fn reserve(path: &Path, may_grow: bool) -> io::Result<()> {
 fn copy_bytes(path: &Path, from: &File, to: &Path) -> io::Result<()> {
     let metadata = from.metadata()?;
     let reserved = disk_room::allocated(path).unwrap_or(metadata.len());
-    disk_room::check_part(path, reserved)?;
+    disk_room::check_copy(path, reserved)?;
     let copy = File::create(to)?;
     let mut buffer = vec![0; COPY_BYTES];
     copy.set_permissions(metadata.permissions())?;

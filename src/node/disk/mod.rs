@@ -5,6 +5,7 @@
 //! - `segment_source`: reads segments for recovery and the offline tools
 //! - `dense_worker`, `dense_files/`: the thread that does the jobs on dense files, and its access
 //!   to the disk
+//! - `ring`: the sizes that bound the segments and spares of a node
 //! - `spares`: keeps the files of removed segments, for new segments and for dense files
 //! - `removed`: frees the space of removed files bit by bit
 //! - `zeros`: fills new segments with zeros while that makes journal writes faster
@@ -22,6 +23,7 @@ pub mod failure;
 pub(crate) mod in_place;
 pub mod journal_files;
 pub mod removed;
+pub mod ring;
 pub mod segment_files;
 pub mod segment_source;
 pub mod spares;

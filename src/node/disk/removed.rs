@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use nix::libc;
 
 use super::disk_room::{self, Listed};
-use super::spares::{SPARES_MIN, revive};
+use super::spares::{SPARES_MIN, reuses_files, revive};
 use crate::data_dir::{group_dir, is_removed, remove_if_there, removed_path};
 use crate::os::aligned::sync_dir;
 
@@ -84,6 +84,7 @@ impl Removed {
         for Listed { group, mut names } in disk_room::groups(&self.data_dir) {
             let dir = group_dir(&self.data_dir, group);
             let mut spares = disk_room::count(&names, "spare-");
+            let wanted = if reuses_files(&dir, &names) { SPARES_MIN } else { 0 };
             names.retain(|name| is_removed(name));
             let paths = names.iter().map(|name| dir.join(name));
             // After a loss of power, a file that was cut must not come back under its old name.
@@ -92,7 +93,7 @@ impl Removed {
                 continue;
             }
             for path in paths {
-                let file = if spares < SPARES_MIN { open_alone(&path) } else { None };
+                let file = if spares < wanted { open_alone(&path) } else { None };
                 match file.is_some_and(|file| revive(&path, &file, self.segment_bytes)) {
                     true => spares += 1,
                     false => self.listed.push(path),

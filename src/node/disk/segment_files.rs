@@ -1,8 +1,8 @@
 //! Makes, recycles and replaces files in ordinary threads, so that shards don't have to wait.
 //!
-//! A segment gets its name once all its space is allocated and synced. `zeros` decides how much of
-//! it is filled with zeros first. A *young* journal is one that is still in its segment 0, and it
-//! gets the space for that segment in parts.
+//! A segment gets its name once its space is allocated and synced. `zeros` decides how much of
+//! it is filled with zeros first. A journal that is new, has rested, or lies on a small disk gets
+//! the space of its segments in parts.
 
 use std::fmt::Display;
 use std::fs::{self, File};
@@ -23,7 +23,9 @@ use super::dense_files::DenseFiles;
 use super::dense_worker::DenseWorker;
 use super::disk_room;
 use super::failure::{failure, is_full};
-use super::spares::{Erasing, Ring, remove_segment, take_spare};
+use super::removed::remove_later;
+use super::ring::Ring;
+use super::spares::{Erasing, discard_spares, remove_segment, take_spare};
 use super::zeros::{Filling, Zeros, passes_mark};
 use crate::config::DiskLimits;
 use crate::data_dir::{
@@ -32,16 +34,19 @@ use crate::data_dir::{
 use crate::mail::{Mailbox, ShardMail};
 use crate::os::aligned::{AlignedMemory, open_direct, sync_dir};
 use crate::os::channel;
-use crate::os::process::disk;
 use crate::os::retry::patiently;
 use hutong_core::journal::page::align_up;
 use hutong_core::replica::vote::VoteFile;
 use hutong_core::shard::NodeAddress;
-use hutong_core::shard::input::{DiskSpace, IoFailure};
+use hutong_core::shard::input::IoFailure;
 use hutong_core::shard::log::marker::is_marker;
+use hutong_protocol::limits::{SEGMENT_PART_BYTES_MAX, YOUNG_STEP_BYTES_MAX};
 use hutong_protocol::model::ids::{RaftGroupId, SegmentId};
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::release::FeatureLevel;
+
+/// A larger part of a segment gets no zeros, since its journal may wait for it.
+const ZEROED_PART_BYTES_MAX: u64 = YOUNG_STEP_BYTES_MAX + SEGMENT_PART_BYTES_MAX;
 
 /// A job for a helper thread. The answer goes to the mailbox that was sent with it.
 #[derive(Debug)]
@@ -50,6 +55,8 @@ pub enum FileJob {
     Create { group: RaftGroupId, segment: SegmentId, header: Bytes },
     /// Allocate disk space for these bytes of a segment. If they begin at 0, make its file.
     Grow { group: RaftGroupId, segment: SegmentId, bytes: Range<u64>, header: Bytes },
+    /// Free the disk space behind this many bytes of a segment. With 0 bytes, delete its file.
+    Shrink { group: RaftGroupId, segment: SegmentId, bytes: u64 },
     /// Keep a segment's file for reuse, or delete it. Has no answer.
     Remove { group: RaftGroupId, segment: SegmentId },
     /// Set whether a Raft group's removed files are deleted at once instead of reused. Has no
@@ -68,7 +75,7 @@ pub enum FileJob {
     CopyVote { group: RaftGroupId, vote: VoteFile },
     /// Record in the data directory that it is used at this feature level.
     Mark { level: FeatureLevel },
-    /// Report the size of the disk and its free space.
+    /// Report the size of the disk, and how much of it records can still take.
     MeasureDisk,
 }
 
@@ -85,8 +92,7 @@ pub struct FileHelper {
     // Checkpoints have their own thread, so that they needn't wait until a segment is filled with
     // zeros.
     checkpoints: channel::Sender<Request>,
-    // The growth of a journal's first segment has its own thread, since such a journal has little
-    // space ahead.
+    // The growth of a segment has its own thread, since its journal has little space ahead.
     parts: channel::Sender<Request>,
     filling: mpsc::Sender<Filling>,
     segment_bytes: u64,
@@ -100,16 +106,10 @@ impl FileHelper {
     ///
     /// # Errors
     /// If the system refuses a thread.
-    pub fn start(
-        data_dir: &Path,
-        segment_bytes: u64,
-        journal_bytes: u64,
-        limits: DiskLimits,
-    ) -> io::Result<FileHelper> {
+    pub fn start(data_dir: &Path, ring: Ring, limits: DiskLimits) -> io::Result<FileHelper> {
         let (filling, heard) = mpsc::channel();
         let budget = DiskBudget::new(limits);
         let spare = SpareTime::new(budget.clone());
-        let ring = Ring { segment_bytes, journal_bytes };
         let files = DenseFiles::new(data_dir, ring);
         let erasing = files.erasing.clone();
         let dense = DenseWorker::start(files, spare.clone())?;
@@ -122,7 +122,7 @@ impl FileHelper {
             checkpoints: start("checkpoints", mpsc::channel().1)?,
             parts: start("segment-parts", mpsc::channel().1)?,
             filling,
-            segment_bytes,
+            segment_bytes: ring.segment_bytes,
             budget,
             dense,
         })
@@ -157,6 +157,7 @@ impl FileHelper {
             // order, since a Raft group may be deleted and made again.
             FileJob::Create { .. }
             | FileJob::Grow { .. }
+            | FileJob::Shrink { .. }
             | FileJob::Remove { .. }
             | FileJob::SetErasing { .. }
             | FileJob::CreateGroup { .. }
@@ -180,7 +181,7 @@ fn start_thread(
     let data_dir = data_dir.to_path_buf();
     std::thread::Builder::new().name(name.to_string()).spawn(move || {
         while let Ok(Request { job, answer_to }) = jobs.wait(None) {
-            let may_remove_spare = matches!(job, FileJob::Remove { .. });
+            let may_remove_spare = matches!(job, FileJob::Remove { .. } | FileJob::Shrink { .. });
             if let Some(answer) = run(&data_dir, ring, &mut zeros, &erasing, job) {
                 // A shard that has stopped needs no answers.
                 let _ = answer_to.unbounded_send(answer);
@@ -205,15 +206,25 @@ fn run(
         FileJob::Create { group, segment, header } => {
             zeros.listen();
             make_segment(data_dir, group, segment, |path| {
-                create_segment(path, segment_bytes, &header, group, zeros)
+                create_segment(path, ring, &header, group, zeros)
             })
         }
         FileJob::Grow { group, segment, bytes, header } => {
             make_segment(data_dir, group, segment, |path| {
-                disk_room::check_part(data_dir, bytes.end - bytes.start)?;
-                let zeros = (segment == SegmentId(0)).then_some(&mut *zeros);
+                let length = bytes.end - bytes.start;
+                disk_room::check(data_dir, ring, group, length)?;
+                let zeros = (length <= ZEROED_PART_BYTES_MAX).then_some(&mut *zeros);
                 grow_segment(path, segment_bytes, &bytes, &header, zeros)
             })
+        }
+        FileJob::Shrink { group, segment, bytes } => {
+            let path = segment_path(data_dir, group, segment);
+            // Any failure ends the node. A file that stays could leave a gap behind the journal.
+            let result = shrink_segment(&path, bytes).map_err(|error| {
+                IoFailure::Failed(format!("can't remove {}: {error}", path.display()))
+            });
+            erasing.erase(data_dir, group);
+            Some(ShardMail::SegmentShrunk { group, segment, result })
         }
         FileJob::Remove { group, segment } => {
             let path = segment_path(data_dir, group, segment);
@@ -255,8 +266,7 @@ fn run(
             Some(ShardMail::DirectoryMarked { level, result })
         }
         FileJob::MeasureDisk => {
-            let space = disk(data_dir).map(|(free, total)| DiskSpace { total, free });
-            Some(ShardMail::DiskMeasured { space })
+            Some(ShardMail::DiskMeasured { space: disk_room::measure(data_dir, ring) })
         }
     }
 }
@@ -316,7 +326,7 @@ fn overwrite(path: &Path, marker: &[u8]) -> io::Result<()> {
 /// a spare file.
 fn create_segment(
     path: &Path,
-    segment_bytes: u64,
+    ring: Ring,
     header: &[u8],
     group: RaftGroupId,
     zeros: &mut Zeros,
@@ -324,13 +334,14 @@ fn create_segment(
     let dir = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
     let half_made = path.with_extension("tmp");
     let data_dir = dir.parent().unwrap_or(dir);
-    let spare = match disk_room::may_reuse(data_dir, segment_bytes) {
+    let segment_bytes = ring.segment_bytes;
+    let spare = match disk_room::may_reuse(data_dir, ring) {
         true => take_spare(path, &half_made, segment_bytes)?,
         false => None,
     };
     let made = match spare {
         Some(file) => Ok(file),
-        None => disk_room::check(data_dir, group, segment_bytes)
+        None => disk_room::check(data_dir, ring, group, segment_bytes)
             .and_then(|()| zeroed_file(&half_made, segment_bytes, zeros)),
     };
     finish(made, header, &half_made, path)
@@ -374,6 +385,21 @@ fn grow_segment(
     finish(made, header, &half_made, path)
 }
 
+/// Frees the disk space behind the first `bytes` bytes of a segment, or removes it with 0 bytes.
+/// The spares of its journal go, too.
+fn shrink_segment(path: &Path, bytes: u64) -> io::Result<()> {
+    let dir = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
+    if bytes == 0 {
+        remove_later(path)?;
+        sync_dir(dir)?;
+    }
+    // Space that stays does no harm to the journal.
+    let freed = if bytes > 0 { disk_room::deallocate(path, bytes) } else { Ok(()) };
+    let freed = freed.and(discard_spares(dir));
+    warn_if_failed(format_args!("free unused space in {}", dir.display()), freed);
+    Ok(())
+}
+
 /// Makes a file with all its space allocated. As much of it as there is time for is filled with
 /// zeros.
 fn zeroed_file(path: &Path, segment_bytes: u64, zeros: &mut Zeros) -> io::Result<File> {
@@ -399,12 +425,13 @@ fn write_header(file: &File, header: &[u8]) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::data_dir::names_in;
+    use crate::data_dir::{is_removed, names_in};
     use crate::disk::spares::{SPARES_MIN, spares};
     use hutong_testkit::TempDir;
 
     const GROUP: RaftGroupId = RaftGroupId(0);
     const BYTES: u64 = 3 << 20;
+    const RING: Ring = Ring { segment_bytes: BYTES, journal_bytes: 0, disk_bytes: u64::MAX };
 
     fn new_dir() -> TempDir {
         let dir = TempDir::default();
@@ -414,12 +441,11 @@ mod tests {
 
     fn create(dir: &Path, number: u64, header: &[u8], zeros: &mut Zeros) {
         let path = segment_path(dir, GROUP, SegmentId(number));
-        create_segment(&path, BYTES, header, GROUP, zeros).unwrap();
+        create_segment(&path, RING, header, GROUP, zeros).unwrap();
     }
 
     fn remove(dir: &Path, number: u64) {
-        let ring = Ring { segment_bytes: BYTES, journal_bytes: 0 };
-        remove_segment(dir, ring, GROUP, SegmentId(number)).unwrap();
+        remove_segment(dir, RING, GROUP, SegmentId(number)).unwrap();
     }
 
     #[test]
@@ -481,7 +507,24 @@ mod tests {
         assert!(content.starts_with(b"header") && content.len() as u64 == BYTES);
         assert!(content[third as usize - 4..].starts_with(b"kept\0\0\0\0"));
         remove(&dir, 0);
-        assert!(names_in(&group_dir(&dir, GROUP)).unwrap().is_empty());
+        assert!(names_in(&group_dir(&dir, GROUP)).unwrap().iter().all(|name| is_removed(name)));
+    }
+
+    #[test]
+    fn a_journal_that_shrinks_keeps_its_entries_and_no_spares() {
+        let dir = new_dir();
+        let path = |number| segment_path(&dir, GROUP, SegmentId(number));
+        (0..4).for_each(|number| create(&dir, number, b"header", &mut calm()));
+        remove(&dir, 0);
+        shrink_segment(&path(3), 0).unwrap();
+        shrink_segment(&path(2), BYTES / 3).unwrap();
+        remove(&dir, 1);
+        let mut names = names_in(&group_dir(&dir, GROUP)).unwrap();
+        names.retain(|name| !is_removed(name));
+        assert_eq!(names, [path(2).file_name().unwrap().to_str().unwrap()]);
+        assert!(disk_room::allocated(&path(2)).is_some_and(|bytes| bytes <= BYTES / 3));
+        let content = fs::read(path(2)).unwrap();
+        assert!(content.starts_with(b"header") && content.len() as u64 == BYTES);
     }
 
     #[test]
@@ -500,14 +543,14 @@ mod tests {
     #[test]
     fn a_journal_that_is_trimmed_all_at_once_gets_all_its_files_again() {
         let dir = new_dir();
-        let ring = Ring { segment_bytes: BYTES, journal_bytes: 4 * BYTES };
+        let ring = Ring { journal_bytes: 4 * BYTES, ..RING };
         let fill_and_trim = |group, segments: u64| {
             fs::create_dir_all(group_dir(&dir, group)).unwrap();
             for n in (0..segments).map(SegmentId) {
                 let file = File::create(segment_path(&dir, group, n)).unwrap();
                 file.write_all_at(b"old", BYTES - 3).unwrap();
+                disk_room::fill_holes(&segment_path(&dir, group, n)).unwrap();
             }
-            disk_room::fill_holes(&segment_path(&dir, group, SegmentId(0))).unwrap();
             for n in (0..segments - 3).map(SegmentId) {
                 remove_segment(&dir, ring, group, n).unwrap();
             }

@@ -1,6 +1,5 @@
 //! Recycles segment files. The file of a removed segment becomes a *spare* and is used again, so
-//! that a steady load needs no zeros and frees no blocks. The *ring* is all segments and spares of
-//! a node together.
+//! that a steady load needs no zeros and frees no blocks.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -12,6 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use super::disk_room::{self, Listed, count};
 use super::in_place::copies_on_write;
 use super::removed::remove_later;
+use super::ring::Ring;
 use crate::data_dir::{group_dir, names_in, segment_of_name, segment_path};
 use crate::os::aligned::{open_direct, sync_dir};
 use hutong_core::journal::format::{SEGMENT_HEADER_BYTES, SegmentHeader};
@@ -23,14 +23,6 @@ pub(crate) const SPARES_MIN: u64 = 2;
 /// A Raft group keeps one spare file for this many segments of its journal, if that is more than
 /// `SPARES_MIN`. Retention frees many segments at once, which are then needed again one by one.
 const SEGMENTS_PER_SPARE: u64 = 8;
-
-/// The sizes that bound how many segments and spare files a node keeps.
-#[derive(Clone, Copy)]
-pub struct Ring {
-    pub segment_bytes: u64,
-    /// How much the journals keep together, besides the segments that each one needs to go on.
-    pub journal_bytes: u64,
-}
 
 impl Ring {
     /// Whether these Raft groups have more segments and spare files than `--journal-bytes` allows.
@@ -139,10 +131,14 @@ pub fn remove_segment(
         let removed = if kept.nlink() > 1 { fs::remove_file(&path) } else { remove_later(&path) };
         return removed.and_then(|()| sync_dir(&dir));
     }
-    if segment == SegmentId(0) && disk_room::allocated(&path).is_some() {
-        // A journal's first segment that is only partly allocated is deleted. A file that is kept
-        // for reuse must have the space of a whole segment.
-        return fs::remove_file(&path).and_then(|()| sync_dir(&dir));
+    if !reuses_files(&dir, &names_in(&dir).unwrap_or_default()) {
+        remove_later(&path)?;
+        sync_dir(&dir)?;
+        return discard_spares(&dir);
+    }
+    if disk_room::allocated(&path).is_some() {
+        // A file that is kept for reuse must have the space of a whole segment.
+        return remove_later(&path).and_then(|()| sync_dir(&dir));
     }
     // On a full disk there may be no room for another name.
     fs::rename(&path, spare).or_else(|_| fs::remove_file(&path))?;
@@ -165,6 +161,19 @@ pub fn remove_segment(
         remove_later(&group_dir(data_dir, *group).join(name))?;
     }
     Ok(())
+}
+
+/// Whether the journal in `dir`, whose files have these `names`, has a use for spares. One that
+/// takes its space in parts has none.
+pub(crate) fn reuses_files(dir: &Path, names: &[String]) -> bool {
+    let last = names.iter().max_by_key(|name| segment_of_name(name, "segment-"));
+    let last = last.filter(|name| segment_of_name(name, "segment-").is_some());
+    last.is_none_or(|name| disk_room::allocated(&dir.join(name)).is_none())
+}
+
+/// Removes the spares of the journal in `dir`. Their space is freed later.
+pub(crate) fn discard_spares(dir: &Path) -> io::Result<()> {
+    spares(dir)?.iter().try_for_each(|spare| remove_later(spare))
 }
 
 /// Turns a removed dense file back into a spare segment, if it once was a segment. The file must

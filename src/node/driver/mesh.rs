@@ -61,6 +61,9 @@ pub(crate) async fn receive_mail(io: Rc<ShardIo>, mut mail: channel::Receiver<Sh
                 open_then_report(&io, group, segment, result);
                 continue;
             }
+            ShardMail::SegmentShrunk { group, segment, result } => {
+                Input::SegmentCreated { group, segment, result }
+            }
             ShardMail::CheckpointWritten { group, position, result } => {
                 Input::CheckpointWritten { group, position, result }
             }

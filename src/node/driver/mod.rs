@@ -230,6 +230,12 @@ fn perform(io: &Rc<ShardIo>, now: Time, output: Output) {
             }
             io.helper.send(FileJob::Grow { group, segment, bytes, header }, io.mailbox());
         }
+        Output::ShrinkSegment { group, segment, bytes } => {
+            if bytes == 0 {
+                io.files.forget(FileKey::Segment(group, segment));
+            }
+            io.helper.send(FileJob::Shrink { group, segment, bytes }, io.mailbox());
+        }
         Output::RemoveSegment { group, segment } => {
             io.files.forget(FileKey::Segment(group, segment));
             io.helper.send(FileJob::Remove { group, segment }, io.mailbox());

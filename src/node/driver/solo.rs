@@ -11,6 +11,7 @@ use super::shard_io::ShardIo;
 use super::{Core, Milestone, drive};
 use crate::config::Io;
 use crate::disk::journal_files::{Durability, JournalFiles};
+use crate::disk::ring::Ring;
 use crate::disk::segment_files::FileHelper;
 use crate::net::listener::{BoundSockets, accept_clients, bind_all};
 use crate::os::clock::Clock;
@@ -43,7 +44,8 @@ pub fn serve_alone<C: Core>(
     let address = addresses[0];
     // The tool's core asks for no files, and the helper threads find none below `/dev/null`.
     let no_files = Path::new("/dev/null");
-    let helper = FileHelper::start(no_files, 0, 0, Default::default())
+    let ring = Ring { segment_bytes: 0, journal_bytes: 0, disk_bytes: 0 };
+    let helper = FileHelper::start(no_files, ring, Default::default())
         .context("can't start the file threads")?;
     let (mailbox, mail) = channel::unbounded();
     let executor = start_executor("sink", cpu, move || async move {

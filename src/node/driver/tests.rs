@@ -15,6 +15,7 @@ use super::{Milestone, drive};
 use crate::config::{Config, ContainerLimits, JournalSync, RawConfig, Timings};
 use crate::data_dir::{DataDir, group_dirs, known_nodes};
 use crate::disk::journal_files::{Durability, JournalFiles};
+use crate::disk::ring::Ring;
 use crate::disk::segment_files::FileHelper;
 use crate::disk::sync_probe;
 use crate::mail::{Mailbox, ShardMail};
@@ -30,6 +31,7 @@ use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::{ClosedPort, TempDir, with_length};
 
 const SEGMENT_BYTES: u64 = 32 << 20;
+const RING: Ring = Ring { segment_bytes: SEGMENT_BYTES, journal_bytes: 0, disk_bytes: u64::MAX };
 /// How long a test waits for the shard. Only a shard that hangs takes this long, however busy the
 /// machine is.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -75,7 +77,7 @@ impl EchoShard {
                 connections_max,
                 &MemorySizes::DEFAULT,
                 JournalFiles::new(dir.path(), durability),
-                FileHelper::start(dir.path(), SEGMENT_BYTES, 0, Default::default()).unwrap(),
+                FileHelper::start(dir.path(), RING, Default::default()).unwrap(),
                 vec![mailbox],
             );
             io.timings.set(timings);

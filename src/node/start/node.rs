@@ -22,10 +22,13 @@ use crate::bucket::upkeep;
 use crate::cache::{self, CacheBounds, ShardCache};
 use crate::config::listeners::Listener;
 use crate::config::peers::Peer;
+use crate::config::settling::Settling;
 use crate::config::{ByteSize, Config, CpuPlacement, Timings};
 use crate::data_dir::unused::Unused;
 use crate::data_dir::{DataDir, known_nodes, random, read_facts};
+use crate::disk::disk_room;
 use crate::disk::journal_files::{Durability, JournalFiles};
+use crate::disk::ring::Ring;
 use crate::disk::segment_files::FileHelper;
 use crate::disk::segment_source::DirSource;
 use crate::disk::sync_probe;
@@ -148,6 +151,7 @@ pub fn run(asked: &Config, beside: impl FnOnce(Started)) -> Result<()> {
     if is_new {
         journals_in_use::decide(&mut asked, dir);
     }
+    asked.settling.fit_disk(disk_room::capacity(dir.path()));
     journals_in_use::find_room(&mut asked, dir)?;
     let config = &fit_limits(&asked, dir)?;
     check_first_start(dir, config, &security.tls)?;
@@ -202,22 +206,42 @@ fn fit_limits(asked: &Config, dir: &DataDir) -> Result<Config> {
     if !config.memory.has_huge_pages {
         host::refuse_huge_pages();
     }
-    let journals = dir.groups_here()?.len() as u64;
-    let segment = dir.facts().segment_bytes;
-    let kept = config.settling.journal_bytes.max(journals * segment);
-    tracing::info!(
-        "journals: {journals} with segments of {}, which keep at least {} whatever \
-         --journal-bytes says, and take up to {} of the disk once all were busy",
-        ByteSize(segment),
-        ByteSize(journals * segment),
-        ByteSize(kept.saturating_add(RING_SEGMENTS * journals * segment))
-    );
+    tell_of_journals(ring_of(&config, dir), dir.groups_here()?.len());
     // The options are checked against the feature level, unless the node joins a cluster. That
     // cluster has decided the level.
     if !config.join {
         config.check_level(dir.facts().level())?;
     }
     Ok(config)
+}
+
+/// The sizes that bound the node's segments and spares.
+fn ring_of(config: &Config, dir: &DataDir) -> Ring {
+    let Settling { journal_bytes, disk_bytes, .. } = config.settling;
+    Ring { segment_bytes: dir.facts().segment_bytes, journal_bytes, disk_bytes }
+}
+
+/// Logs how much of the disk the journals take.
+fn tell_of_journals(ring: Ring, journals: usize) {
+    let (sizes, segment) = (ring.sizes(journals), ring.segment_bytes);
+    let mib = |bytes: u64| ByteSize(bytes >> 20 << 20);
+    let least = journals as u64 * segment;
+    match sizes.ahead_max {
+        Some(ahead) => tracing::info!(
+            "journals: {journals} on {} of disk, so each uses {} of a segment, and takes at most \
+             {} ahead of its entries",
+            mib(ring.disk_bytes),
+            mib(sizes.segment_limit),
+            mib(ahead)
+        ),
+        None => tracing::info!(
+            "journals: {journals} with segments of {}, which keep at least {} whatever \
+             --journal-bytes says, and take up to {} of the disk while all are busy",
+            ByteSize(segment),
+            ByteSize(least),
+            ByteSize(ring.journal_bytes.max(least).saturating_add(RING_SEGMENTS * least))
+        ),
+    }
 }
 
 /// Binds the sockets of all listeners, and logs what the ready line doesn't say of them.
@@ -296,13 +320,8 @@ fn start_shards(
     news: &flume::Sender<News>,
     running: &flume::Receiver<Infallible>,
 ) -> Result<NodeFacts> {
-    let helper = FileHelper::start(
-        dir.path(),
-        dir.facts().segment_bytes,
-        config.settling.journal_bytes,
-        config.disk_limits,
-    )
-    .context("can't start the file threads")?;
+    let helper = FileHelper::start(dir.path(), ring_of(config, dir), config.disk_limits)
+        .context("can't start the file threads")?;
     let clock = Clock::start();
     let (mailboxes, mails): (Vec<_>, Vec<_>) =
         (0..config.shards).map(|_| channel::unbounded()).unzip();
@@ -452,6 +471,7 @@ fn shard_config(
         journal_cache_bytes: config.recent_cache_bytes(),
         memory: config.memory,
         journal_bytes: config.settling.journal_bytes / u64::from(config.shards),
+        disk_bytes: config.settling.disk_bytes / u64::from(config.shards),
         first_settings: match shard {
             CATALOG_SHARD => config.first_settings.clone(),
             _ => Default::default(),

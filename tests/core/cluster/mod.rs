@@ -24,6 +24,7 @@ mod full_disks;
 mod full_follower;
 mod gains;
 mod growth;
+mod journal_sizes;
 mod kept;
 mod last_copy;
 mod last_node;

@@ -18,8 +18,8 @@ const BLOCK: usize = 4096;
 pub struct Disk {
     blocks: BTreeMap<(u64, u64), Vec<u8>>,
     pub segments: Vec<SegmentId>,
-    /// The last segment, if only a part of its file has disk space, and the size of that part.
-    part: Option<(SegmentId, u64)>,
+    /// The segments of whose files only a part has disk space, with the size of that part.
+    parts: BTreeMap<SegmentId, u64>,
     pub vote: Vec<u8>,
     /// The copy of the vote, which lies outside the group's folder.
     vote_copy: Vec<u8>,
@@ -186,12 +186,19 @@ impl Disk {
 
     pub fn write(&mut self, segment: SegmentId, at: u64, bytes: &[u8]) {
         let end = at + bytes.len() as u64;
-        let has_space = self.part.is_none_or(|(of, space)| of != segment || end <= space);
-        assert!(has_space, "a write up to {end} could find the disk full: {:?}", self.part);
+        let has_space = self.parts.get(&segment).is_none_or(|space| end <= *space);
+        assert!(has_space, "a write up to {end} could find the disk full: {:?}", self.parts);
         for (number, block) in (at / BLOCK as u64..).zip(bytes.chunks(BLOCK)) {
             self.blocks.insert((segment.0, number), block.to_vec());
             self.lost.remove(&(segment.0, number));
         }
+    }
+
+    /// The disk space that its segments and dense files take.
+    pub fn allocated_bytes(&self, segment_bytes: u64) -> u64 {
+        let space = |segment| self.parts.get(segment).copied().unwrap_or(segment_bytes);
+        let dense: usize = self.dense.values().map(Vec::len).sum();
+        self.segments.iter().map(space).sum::<u64>() + dense as u64
     }
 
     /// Damages bytes of a segment by flipping all their bits.
@@ -246,7 +253,7 @@ impl Disk {
     pub fn files(&self) -> GroupFiles {
         GroupFiles {
             segments: self.segments.clone(),
-            last_segment_bytes: self.part.map(|(_, bytes)| bytes),
+            parts: self.parts.clone(),
             dense: self.dense.iter().map(|(file, bytes)| (*file, bytes.len() as u64)).collect(),
             vote: self.vote.clone(),
             vote_copy: self.vote_copy.clone(),
@@ -291,19 +298,29 @@ impl Disk {
                 Input::VoteWritten { group, result: Ok(()) }
             }
             Output::CreateSegment { group, segment, header } => {
+                self.parts.remove(&segment);
                 self.write(segment, 0, &header);
                 self.segments.push(segment);
-                self.part = None;
                 Input::SegmentCreated { group, segment, result: Ok(()) }
             }
             Output::GrowSegment { group, segment, bytes, header } => {
                 assert_eq!(bytes.start > 0, self.segments.contains(&segment));
-                self.part = Some((segment, bytes.end));
+                self.parts.insert(segment, bytes.end);
                 let is_zeroed = |block: u64| bytes.contains(&(block * BLOCK as u64));
                 self.blocks.retain(|(of, block), _| *of != segment.0 || !is_zeroed(*block));
                 if bytes.start == 0 {
                     self.write(segment, 0, &header);
                     self.segments.push(segment);
+                }
+                Input::SegmentCreated { group, segment, result: Ok(()) }
+            }
+            Output::ShrinkSegment { group, segment, bytes } => {
+                self.blocks
+                    .retain(|(of, block), _| *of != segment.0 || block * (BLOCK as u64) < bytes);
+                self.parts.insert(segment, bytes);
+                if bytes == 0 {
+                    assert_eq!(self.segments.pop(), Some(segment), "only the last one may go");
+                    self.parts.remove(&segment);
                 }
                 Input::SegmentCreated { group, segment, result: Ok(()) }
             }
@@ -313,7 +330,7 @@ impl Disk {
             }
             Output::MeasureDisk => Input::DiskMeasured { space: self.space },
             Output::RemoveSegment { segment, .. } => {
-                self.part.take_if(|(of, _)| *of == segment);
+                self.parts.remove(&segment);
                 self.segments.retain(|it| *it != segment);
                 self.blocks.retain(|(of, _), _| *of != segment.0);
                 return None;

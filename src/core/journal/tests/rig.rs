@@ -90,6 +90,7 @@ impl Rig {
                     self.disk.write(segment, 0, &header);
                     self.journal.on_segment_created(segment);
                 }
+                JournalOutput::ShrinkSegment { .. } => unreachable!("the journal never rests"),
                 JournalOutput::RemoveSegment { segment } => {
                     self.disk.files.remove(&segment.0);
                     self.removed.push(segment);

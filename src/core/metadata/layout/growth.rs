@@ -26,7 +26,7 @@ pub struct Room {
     pub is_fixed: bool,
     /// Whether the node's disk is too full for more journals.
     pub lacks_space: bool,
-    /// For how many busy journals the disk has operations, if a limit is known.
+    /// For how many busy journals the disk has operations and space, if a limit is known.
     pub by_disk: Option<u16>,
     /// How many journals fit into the node's memory limit, beside that of group 0.
     pub by_memory: Option<u16>,
@@ -114,7 +114,7 @@ impl Circumstances {
         let measured = self.rooms().filter_map(|(id, room)| Some((room.by_disk?, id)));
         let (journals, id) = measured.min()?;
         let why = format!(
-            "the disk of node {id} has operations for only {journals} busy journals: \
+            "the disk of node {id} has operations or space for only {journals} busy journals: \
              {JOURNALS_PER_NODE} or the node's --disk-iops overrides that"
         );
         Some((usize::from(journals).max(LED_MIN * copies), why))

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::journal::sizes::JournalSizes;
 use crate::metadata::layout::growth::Room;
+use crate::metadata::placement::REPLICAS_DEFAULT;
 use crate::shard::boundary::access::AccessConfig;
 use crate::shard::boundary::bucket::BucketState;
 use crate::shard::boundary::endpoints::Endpoints;
@@ -59,6 +61,8 @@ pub struct ShardConfig {
     pub memory: MemorySizes,
     /// How many bytes the shard's journals keep together before their records are settled.
     pub journal_bytes: u64,
+    /// The shard's share of the disk space that the data directory had or could get at the start.
+    pub disk_bytes: u64,
     /// How many keys one round of compaction can know.
     pub compaction_keys: usize,
     /// How many items, such as partitions, one step of upkeep goes through. This is `STEP_ITEMS`,
@@ -105,6 +109,14 @@ impl ShardConfig {
         self.nodes.iter().all(|address| address.node == self.node)
     }
 
+    /// The sizes of a journal until the shard knows how many groups it has.
+    pub(crate) fn first_journal_sizes(&self) -> JournalSizes {
+        let nodes = self.nodes.len().max(1) as u64;
+        let replicas = u64::from(self.groups) * nodes.min(REPLICAS_DEFAULT as u64);
+        let journals = replicas.div_ceil(nodes * u64::from(self.shards)).max(1);
+        JournalSizes::of_share(self.disk_bytes / journals, self.segment_bytes)
+    }
+
     /// Whether this node has never seen a layout of its cluster. Then it is new or has lost its
     /// disk.
     pub(crate) fn knows_no_directory(&self) -> bool {
@@ -144,6 +156,7 @@ pub(crate) mod tests {
             step_items: hutong_protocol::limits::STEP_ITEMS,
             bucket: Default::default(),
             scrub_bytes_per_second: 0,
+            disk_bytes: u64::MAX,
             checkpoint_bytes: CHECKPOINT_JOURNAL_BYTES,
             retention_interval: RETENTION_INTERVAL,
             auto_create_topics: false,

@@ -84,6 +84,10 @@ pub enum Output {
     /// overwritten with zeros. If they begin at 0, create the file. The result comes as
     /// `Input::SegmentCreated`.
     GrowSegment { group: RaftGroupId, segment: SegmentId, bytes: Range<u64>, header: Bytes },
+    /// Free the disk space of the segment's file behind its first `bytes` bytes, which has no
+    /// entries. With 0 bytes, delete the file; it is then the group's last segment. Also delete the
+    /// files that the group keeps for reuse. The result comes as `Input::SegmentCreated`.
+    ShrinkSegment { group: RaftGroupId, segment: SegmentId, bytes: u64 },
     /// Delete the segment's file, or keep it for reuse, because nobody needs the segment any more.
     /// Segments of a group must be deleted in the order of these actions, the oldest first, so that
     /// a crash leaves no gap.

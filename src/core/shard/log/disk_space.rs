@@ -1,9 +1,9 @@
 //! Decides which entries a group may still write on a full disk, and which must wait for room.
 //!
 //! A journal gets its space before it writes there. So a disk is full when it has no room for the
-//! next segment, or for the next part of a young journal. From then on, the end of the journal's
-//! space is a reserve. It is kept for entries that free space, and for entries that the group can't
-//! do without:
+//! next segment, or for the next part of one. From then on, the end of the journal's space is a
+//! reserve. It is kept for entries that free space, and for entries that the group can't do
+//! without:
 //!
 //! | appended entry | what it must leave of the reserve |
 //! |---|---|
@@ -23,6 +23,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::journal::Blocked;
+use crate::journal::sizes::JournalSizes;
 use crate::metadata::Command;
 use crate::partition::Partition;
 use crate::shard::boundary::input::IoFailure;
@@ -65,6 +66,18 @@ pub struct DiskSpace {
     pub freed: LogIndex,
     /// When the disk last had no space for a file of the snapshot that is arriving.
     pub refused: Option<Time>,
+    /// Since when the journal has hardly been written.
+    pub(crate) quiet: Option<Quiet>,
+    /// Whether the journal is idle, and gives its space back.
+    pub is_resting: bool,
+}
+
+/// A time since which a journal has hardly been written.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Quiet {
+    pub since: Time,
+    /// The journal's count of written bytes at that time.
+    pub written: u64,
 }
 
 impl DiskSpace {
@@ -104,7 +117,8 @@ impl Log {
     /// About how much disk space the group's records need.
     pub fn live_bytes(&self) -> u64 {
         let settled: u64 = self.settled.manifest.files().values().map(|file| file.live_bytes).sum();
-        settled + self.applied().end.0 - self.oldest_needed(Partition::oldest_position).0
+        let oldest = self.oldest_needed(Partition::oldest_position);
+        settled + self.journal.bytes_between(oldest, self.applied().end)
     }
 
     fn reserve(&self) -> usize {
@@ -191,6 +205,12 @@ impl Log {
             Ok(()) => {
                 self.space.retry = None;
                 self.journal.on_segment_created(segment);
+                // A segment may be due to be closed or settled, or another one to shrink.
+                let is_ample =
+                    self.journal.sizes() == JournalSizes::ample(self.journal.segment_bytes());
+                if !is_ample || self.space.is_resting {
+                    self.settled.plan_now();
+                }
                 Ok(())
             }
             Err(IoFailure::NoSpace) => {

@@ -463,6 +463,9 @@ impl Log {
                 JournalOutput::GrowSegment { segment, bytes, header } => {
                     Output::GrowSegment { group, segment, bytes, header }
                 }
+                JournalOutput::ShrinkSegment { segment, bytes } => {
+                    Output::ShrinkSegment { group, segment, bytes }
+                }
                 JournalOutput::RemoveSegment { segment } => {
                     self.doubt_spares(outputs);
                     Output::RemoveSegment { group, segment }

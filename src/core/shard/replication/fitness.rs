@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::shard::boundary::output::LogLevel;
+use crate::shard::log::entry::ControlItem;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::slow_disk::SlowDisk;
 use hutong_protocol::model::ids::NodeId;
@@ -158,6 +159,24 @@ impl RaftGroup {
     pub(crate) fn check_pace(&mut self, now: Time) -> Option<(LogLevel, String)> {
         let is_stuck = self.fitness.trouble == Some(DiskFault::Stuck);
         self.fitness.pace.check(&self.log, is_stuck, self.following.is_blocked(), now)
+    }
+
+    /// Closes the journal's segment, if all members have room for the next one. The next entry then
+    /// begins a new segment. The `filler` makes sure that there is a next entry.
+    pub(crate) fn close_segment(&mut self, filler: ControlItem, now: Time) {
+        let log = &mut self.log;
+        let is_full = log.space_deadline().is_some() || log.space.refused.is_some();
+        let members = log.replica.group_members();
+        let mut all = members.voters.iter().chain(&members.learners);
+        let are_fit = all.all(|node| self.fitness.is_fit(*node, now));
+        // On a small disk, closing a segment is what makes room again.
+        let is_wasteful = is_full && !log.journal.is_due_to_close();
+        if are_fit && !is_wasteful && log.journal.is_ready_to_close() {
+            log.journal.close_segment();
+            if log.control.is_empty() {
+                log.control.push(filler);
+            }
+        }
     }
 
     /// Whether the other members must be told now that this node's disk is full.

@@ -152,11 +152,11 @@ impl Eraser {
         self.let_closed_segments_go(context, until);
         let log = &mut context.group.log;
         // No follower should have to make its next segment while the leader waits.
-        log.journal.grow_for(context.config.segment_bytes);
+        log.journal.prepare_to_close();
         if log.applied().end <= until && log.is_serving() {
             log.settled.plan_by(context.now.time + RECHECK_PAUSE);
             if log.journal.append_position() <= until {
-                close_segment(context, filler);
+                context.group.close_segment(filler, context.now.time);
             }
         }
     }
@@ -340,20 +340,4 @@ fn unerased(
     let files = log.settled.manifest.files().iter();
     let due = files.filter(move |(_, file)| file.unerased.is_some_and(|segment| segment.0 < end));
     due.map(|(id, file)| (*id, file.bytes))
-}
-
-/// Closes the journal's segment, if all members have room for the next ones. The next entry then
-/// begins a new segment. The `filler` makes sure that there is a next entry.
-fn close_segment(context: &mut Context<'_>, filler: ControlItem) {
-    let space_left = context.group.log.journal.space_left();
-    let has_room =
-        space_left >= SEGMENTS_AHEAD * context.config.segment_bytes && !context.is_disk_full();
-    let is_fit = |node| context.group.fitness.is_fit(node, context.now.time);
-    if has_room && context.other_members().into_iter().all(is_fit) {
-        let log = &mut context.group.log;
-        log.journal.close_segment();
-        if log.control.is_empty() {
-            log.control.push(filler);
-        }
-    }
 }

@@ -147,15 +147,15 @@ fn open_replayed(
     let group = files.group;
     let vote_file = vote_of(files).unwrap_or_else(|known| known);
     let Replayed { applied, recovered, .. } = found;
-    let last_bytes = files.last_segment_bytes.unwrap_or(config.segment_bytes);
     let mut journal = Journal::new(
         group,
         config.node,
-        recovered.segments.with_last(last_bytes, recovered.tail.append),
+        recovered.segments.with_parts(&files.parts, &recovered.ends),
         recovered.tail,
         config.journal_cache_bytes,
     );
     journal.cluster_tag = tag_to_write(config);
+    journal.set_sizes(config.first_journal_sizes());
     journal.prepare_segments();
     let mut replica = start_replica(config, group, &vote_file, members, applied, found.raft);
     if replica.is_alone() {
@@ -295,6 +295,7 @@ fn open_filling(config: &ShardConfig, files: &GroupFiles, level: LogLevel, why: 
         entries: VecDeque::new(),
     });
     group.log.journal.cluster_tag = tag_to_write(config);
+    group.log.journal.set_sizes(config.first_journal_sizes());
     group.filling = Some(Box::new(Filling::found(&files.segments, marker)));
     let note = format!("group {id}: {why}: it takes no part in the group until it has a snapshot");
     Opened { group, catalog: None, notes: vec![(level, note)] }

@@ -21,7 +21,9 @@
 //! - `evidence`: gets the confirmations that deletions need
 //! - `steps`: spreads large upkeep over many turns
 //! - `timers`: the table of deadlines, which says when the next turn is due
+//! - `journal_sizes`: fits the journals to the disk, and lets idle ones give their space back
 //! - `lost_segments`: notices that the first segments of a journal are missing
+//! - `changes`: decides on an operator's change of the layout
 //! - `layout`: creates the groups that this node should hold, and deletes the others
 //! - `node_facts`: records each node's data directory and number of shards in the layout
 //! - `growth`: adds groups when the cluster has more shards than groups
@@ -48,6 +50,7 @@ mod groups;
 pub mod growth;
 mod handlers;
 mod inputs;
+mod journal_sizes;
 pub mod layout;
 pub mod leaders;
 pub mod level;

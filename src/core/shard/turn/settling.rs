@@ -18,7 +18,9 @@ impl Shard {
         for index in self.groups.indexes() {
             let group = self.groups.at(index);
             if group.log.settled.due.is_some_and(|due| due <= now.time) {
-                self.settle(group.log.id, now, Scheduler::plan);
+                let id = group.log.id;
+                self.size_journal(index, now.time);
+                self.settle(id, now, Scheduler::plan);
                 // A checkpoint or the end of a snapshot may be due now.
                 self.again = true;
             }

@@ -22,8 +22,9 @@ use super::budget::{DiskBudget, DiskShare, DiskUser};
 use super::disk_room;
 use super::failure::{failure, is_bad_sector};
 use super::removed::{Removed, remove_later};
+use super::ring::Ring;
 use super::segment_source::read_all;
-use super::spares::{Erasing, Ring, take_surplus};
+use super::spares::{Erasing, take_surplus};
 use crate::data_dir::{dense_path, group_dir, remove_if_there, segment_path};
 use crate::os::aligned::{AlignedMemory, open_direct, sync_dir};
 use hutong_core::dense::Storage;
@@ -214,7 +215,7 @@ impl DenseFiles {
         begun.await_writes()?;
         // Journals may have used up the disk's free space since this dense file was begun.
         if disk_room::free_bytes(dir) < begun.leaves + more {
-            disk_room::make_for_dense(dir, self.ring.segment_bytes, more, begun.frees_space)?;
+            disk_room::make_for_dense(dir, self.ring, more, begun.frees_space)?;
         }
         self.share.in_pieces(bytes.len(), piece_bytes, rest(&mut self.pace), |part| {
             let piece = &mut self.piece.bytes_mut()[..part.len()];
@@ -253,7 +254,7 @@ impl DenseFiles {
         if found.len() != length || found.nlink() != 1 {
             return Err(io::Error::other("it was kept before, or has a second name"));
         }
-        disk_room::make_for_dense(&self.data_dir, length, end.len() as u64, true)?;
+        disk_room::make_for_dense(&self.data_dir, self.ring, end.len() as u64, true)?;
         let written = self.share.in_pieces(end.len(), PIECE_BYTES, rest(&mut self.pace), |part| {
             let piece = &mut self.piece.bytes_mut()[..part.len()];
             piece.copy_from_slice(&end[part.clone()]);
@@ -301,8 +302,7 @@ impl Storage for DenseFiles {
         let path = self.half_made(group, file);
         let fail = |error| failure("make", &path, &error);
         self.free_if_short_of(bytes);
-        let room =
-            disk_room::make_for_dense(&self.data_dir, self.ring.segment_bytes, bytes, frees_space);
+        let room = disk_room::make_for_dense(&self.data_dir, self.ring, bytes, frees_space);
         let leaves = room.map_err(fail)?;
         // On a nearly full disk, spare segments are left alone, so that their space stays available
         // to journals.
@@ -397,7 +397,10 @@ mod tests {
     fn new_files() -> (TempDir, DenseFiles) {
         let dir = TempDir::default();
         prepare_group(&dir, GROUP).unwrap();
-        let files = DenseFiles::new(&dir, Ring { segment_bytes: 1 << 20, journal_bytes: 0 });
+        let files = DenseFiles::new(
+            &dir,
+            Ring { segment_bytes: 1 << 20, journal_bytes: 0, disk_bytes: u64::MAX },
+        );
         (dir, files)
     }
 

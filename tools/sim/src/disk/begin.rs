@@ -100,6 +100,7 @@ impl Disk {
 /// Whether the helper thread carries out an operation.
 pub(super) fn is_for_helper(operation: &Operation) -> bool {
     matches!(operation, CreateSegment { .. } | GrowSegment { .. } | RemoveSegment { .. })
+        || matches!(operation, ShrinkSegment { .. })
         || matches!(operation, CreateGroup { .. } | RemoveGroup { .. } | RememberNodes { .. })
 }
 
@@ -113,8 +114,10 @@ fn excludes(out: &Operation, new: &Operation) -> bool {
         | (WriteVote { group: of, .. }, RemoveGroup { group, .. })
         | (WriteCheckpoint { group: of, .. }, RemoveGroup { group, .. })
         | (
-            CreateSegment { group: of, .. } | GrowSegment { group: of, .. },
-            CreateSegment { group, .. } | GrowSegment { group, .. },
+            CreateSegment { group: of, .. }
+            | GrowSegment { group: of, .. }
+            | ShrinkSegment { group: of, .. },
+            CreateSegment { group, .. } | GrowSegment { group, .. } | ShrinkSegment { group, .. },
         ) => of == group,
         _ => false,
     }

@@ -66,6 +66,7 @@ impl Disk {
             GrowSegment { group, segment, ref bytes, ref header } => {
                 self.apply_create(group, segment, bytes, header);
             }
+            ShrinkSegment { group, segment, bytes } => self.apply_shrink(group, segment, bytes),
             RemoveSegment { group, segment } => self.apply_remove(group, segment),
             CreateGroup { group, ref checkpoint } => self.apply_create_group(group, checkpoint),
             RemoveGroup { group, ref checkpoint } => self.apply_remove_group(group, checkpoint),
@@ -105,7 +106,9 @@ impl Disk {
             WriteCheckpoint { group, position, .. } => {
                 Input::CheckpointWritten { group, position, result }
             }
-            CreateSegment { group, segment, .. } | GrowSegment { group, segment, .. } => {
+            CreateSegment { group, segment, .. }
+            | GrowSegment { group, segment, .. }
+            | ShrinkSegment { group, segment, .. } => {
                 Input::SegmentCreated { group, segment, result }
             }
             CreateGroup { group, .. } => {
@@ -182,6 +185,18 @@ impl Disk {
         file.replaced.clear();
         file.space = part.end;
         files.segments.insert(segment.0, file);
+    }
+
+    fn apply_shrink(&mut self, group: RaftGroupId, segment: SegmentId, bytes: u64) {
+        let segment_bytes = self.segment_bytes;
+        let files = self.files(group);
+        files.spares.clear();
+        if bytes == 0 {
+            files.segments.remove(&segment.0);
+        } else if let Some(file) = files.segments.get_mut(&segment.0) {
+            file.clear(&(bytes..segment_bytes));
+            file.space = bytes;
+        }
     }
 
     fn apply_remove(&mut self, group: RaftGroupId, segment: SegmentId) {

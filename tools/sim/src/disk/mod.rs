@@ -206,10 +206,11 @@ impl Disk {
     /// The files of a group that a start finds.
     pub fn group_files(&self, group: RaftGroupId) -> GroupFiles {
         let files = &self.groups[&group.0];
-        let space = files.segments.last_key_value().map(|(_, last)| last.space);
-        let part = space.filter(|space| *space < self.segment_bytes);
+        let parts = files.segments.iter().filter(|(_, file)| file.space < self.segment_bytes);
+        let parts =
+            parts.map(|(id, file)| (SegmentId(*id), file.space.saturating_sub(UNSURE_BYTES)));
         GroupFiles {
-            last_segment_bytes: part.map(|space| space.saturating_sub(UNSURE_BYTES)),
+            parts: parts.collect(),
             segments: files.segments.keys().copied().map(SegmentId).collect(),
             dense: self.dense.list(group),
             vote: files.vote.clone(),

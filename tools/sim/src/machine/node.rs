@@ -138,6 +138,7 @@ pub fn config(plan: &Plan, node: usize, shards: u16, shard: ShardId, seed: u64) 
         step_items: plan.step_items,
         bucket: Default::default(),
         scrub_bytes_per_second: plan.scrub_bytes_per_second,
+        disk_bytes: u64::MAX,
         checkpoint_bytes: plan.checkpoint_bytes,
         retention_interval: Duration::from_nanos(interval),
         auto_create_topics: false,

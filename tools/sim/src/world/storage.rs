@@ -49,6 +49,7 @@ impl World {
             Output::WriteVote { group, .. } => self.votes(node, group),
             Output::CreateSegment { .. }
             | Output::GrowSegment { .. }
+            | Output::ShrinkSegment { .. }
             | Output::RememberNodes { .. }
             | Output::MarkDirectory { .. } => {}
             other => return self.carry_to_dense(place, other),

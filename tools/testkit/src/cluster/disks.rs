@@ -118,6 +118,7 @@ fn group_of(output: &Output) -> RaftGroupId {
         | Output::WriteVote { group, .. }
         | Output::CreateSegment { group, .. }
         | Output::GrowSegment { group, .. }
+        | Output::ShrinkSegment { group, .. }
         | Output::WriteCheckpoint { group, .. }
         | Output::ReadDense { group, .. }
         | Output::RemoveDense { group, .. }

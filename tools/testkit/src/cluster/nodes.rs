@@ -66,6 +66,7 @@ impl Cluster {
             journal_cache_bytes: 16 << 20,
             memory: MemorySizes::DEFAULT,
             scrub_bytes_per_second: 0,
+            disk_bytes: u64::MAX,
             checkpoint_bytes: CHECKPOINT_JOURNAL_BYTES,
             retention_interval: RETENTION_INTERVAL,
             journal_bytes: u64::MAX,

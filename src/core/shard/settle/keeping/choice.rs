@@ -28,6 +28,10 @@ use hutong_protocol::model::time::Time;
 
 /// Once copies have fallen far behind, no segment is copied for this long.
 const NO_COPIES_FOR: Duration = Duration::from_secs(60);
+/// A segment is kept if records fill this much of it.
+const DENSE_PERCENT: u64 = 50;
+/// The same for a journal that rests. It has time for copies, and should waste little space.
+const RESTING_DENSE_PERCENT: u64 = 80;
 
 /// The earlier events that affect whether a segment is kept as a dense file, or copied.
 #[derive(Debug, Default)]
@@ -72,6 +76,8 @@ impl Choice {
             return None;
         }
         let segment = SegmentId(start.0 / stretch.segment_bytes);
+        let is_resting = context.group.log.space.is_resting;
+        let percent = if is_resting { RESTING_DENSE_PERCENT } else { DENSE_PERCENT };
         let settled = &mut context.group.log.settled;
         // If a topic has `max.compaction.lag.ms`, copying the segment would be urgent, while the
         // small runs of a kept segment can be copied in spare time. So in that case small runs
@@ -82,11 +88,12 @@ impl Choice {
         let is_dense = match &outline {
             Some(Outline { runs, large_bytes, .. }) => {
                 let leaving = || runs.as_deref().map_or(0, |runs| bytes_for_packs(context, runs));
-                2 * all_bytes.unwrap_or_else(|| large_bytes + leaving()) >= stretch.segment_bytes
+                let bytes = all_bytes.unwrap_or_else(|| large_bytes + leaving());
+                100 * bytes >= percent * stretch.segment_bytes
             }
-            None => is_mostly_records(context, stretch),
+            None => is_mostly_records(context, stretch, percent),
         };
-        let has_time_to_copy = context.now.time >= self.no_copies_until;
+        let has_time_to_copy = is_resting || context.now.time >= self.no_copies_until;
         // A segment that was closed early to erase old values may be mostly empty, so it doesn't
         // show that the journal is quiet.
         if is_dense || stretch.until > must_go.erased_until {
@@ -196,10 +203,10 @@ fn bytes_for_packs(context: &Context<'_>, runs: &[Run]) -> u64 {
     if fit_in_two_packs { small_bytes.values().sum::<usize>() as u64 } else { 0 }
 }
 
-/// Whether records fill half of the journal. That is the guess for a segment whose runs aren't
+/// Whether records fill this much of the journal. That is the guess for a segment whose runs aren't
 /// known, since it was written before the node started.
-fn is_mostly_records(context: &Context<'_>, stretch: Stretch) -> bool {
+fn is_mostly_records(context: &Context<'_>, stretch: Stretch, percent: u64) -> bool {
     let partitions = context.group.log.partitions.iter();
     let record_bytes: u64 = partitions.map(|each| each.journal_bytes_from(Offset(0))).sum();
-    2 * record_bytes >= stretch.limit.0 - stretch.from.0
+    100 * record_bytes >= percent * (stretch.limit.0 - stretch.from.0)
 }

@@ -151,9 +151,9 @@ impl Keeper {
         let segment_bytes = context.config.segment_bytes;
         let segment_end = Position((oldest.0 + 1).next_multiple_of(segment_bytes));
         // The length of the journal without its oldest segment.
-        let later_bytes = limit.0.saturating_sub(segment_end.0);
+        let later_bytes = context.group.log.journal.bytes_between(segment_end, limit);
         let lacks_room = context.is_disk_full() || segment_end < self.no_room_until;
-        let size = if lacks_room { 0 } else { context.journal_size() };
+        let size = if lacks_room { 0 } else { intended_size(context) };
         let is_far_behind = later_bytes / URGENT_TIMES > size;
         if is_far_behind {
             self.choice.on_far_behind(context.now.time);
@@ -171,7 +171,8 @@ impl Keeper {
         }
 
         let segment_must_go = oldest < must_go.until();
-        let is_early = later_bytes <= size && !segment_must_go;
+        let is_short = later_bytes <= if context.group.log.space.is_resting { 0 } else { size };
+        let is_early = is_short && !segment_must_go;
         let settlers = match (settlers, is_early) {
             (Some(listed), true) => listed.early,
             (Some(listed), false) => listed.of_segment,
@@ -204,7 +205,7 @@ impl Keeper {
             return Some(keeping.propose(context, settlers, is_urgent));
         }
         self.last_pass = Some(LastPass { stretch, is_early, copy_began: Some(context.now.time) });
-        let is_overlong = later_bytes / JOURNAL_TIMES_MAX > context.journal_size();
+        let is_overlong = later_bytes / JOURNAL_TIMES_MAX > intended_size(context);
         if let Some(speed) = self.copy_speed.take().filter(|_| is_overlong) {
             self.slow_producers(context, speed);
         }
@@ -338,6 +339,16 @@ impl Keeper {
     }
 }
 
+/// How many bytes the journal keeps behind its oldest segment. That is at least a segment, but less
+/// on a small disk, unless the journal's share of `--journal-bytes` is larger.
+fn intended_size(context: &Context<'_>) -> u64 {
+    let size = context.journal_size();
+    match context.group.log.journal.sizes().ahead_max {
+        Some(ahead) if size == context.config.segment_bytes => size.min(ahead),
+        _ => size,
+    }
+}
+
 /// The partitions that have records in the journal, among those at the indexes `slots` of the Raft
 /// group's table.
 fn all_settlers(context: &Context<'_>, slots: Range<usize>) -> Vec<Settler> {
@@ -359,7 +370,7 @@ fn checkpoint_if_it_frees(context: &mut Context<'_>, must_go: MustGo, notes: &Pa
     if context.group.log.checkpoint.is_writing() {
         return;
     }
-    let size = context.journal_size();
+    let size = if context.group.log.space.is_resting { 0 } else { intended_size(context) };
     let log = &mut context.group.log;
     let segment = |position| log.journal.locate(position).0;
     let is_before_oldest_segment = |position| segment(position) < segment(notes.oldest);

@@ -108,6 +108,7 @@ impl Restored {
                 | Output::WriteVote { .. }
                 | Output::CreateSegment { .. }
                 | Output::GrowSegment { .. }
+                | Output::ShrinkSegment { .. }
                 | Output::RemoveSegment { .. }
                 | Output::WriteCheckpoint { .. } => {
                     let operation = self.disk.begin(output)?;

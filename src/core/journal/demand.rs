@@ -1,0 +1,110 @@
+//! Decides how much disk space a journal wants ahead of its entries.
+//!
+//! | journal | wants |
+//! |---|---|
+//! | *young*: it is new, or has rested | a little, and as much again as it has written since |
+//! | older, on a small disk | the most that its sizes allow |
+//! | older, on a large disk | whole segments: the one in use, and two more |
+//!
+//! Space that would lie behind the place at which a segment is closed is taken in the next one.
+
+use crate::journal::segments::Resize;
+use crate::journal::sizes::JournalSizes;
+use hutong_protocol::limits::{SEGMENT_PART_BYTES_MAX, SEGMENTS_AHEAD, YOUNG_AHEAD_BYTES};
+use hutong_protocol::model::ids::SegmentId;
+
+/// The bytes that each segment should have, beginning with the one in use.
+type Wanted = [u64; 1 + SEGMENTS_AHEAD as usize];
+
+/// The facts that decide how much space a journal wants.
+#[derive(Clone, Debug)]
+pub(crate) struct Demand {
+    segment_bytes: u64,
+    pub sizes: JournalSizes,
+    /// How many bytes of entries the journal has got. Only differences of this number count.
+    pub written: u64,
+    /// The value of `written` when the journal began, or last rested. `None` if it was found with
+    /// whole segments.
+    young_since: Option<u64>,
+    /// The most space that an entry has waited for.
+    waiting: Option<Resize>,
+    /// A segment that may be closed at any moment, so that the next one must be there.
+    pub closing: Option<SegmentId>,
+}
+
+impl Demand {
+    /// The demand of a journal on a large disk. A young journal has written `young_bytes`.
+    pub fn new(segment_bytes: u64, young_bytes: Option<u64>) -> Demand {
+        Demand {
+            segment_bytes,
+            sizes: JournalSizes::ample(segment_bytes),
+            written: young_bytes.unwrap_or(0),
+            young_since: young_bytes.map(|_| 0),
+            waiting: None,
+            closing: None,
+        }
+    }
+
+    /// Makes the journal young again.
+    pub fn rest(&mut self) {
+        self.young_since = Some(self.written);
+        self.waiting = None;
+    }
+
+    /// Notes that an entry waits until a segment has this much space. Returns whether that is news.
+    /// A journal with whole segments has asked for enough already.
+    pub fn note_waiting(&mut self, needed: Resize) -> bool {
+        let is_covered =
+            |known: Resize| known.segment == needed.segment && known.bytes >= needed.bytes;
+        let is_news = !self.takes_whole_segments() && !self.waiting.is_some_and(is_covered);
+        if is_news {
+            self.waiting = Some(needed);
+        }
+        is_news
+    }
+
+    /// How many bytes to have behind the last entry. `None` stands for whole segments.
+    fn ahead(&self) -> Option<u64> {
+        let young_bytes = self.young_since.map(|since| self.written - since);
+        let Some(most) = self.sizes.ahead_max else {
+            let half =
+                self.segment_bytes.checked_sub(YOUNG_AHEAD_BYTES + SEGMENT_PART_BYTES_MAX)? / 2;
+            return young_bytes
+                .filter(|bytes| *bytes <= half)
+                .map(|bytes| YOUNG_AHEAD_BYTES + bytes);
+        };
+        Some(young_bytes.map_or(most, |bytes| most.min(YOUNG_AHEAD_BYTES + bytes)))
+    }
+
+    /// Whether the journal gets its space segment by segment, and not in parts.
+    pub fn takes_whole_segments(&self) -> bool {
+        self.ahead().is_none()
+    }
+
+    /// Whether a segment of which `used` bytes are used should be closed.
+    pub fn is_over_limit(&self, used: u64) -> bool {
+        used > self.sizes.segment_limit
+    }
+
+    /// The space that the segments should have, if `used` bytes of the `current` one are used.
+    pub fn wanted(&self, current: SegmentId, used: u64) -> Wanted {
+        let Some(ahead) = self.ahead() else { return [self.segment_bytes; _] };
+        // Each segment has `YOUNG_AHEAD_BYTES` behind the entries that are expected in it, since
+        // that is the reserve for a full disk.
+        let limit =
+            self.sizes.segment_limit.min(self.segment_bytes.saturating_sub(YOUNG_AHEAD_BYTES));
+        let expected = used + ahead - YOUNG_AHEAD_BYTES;
+        let here = expected.min(limit.max(used));
+        let mut wanted = Wanted::default();
+        wanted[0] = here + YOUNG_AHEAD_BYTES;
+        if expected > limit || self.closing == Some(current) {
+            wanted[1] = expected - here + YOUNG_AHEAD_BYTES;
+        }
+        if let Some(Resize { segment, bytes }) = self.waiting
+            && let Some(nth @ (0 | 1)) = segment.0.checked_sub(current.0)
+        {
+            wanted[nth as usize] = wanted[nth as usize].max(bytes).max(YOUNG_AHEAD_BYTES);
+        }
+        wanted.map(|bytes| bytes.min(self.segment_bytes))
+    }
+}

@@ -1,0 +1,72 @@
+//! Sizes a journal from its share of the disk.
+//!
+//! All nodes of a cluster have the same size of segments, whatever their disks are. So a small disk
+//! doesn't get smaller files. Its journals only use the beginning of each one, and only that part
+//! takes space.
+
+use hutong_protocol::limits::{YOUNG_AHEAD_BYTES, YOUNG_STEP_BYTES};
+
+/// A new data directory needs this much space for each journal.
+pub const SHARE_BYTES_MIN: u64 = 64 << 20;
+/// By default, journals keep at most the disk divided by this number.
+pub const KEPT_PART: u64 = 8;
+/// A journal takes whole segments if its share has room for this many. It needs about five.
+const AMPLE_SEGMENTS: u64 = 10;
+/// A segment is closed when it has the journal's share divided by this number. The journal may have
+/// two such segments, and its space ahead.
+const SEGMENT_PART: u64 = 4;
+/// A resting journal doesn't close a segment that has fewer bytes of entries than this.
+const RESTING_SEGMENT_BYTES_MIN: u64 = 1 << 20;
+
+/// How much disk space a journal may take.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct JournalSizes {
+    /// The most space to take ahead of the entries. With `None`, a busy journal takes whole
+    /// segments.
+    pub ahead_max: Option<u64>,
+    /// The leader closes a segment once this much of it is used.
+    pub segment_limit: u64,
+}
+
+impl JournalSizes {
+    /// The sizes on a disk that has plenty of room.
+    pub fn ample(segment_bytes: u64) -> JournalSizes {
+        JournalSizes { ahead_max: None, segment_limit: segment_bytes }
+    }
+
+    /// The sizes of a journal that has `share` bytes of the disk for itself and its dense files.
+    pub fn of_share(share: u64, segment_bytes: u64) -> JournalSizes {
+        if share / AMPLE_SEGMENTS >= segment_bytes {
+            return JournalSizes::ample(segment_bytes);
+        }
+        let ahead = (share / KEPT_PART).min(segment_bytes).max(YOUNG_AHEAD_BYTES);
+        JournalSizes {
+            ahead_max: Some(ahead),
+            segment_limit: (share / SEGMENT_PART).min(segment_bytes),
+        }
+    }
+
+    /// These sizes for an idle journal that should take at most `bytes` bytes.
+    pub(crate) fn resting(self, bytes: u64) -> JournalSizes {
+        let entries = bytes.saturating_sub(YOUNG_AHEAD_BYTES + YOUNG_STEP_BYTES);
+        let segment_limit = entries.max(RESTING_SEGMENT_BYTES_MIN).min(self.segment_limit);
+        JournalSizes { segment_limit, ..self }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sizes_follow_the_share_up_to_whole_segments() {
+        let mib = |share: u64| {
+            let sizes = JournalSizes::of_share(share << 20, 128 << 20);
+            (sizes.ahead_max.map(|bytes| bytes >> 20), sizes.segment_limit >> 20)
+        };
+        assert_eq!(mib(64), (Some(9), 16));
+        assert_eq!(mib(144), (Some(18), 36));
+        assert_eq!(mib(1024), (Some(128), 128));
+        assert_eq!(mib(1280), (None, 128));
+    }
+}

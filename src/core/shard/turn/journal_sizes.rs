@@ -1,0 +1,95 @@
+//! Fits each journal to the disk, and lets idle journals give their space back.
+//!
+//! A journal *rests* if it is idle and takes more than its part of a tenth of the disk. It then
+//! gives up the space ahead of its entries. Its leader closes the segment in use, and each member
+//! settles and removes the closed ones.
+
+use std::time::Duration;
+
+use crate::journal::Journal;
+use crate::journal::sizes::JournalSizes;
+use crate::shard::Shard;
+use crate::shard::log::disk_space::Quiet;
+use crate::shard::log::entry::ControlItem;
+use crate::shard::replication::groups::GroupIndex;
+use hutong_protocol::limits::SEGMENTS_AHEAD;
+use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::position::Offset;
+use hutong_protocol::model::release::FeatureLevel;
+use hutong_protocol::model::time::Time;
+
+/// A journal is idle if it has got less than `IDLE_BYTES` for this long.
+const IDLE_TIME: Duration = Duration::from_secs(30);
+const IDLE_BYTES: u64 = 1 << 20;
+/// Idle journals take at most the disk divided by this number.
+const IDLE_PART: u64 = 10;
+/// The idle journals of a shard take at most this much if they have no partitions.
+const EMPTY_SHARD_BYTES: u64 = 224 << 20;
+
+impl Shard {
+    /// Sets how much space a group's journal may take, and gives back what it has beyond that.
+    pub(super) fn size_journal(&mut self, index: GroupIndex, now: Time) {
+        let (count, segment_bytes) = (self.groups.len() as u64, self.config.segment_bytes);
+        let own_share = self.config.disk_bytes / count;
+        let least_share = self.least_share(index).min(own_share);
+        let group = self.groups.at_mut(index);
+        let is_current = group.is_current();
+        let log = &mut group.log;
+
+        let written = log.journal.written_bytes();
+        let is_quiet = |quiet: &Quiet| written.abs_diff(quiet.written) < IDLE_BYTES;
+        let quiet = log.space.quiet.filter(is_quiet).unwrap_or(Quiet { since: now, written });
+        log.space.quiet = Some(quiet);
+        let idle_bytes = match log.partitions.is_empty() {
+            true => (least_share / IDLE_PART).min(EMPTY_SHARD_BYTES / count),
+            false => least_share / IDLE_PART,
+        };
+        let takes = bytes_with_spares(&log.journal, self.config.journal_bytes / count);
+        log.space.is_resting = is_current
+            && now.since(quiet.since) >= IDLE_TIME
+            && (log.space.is_resting || takes > idle_bytes);
+
+        // All members have the same segments, so the smallest disk decides where they are closed.
+        let mut sizes = JournalSizes {
+            segment_limit: JournalSizes::of_share(least_share, segment_bytes).segment_limit,
+            ..JournalSizes::of_share(own_share, segment_bytes)
+        };
+        if log.space.is_resting {
+            sizes = sizes.resting(idle_bytes);
+            log.journal.rest();
+        }
+        log.journal.set_sizes(sizes);
+        // A member that hasn't heard its leader yet may have entries behind a damaged one.
+        if is_current {
+            log.journal.shrink();
+            if log.space_deadline().is_none() {
+                log.journal.prepare_segments();
+            }
+        }
+        if log.journal.is_due_to_close()
+            && log.is_serving()
+            && self.control.catalog.level() >= FeatureLevel::CLOSED_SEGMENTS
+        {
+            // No log start lies before offset 0, so this item changes nothing.
+            let (partition, offset) = (PartitionKey(0), Offset(0));
+            group.close_segment(ControlItem::LogStart { partition, offset, request: None }, now);
+        }
+    }
+
+    /// A journal's share of the smallest disk among the voters of its group, as far as they tell.
+    fn least_share(&self, index: GroupIndex) -> u64 {
+        let journals = self.groups.len() as u64 * u64::from(self.config.shards);
+        let voters = self.groups.at(index).log.replica.voters().iter();
+        let disks = voters.filter_map(|node| self.cluster.overview.spaces.get(node));
+        disks.map(|disk| disk.total / journals).min().unwrap_or(u64::MAX)
+    }
+}
+
+/// About how much space a journal takes, with the files that the node keeps for reuse. `share` is
+/// its part of `--journal-bytes`.
+fn bytes_with_spares(journal: &Journal, share: u64) -> u64 {
+    let (segment_bytes, trimmed) = (journal.segment_bytes(), journal.start().0);
+    // Only a segment that was trimmed can have become a spare.
+    let spares = share.saturating_add(SEGMENTS_AHEAD * segment_bytes).min(trimmed);
+    journal.disk_bytes() + if journal.takes_whole_segments() { spares } else { 0 }
+}
