@@ -19,6 +19,9 @@ use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId, ShardId, s
 use hutong_protocol::model::release::{FeatureLevel, Release};
 use hutong_protocol::model::time::Now;
 
+/// A journal's share of a small disk.
+const SMALL_SHARE_BYTES: u64 = 4 << 20;
+
 /// The bounds of a third of all starts.
 const TINY_QUEUES: QueueBounds =
     QueueBounds { unfinished: 60, stretches: 4, stretch_bytes: 500, places: 100 };
@@ -138,7 +141,12 @@ pub fn config(plan: &Plan, node: usize, shards: u16, shard: ShardId, seed: u64) 
         step_items: plan.step_items,
         bucket: Default::default(),
         scrub_bytes_per_second: plan.scrub_bytes_per_second,
-        disk_bytes: u64::MAX,
+        // Each start measures its disk. A small one has segments in parts, and closes them early.
+        disk_bytes: if seed.is_multiple_of(4) {
+            SMALL_SHARE_BYTES * u64::from(plan.groups)
+        } else {
+            u64::MAX
+        },
         checkpoint_bytes: plan.checkpoint_bytes,
         retention_interval: Duration::from_nanos(interval),
         auto_create_topics: false,
