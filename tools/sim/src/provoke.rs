@@ -44,6 +44,10 @@ impl Plan {
                 (self.groups, self.topics) = (3, 3);
                 (self.spares, self.change_every) = (2, SECOND);
             }
+            Lie::ForgetsVoter | Lie::TakesCatalogFromLeaver => {
+                (self.groups, self.topics, self.restart) = (3, 4, SECOND);
+                (self.spares, self.change_every) = (2, SECOND);
+            }
             Lie::ForgetsGroups => self.faults_for = 30 * SECOND,
             Lie::ForgetsCommit | Lie::GivesTwice => {
                 self.consumer_groups = 2;

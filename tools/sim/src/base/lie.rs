@@ -213,6 +213,18 @@ pub enum Lie {
     ReportsOldLoads,
     /// Metadata lists only the nodes that the layout plans for a group, whoever its voters are.
     ListsPlannedHolders,
+    /// Shard 0 takes the planned holders of the other shards' groups for their members, and so
+    /// forgets a node too early.
+    ForgetsVoter,
+    /// The same with a patient operator. A leaving node then loses the catalog too early.
+    TakesCatalogFromLeaver,
+}
+
+impl Lie {
+    /// Whether shards tell each other the planned holders of groups as their members.
+    pub fn takes_plan_for_members(self) -> bool {
+        matches!(self, Lie::ForgetsVoter | Lie::TakesCatalogFromLeaver)
+    }
 }
 
 /// Raft's type for the answer to a candidate.

@@ -85,7 +85,9 @@ impl Clients {
         if world.random.chance(30) {
             self.add(Vandal, world);
         }
-        if world.plan.has_changes() || world.releases.may_rise() {
+        // A pin may keep a group's replicas in one rack, until it ends and an operator balances.
+        let may_crowd_racks = world.plan.moves_partitions && !world.plan.racks.is_empty();
+        if world.plan.has_changes() || world.releases.may_rise() || may_crowd_racks {
             self.add(Operator::default(), world);
         }
         for group in 0..world.plan.consumer_groups {

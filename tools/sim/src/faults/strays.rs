@@ -7,6 +7,8 @@ use crate::base::{MS, SECOND, ShardAddress, ShardEvent, lie};
 use crate::machine::replicas;
 use crate::world::World;
 use hutong_core::moves;
+use hutong_core::replica::Members;
+use hutong_core::shard::boundary::news::MembersTold;
 use hutong_core::shard::input::Input;
 use hutong_core::shard::message::ShardMessage;
 use hutong_core::transactions::Envelope;
@@ -68,6 +70,13 @@ impl World {
         else {
             return message;
         };
+        if let ShardMessage::Members { group, told } = &message
+            && self.lie.takes_plan_for_members()
+        {
+            let planned = Members::formed(self.layout().holders(*group).to_vec());
+            let members = Members { version: told.members.version, ..planned };
+            return ShardMessage::Members { group: *group, told: MembersTold { members, ..*told } };
+        }
         let (shards, catalog) =
             (process.shards.len() as u16, process.shards[usize::from(to.0)].shard.catalog());
         move_lies::falsified(self.lie, &message, &Receiver { shard: to, shards, catalog })

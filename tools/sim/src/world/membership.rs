@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use crate::base::{Event, SECOND};
+use crate::base::{Event, Lie, SECOND};
 use crate::kafka::{Reply, What};
 use crate::machine::{BASE_PORT, Host, Replica, holds, node_ids};
 use crate::world::World;
@@ -188,7 +188,8 @@ impl World {
                 false => Change::BalanceLoads { epoch: layout.epoch, loads },
             });
         }
-        if !leaving.is_empty() && self.random.chance(40) {
+        let is_patient = self.lie == Lie::TakesCatalogFromLeaver;
+        if !leaving.is_empty() && !is_patient && self.random.chance(40) {
             let node = self.random.pick(&leaving);
             return Some(self.impatient_change(node));
         }

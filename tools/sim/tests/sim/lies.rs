@@ -93,6 +93,16 @@ mod membership {
     fn taking_the_planned_holders_for_the_replicas() {
         breaks(large_journals(3), Lie::ListsPlannedHolders, 2, "is a voter");
     }
+
+    #[test]
+    fn forgetting_a_node_that_still_votes() {
+        breaks(lasting(4, "removals"), Lie::ForgetsVoter, 1, "is forgotten, and votes");
+    }
+
+    #[test]
+    fn taking_the_catalog_from_a_node_with_the_only_replica() {
+        breaks(lasting(4, "removals"), Lie::TakesCatalogFromLeaver, 1, "takes no record");
+    }
 }
 
 /// Bugs of a coordinator of consumer groups.

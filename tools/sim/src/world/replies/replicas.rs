@@ -16,6 +16,10 @@ impl World {
         asked: &Asked,
         response: MetadataResponse,
     ) -> Result<(), String> {
+        // These planted bugs must show in the checks of removals.
+        if self.lie.takes_plan_for_members() {
+            return Ok(());
+        }
         // Releases without news don't tell which replicas are in sync.
         let mut shards = self.hosts.iter().flat_map(|host| host.running());
         if shards.any(|running| running.shard.config().release.protocol < RequestKind::News.since())
