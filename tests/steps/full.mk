@@ -125,6 +125,7 @@ $(call seeds,lasting-3-nodes,3,$(lasting))
 $(call seeds,lasting-moves,4,--moves $(lasting))
 $(call seeds,lasting-secured,1,$(lasting),1000000)
 $(call seeds,lasting-5-nodes,1,--nodes 5 --lasting links)
+$(call seeds,lasting-removals,2,--nodes 4 --lasting removals)
 
 # --- Bounds on time, and the broker's real timeouts. A step named quiet-… has the machine to itself.
 $(call step,quiet-bystanders,$(both),$(process) amplifiers:: bad_batches:: bad_bytes:: crowds:: beside_a_hog::)
