@@ -119,6 +119,15 @@ impl Catalog {
         }
     }
 
+    /// The groups that have a pinned partition, or are about to get one.
+    pub fn pinned_groups(&self) -> BTreeSet<RaftGroupId> {
+        let placed =
+            self.moves.pinned.iter().filter_map(|key| self.placement(self.present_key(*key)));
+        let staying = placed.filter(|placement| self.move_from(placement.key).is_none());
+        let coming = self.moves().filter(|moving| moving.pins).map(|moving| moving.target);
+        staying.map(|placement| placement.group).chain(coming).collect()
+    }
+
     pub(super) fn pin(&mut self, key: FirstKey, pins: bool) {
         match pins {
             true => self.moves.pinned.insert(key),

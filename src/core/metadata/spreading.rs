@@ -6,12 +6,12 @@
 //!
 //! The plan is only a proposal, so its results may change from release to release.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::catalog::{Catalog, Topic};
 use super::layout::overload::NodeShard;
 use hutong_protocol::model::ids::RaftGroupId;
-use hutong_protocol::model::moves::{Motive, Stay};
+use hutong_protocol::model::moves::Motive;
 
 /// A shard may lead this many times the average number of partitions, and one more, before topics
 /// that are spread well move for its sake.
@@ -73,14 +73,6 @@ impl Catalog {
             moves.append(&mut plan.moves);
         }
         moves
-    }
-
-    /// The groups that have a pinned partition, or are about to get one.
-    pub fn pinned_groups(&self) -> BTreeSet<RaftGroupId> {
-        let pinned = self.topics().flat_map(|topic| {
-            topic.partitions.iter().filter(|at| self.stay_of(topic, at) == Some(Stay::Pinned))
-        });
-        pinned.map(|placement| self.destination(placement)).collect()
     }
 
     /// All partitions, by their number of replicas.

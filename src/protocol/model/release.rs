@@ -96,6 +96,8 @@ impl FeatureLevel {
     pub const ASSIGNMENTS: FeatureLevel = FeatureLevel(6);
     /// The first level at which a move's target hears how far the source has tiered and compacted.
     pub const SOURCE_ENDS: FeatureLevel = FeatureLevel(6);
+    /// The first level at which files name their cluster, and a checkpoint its group.
+    pub const FILE_OWNERS: FeatureLevel = FeatureLevel(6);
 
     /// The newest level that this program supports.
     pub const NEWEST: FeatureLevel = FeatureLevel(6);

@@ -10,7 +10,8 @@ use super::loads::Loads;
 use super::spread::Duty;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 
-/// No replica goes to a disk for the sake of an even load if it fills more than this share.
+/// No copy of a partition fills more than this share of a disk, since producers need the rest.
+/// Neither does a replica that only moves for the sake of an even load.
 pub const PLANNED_PERCENT: u64 = 80;
 /// A balance takes replicas off a disk that is fuller than this. The distance to
 /// [`PLANNED_PERCENT`] keeps them from coming back.

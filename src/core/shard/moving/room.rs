@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::Moving;
 use crate::metadata::Move;
+use crate::metadata::layout::room::{DiskUse, PLANNED_PERCENT};
 use crate::moves::Header;
 use crate::shard::boundary::bucket::BucketState;
 use crate::shard::boundary::input::DiskSpace;
@@ -15,12 +16,8 @@ use crate::shard::boundary::output::Output;
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::release::FeatureLevel;
 
-/// A copy must not fill a disk above this share, since producers need the rest.
-const DISK_PERCENT_MAX: u128 = 80;
-/// A copy is taken on a fuller disk if it needs at most this share of the free space.
-const NEGLIGIBLE_PERCENT: u128 = 1;
 /// On a disk that is fuller than this, a copy keeps no uploaded records for `local.retention.*`.
-const KEEPING_PERCENT_MAX: u128 = 70;
+const KEEPING_PERCENT_MAX: u64 = 70;
 /// A copy waits while this many full packs of its settled records wait for their upload.
 const WAITING_PACKS_MAX: u64 = 2;
 /// A copy whose records pass through the disks is cancelled if a disk stays too full for this long.
@@ -38,16 +35,14 @@ pub(super) enum Room {
     Lacking,
 }
 
-/// Whether a disk would be over `percent` full with this many more bytes.
-fn exceeds(DiskSpace { total, free }: DiskSpace, bytes: u64, percent: u128) -> bool {
-    let used = u128::from(total.saturating_sub(free)) + u128::from(bytes);
-    100 * used > percent * u128::from(total)
+/// Whether a disk is over `percent` full.
+fn exceeds(DiskSpace { total, free }: DiskSpace, percent: u64) -> bool {
+    100 * u128::from(total.saturating_sub(free)) > u128::from(percent) * u128::from(total)
 }
 
 /// Whether a disk has no room for this many more bytes of a copy.
-fn would_fill(space: DiskSpace, bytes: u64) -> bool {
-    let is_negligible = 100 * u128::from(bytes) <= NEGLIGIBLE_PERCENT * u128::from(space.free);
-    exceeds(space, bytes, DISK_PERCENT_MAX) && !is_negligible
+fn would_fill(DiskSpace { total, free }: DiskSpace, bytes: u64) -> bool {
+    bytes > DiskUse { total, used: total.saturating_sub(free) }.room(PLANNED_PERCENT)
 }
 
 impl Moving<'_> {
@@ -83,7 +78,7 @@ impl Moving<'_> {
         }
 
         let is_too_full =
-            |space| exceeds(space, 0, DISK_PERCENT_MAX) && would_fill(space, header.bytes_left);
+            |space| exceeds(space, PLANNED_PERCENT) && would_fill(space, header.bytes_left);
         if spaces.clone().any(is_too_full) {
             let since = self.state.too_full_since.entry(key).or_insert(now);
             // No file is removed during a backup.
@@ -128,8 +123,7 @@ impl Moving<'_> {
     pub(super) fn watch_room(&mut self) {
         let (catalog, groups) = (self.catalog, &mut *self.groups);
         self.state.too_full_since.retain(|copy, _| catalog.move_to(*copy).is_some());
-        let is_crowded =
-            self.state.space.is_some_and(|space| exceeds(space, 0, KEEPING_PERCENT_MAX));
+        let is_crowded = self.state.space.is_some_and(|space| exceeds(space, KEEPING_PERCENT_MAX));
         let mut has_packed_copy = false;
         for moving in catalog.moves() {
             let Some(group) = groups.get_mut(moving.target) else { continue };

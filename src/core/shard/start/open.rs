@@ -31,6 +31,7 @@ use crate::shard::start::loss::{CURE_ALONE, Loss, loss_of, vote_of};
 use crate::shard::start::owner;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::{Chain, Position, Term};
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::{Time, Wallclock};
 
 /// A group that was recovered.
@@ -80,7 +81,7 @@ fn owner_in(config: &ShardConfig, files: &GroupFiles) -> Owner {
 
 /// The tag for new files. A directory gets them from its first start at a level that has them.
 fn tag_to_write(config: &ShardConfig) -> ClusterTag {
-    match config.marked_level >= ClusterTag::LEVEL {
+    match config.marked_level >= FeatureLevel::FILE_OWNERS {
         true => ClusterTag::of(&config.cluster_id),
         false => ClusterTag::NONE,
     }

@@ -17,7 +17,7 @@ impl Shard {
     ///
     /// # Errors
     /// Why the change is refused.
-    pub(crate) fn layout_after(&mut self, change: &Change) -> Result<Layout, String> {
+    pub(super) fn layout_after(&mut self, change: &Change) -> Result<Layout, String> {
         self.holding().note_members();
         let next = self.planned(change, |group| self.state_of(group))?;
         match change {
@@ -32,7 +32,7 @@ impl Shard {
     ///
     /// # Errors
     /// Why the removal would be refused even without them.
-    pub(crate) fn topics_lost_with(&self, node: NodeId) -> Result<BTreeSet<String>, String> {
+    pub(super) fn topics_lost_with(&self, node: NodeId) -> Result<BTreeSet<String>, String> {
         let emptied = |group| GroupState { topics: Vec::new(), ..self.state_of(group) };
         let next = self.planned(&Change::Remove { node }, emptied)?;
         let lost = next.group_ids().filter(|group| next.is_given_up(*group));
@@ -59,7 +59,7 @@ impl Shard {
     ///
     /// A new group has no leader until a majority of its first members runs. If some of them
     /// dropped the group before they have created it, it would never get one.
-    pub(crate) fn all_led(&self, layout: &Layout, next: Layout) -> Result<Layout, String> {
+    pub(super) fn all_led(&self, layout: &Layout, next: Layout) -> Result<Layout, String> {
         let is_led = |group| next.is_given_up(group) || self.cluster.leading(group).is_some();
         let leaderless = layout.taken_by(&next).find(|group| !is_led(*group));
         match leaderless {

@@ -22,9 +22,6 @@ use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL_OLDEST};
 use hutong_protocol::model::time::{Now, Time};
 use hutong_protocol::security::names::PeerSecurity;
 
-#[path = "changes.rs"]
-mod changes;
-
 /// For how long after a backup's question about the groups no partition is sealed. A move that
 /// finishes while the journals are cut makes the backup fail (`start/moves`).
 const SEALS_HELD_MS: u32 = 3000;

@@ -183,7 +183,7 @@ impl World {
             let is_told = warning.is_some_and(|warning| warning.contains("cluster balance"));
             let is_due = is_told || self.releases.may_rise() && self.replicas_apart().is_err();
             let loads = Loads { pinned: self.pinned_groups(), ..Loads::default() };
-            return is_due.then(|| match loads.pinned.is_empty() {
+            return is_due.then_some(match loads.pinned.is_empty() {
                 true => Change::Balance { epoch: layout.epoch },
                 false => Change::BalanceLoads { epoch: layout.epoch, loads },
             });

@@ -148,7 +148,7 @@ impl<'a> Content<'a> {
         let (applied, unapplied) = (log.applied(), log.unapplied_bytes());
         let (partitions, members) = (&log.partitions, log.replica.group_members());
         let owner = Owner { group: log.id, cluster_tag: log.journal.cluster_tag };
-        let owner = (level >= ClusterTag::LEVEL).then_some(owner);
+        let owner = (level >= FeatureLevel::FILE_OWNERS).then_some(owner);
         Content { applied, partitions, unapplied, stores: &log.stores, members, catalog, owner }
     }
 
