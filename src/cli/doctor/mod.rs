@@ -161,7 +161,7 @@ fn find_directory(named: Option<&Path>) -> anyhow::Result<DataDirectory> {
 fn examine(directory: &Path, runtime: Check) -> anyhow::Result<Vec<Check>> {
     let io = chosen_io()?;
     let cpus = cpu::allowed();
-    let (shards, segment_bytes) = Config::defaults_for(cpus.len(), ContainerLimits::of_process())?;
+    let shards = Config::default_shards(cpus.len(), ContainerLimits::of_process())?;
     let mut checks = vec![kernel::version(), runtime];
     checks.push(kernel::io_uring(io));
     checks.push(kernel::memlock(shards.into(), io));
@@ -169,10 +169,8 @@ fn examine(directory: &Path, runtime: Check) -> anyhow::Result<Vec<Check>> {
     checks.push(kernel::open_files());
     checks.extend(cpu::checks(&cpus));
     checks.extend(match read_facts(directory) {
-        Ok(Some(facts)) => {
-            storage::checks(directory, shards.min(facts.groups as u16), facts.segment_bytes)
-        }
-        _ => storage::checks(directory, shards, segment_bytes),
+        Ok(Some(facts)) => storage::checks(directory, shards.min(facts.groups as u16)),
+        _ => storage::checks(directory, shards),
     });
     // The disk measurement is skipped if a check that it depends on has failed, since it would fail
     // for the same reason.

@@ -18,7 +18,7 @@ use super::kernel::{Version, kernel_version};
 use super::report::{Check, Level};
 use super::scratch::ScratchFile;
 use crate::cli::output::human_bytes;
-use hutong_node::disk::disk_room::least_share;
+use hutong_core::journal::sizes::SHARE_BYTES_MIN;
 use hutong_node::os::file_system::{Mount, NO_FALLOCATE, can_reserve, mount_of, weakness};
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 
@@ -27,7 +27,7 @@ use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 const SECTOR_BYTES: usize = 512;
 
 /// All checks of the directory that need no measurement.
-pub fn checks(directory: &Path, shards: u16, segment_bytes: u64) -> Vec<Check> {
+pub fn checks(directory: &Path, shards: u16) -> Vec<Check> {
     let mount = mount_of(directory);
     let filesystem = match &mount {
         Some(mount) => judge_filesystem(mount, kernel_version()),
@@ -35,7 +35,7 @@ pub fn checks(directory: &Path, shards: u16, segment_bytes: u64) -> Vec<Check> {
     };
     vec![
         filesystem,
-        space(directory, shards.into(), segment_bytes),
+        space(directory, shards.into()),
         device_check(directory, mount.as_ref()),
         direct(directory),
         reserving(directory),
@@ -91,7 +91,7 @@ fn filesystem_advice(kind: &str, kernel: Option<Version>) -> (Level, &'static st
     }
 }
 
-fn space(directory: &Path, shards: u64, segment_bytes: u64) -> Check {
+fn space(directory: &Path, shards: u64) -> Check {
     let name = "disk.space";
     let found = match statvfs(directory) {
         Ok(found) => found,
@@ -102,14 +102,13 @@ fn space(directory: &Path, shards: u64, segment_bytes: u64) -> Check {
     let (unit, free, all) =
         (found.fragment_size() as u64, found.blocks_available() as u64, found.blocks() as u64);
     let (free, all) = (free.saturating_mul(unit), all.saturating_mul(unit));
-    judge_space(free, all, shards, segment_bytes)
-        .with(json!({ "free_bytes": free, "total_bytes": all }))
+    judge_space(free, all, shards).with(json!({ "free_bytes": free, "total_bytes": all }))
 }
 
-fn judge_space(free: u64, all: u64, shards: u64, segment_bytes: u64) -> Check {
+fn judge_space(free: u64, all: u64, shards: u64) -> Check {
     let name = "disk.space";
     let value = format!("{} free of {}", human_bytes(free), human_bytes(all));
-    let needed = least_share(Some(segment_bytes)) * shards;
+    let needed = SHARE_BYTES_MIN * shards;
     if free < needed {
         let advice = format!(
             "a broker with {shards} shards needs {} for its journals: free some, or give a new \
@@ -245,10 +244,10 @@ mod tests {
     #[test]
     fn space_is_judged() {
         let gib = 1u64 << 30;
-        assert_eq!(judge_space(gib / 16, 100 * gib, 2, gib / 8).level, Level::Bad);
-        assert_eq!(judge_space(gib / 5, gib, 2, gib / 8).level, Level::Warn);
-        assert_eq!(judge_space(gib, gib, 2, gib / 8).level, Level::Ok);
-        assert_eq!(judge_space(5 * gib, 100 * gib, 2, gib / 8).level, Level::Warn);
-        assert_eq!(judge_space(50 * gib, 100 * gib, 2, gib / 8).level, Level::Ok);
+        assert_eq!(judge_space(gib / 16, 100 * gib, 2).level, Level::Bad);
+        assert_eq!(judge_space(gib / 5, gib, 2).level, Level::Warn);
+        assert_eq!(judge_space(gib, gib, 2).level, Level::Ok);
+        assert_eq!(judge_space(5 * gib, 100 * gib, 2).level, Level::Warn);
+        assert_eq!(judge_space(50 * gib, 100 * gib, 2).level, Level::Ok);
     }
 }

@@ -10,15 +10,15 @@ use hutong_protocol::limits::{
 use hutong_protocol::model::release::FeatureLevel;
 
 impl Config {
-    /// The number of shards and the segment size of a new node without options.
+    /// The number of shards of a new node without options.
     ///
     /// # Errors
     /// If such a node couldn't start.
-    pub fn defaults_for(cpus: usize, limits: ContainerLimits) -> Result<(u16, u64), ConfigError> {
+    pub fn default_shards(cpus: usize, limits: ContainerLimits) -> Result<u16, ConfigError> {
         let allowed = Vec::from_iter(0..cpus.max(1));
         let asked = Config { limits, ..Config::new(RawConfig::default(), &allowed)? };
         let config = asked.with_shards(asked.shards_of_new_dir(asked.level_of_new_dir()));
-        Ok((config.shards, config.segment_bytes_of_new_dir()))
+        Ok(config.shards)
     }
 
     /// The number of groups of a new data directory.
@@ -64,7 +64,8 @@ mod tests {
 
     #[test]
     fn big_machines_get_few_shards_and_small_segments() {
-        assert_eq!(Config::defaults_for(64, ContainerLimits::default()).unwrap(), (16, 64 << 20));
+        assert_eq!(Config::default_shards(64, ContainerLimits::default()).unwrap(), 16);
+        assert_eq!(formed(1, 16, ""), (16, 16, 64));
         assert_eq!(formed(1, 8, ""), (8, 8, 128));
         assert_eq!(formed(3, 1, ""), (1, 7, 128));
         assert_eq!(formed(3, 4, ""), (4, 13, 64));

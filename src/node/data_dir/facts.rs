@@ -235,12 +235,7 @@ pub(super) fn make_facts(
         ..DirFacts::new(cluster_id, config.node_id, &formation)?
     };
     // This check comes first, because the number of groups can't be reduced later.
-    disk_room::check_first(
-        path,
-        &facts,
-        disk_room::least_share(config.segment_bytes),
-        !config.join,
-    )?;
+    disk_room::check_first(path, &facts, !config.join)?;
     write_facts(path, &facts)
         .with_context(|| format!("can't write {}/hutong.json", path.display()))?;
     Ok(facts)

@@ -110,8 +110,7 @@ impl DataDir {
         check_file_system(&path, &lock, config.ephemeral)?;
         let facts = match found {
             Some(facts) => {
-                let share = disk_room::least_share(Some(facts.segment_bytes));
-                disk_room::check_first(&path, &facts, share, false)?;
+                disk_room::check_first(&path, &facts, false)?;
                 facts
             }
             None if config.join => {

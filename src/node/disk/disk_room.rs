@@ -315,22 +315,11 @@ pub(crate) fn remove_listed(
     any
 }
 
-/// The disk space that each journal of a new data directory needs. It is less if somebody has
-/// chosen small segments.
-pub fn least_share(chosen_segment_bytes: Option<u64>) -> u64 {
-    SHARE_BYTES_MIN.min(chosen_segment_bytes.unwrap_or(u64::MAX))
-}
-
-/// Checks that a new data directory has `share` bytes for the journal of each group.
+/// Checks that a new data directory has room for the journal of each group.
 ///
 /// # Errors
 /// A message that says how much space there is, how much is needed, and what to do.
-pub(crate) fn check_first(
-    data_dir: &Path,
-    facts: &DirFacts,
-    share: u64,
-    can_choose: bool,
-) -> Result<()> {
+pub(crate) fn check_first(data_dir: &Path, facts: &DirFacts, can_choose: bool) -> Result<()> {
     let is_new =
         |names: &[String]| names.iter().all(|name| name == "vote" || name.ends_with(".tmp"));
     if !groups(data_dir).iter().all(|listed| is_new(&listed.names)) {
@@ -343,7 +332,7 @@ pub(crate) fn check_first(
         false => (1 + shared).min(facts.groups.into()),
     };
     let free = free_bytes(data_dir);
-    let needed = count * share + CHECKPOINT_GROWTH_BYTES;
+    let needed = count * SHARE_BYTES_MIN + CHECKPOINT_GROWTH_BYTES;
     if free >= needed {
         return Ok(());
     }
@@ -354,7 +343,7 @@ pub(crate) fn check_first(
         data_dir.display(),
         ByteSize(free >> 20 << 20),
         ByteSize(needed),
-        ByteSize(share)
+        ByteSize(SHARE_BYTES_MIN)
     )
 }
 
