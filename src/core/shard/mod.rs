@@ -193,7 +193,7 @@ impl Shard {
             confirmations: Confirmations::default(),
             catalog_lag: CatalogLag::default(),
             links: Links::default(),
-            reports: Reports::default(),
+            reports: Reports::new(config.segment_bytes),
             growth: Default::default(),
             balancer: Default::default(),
             next_report: now.time,

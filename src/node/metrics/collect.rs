@@ -330,7 +330,7 @@ fn of_group(page: &mut Page, shard: &str, group: &GroupNumbers) {
             page.number(families::LAG, [shard, &id, position], group.append.saturating_sub(at));
         }
     }
-    page.number(families::JOURNAL_BYTES, labels, group.append.saturating_sub(group.start));
+    page.number(families::JOURNAL_BYTES, labels, group.kept_bytes);
     page.number(families::PARTITIONS, labels, group.partitions);
     page.number(families::QUEUED, labels, group.queued);
     page.number(families::QUEUED_BYTES, labels, group.queued_bytes);

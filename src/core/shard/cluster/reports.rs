@@ -20,8 +20,9 @@ const WINDOW_SECONDS: f64 = 120.0;
 pub(crate) const REPORT_LIFE: Duration = Duration::from_secs(3);
 
 /// The latest reports.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Reports {
+    segment_bytes: u64,
     /// The reports of this node's shards.
     own: BTreeMap<ShardId, ShardReport>,
     groups: BTreeMap<RaftGroupId, Traffic>,
@@ -31,12 +32,32 @@ pub(crate) struct Reports {
 struct Traffic {
     last: GroupReport,
     heard_at: Time,
+    /// The bytes between the last two reports.
+    last_written: u64,
+    /// The positions that were passed over where segments were closed early.
+    skipped: u64,
     /// The bytes that were written, and the seconds that this took. Both fade with their age.
     written: f64,
     seconds: f64,
 }
 
+impl Traffic {
+    /// How many of the positions from the last report up to `end` were not written. A small disk
+    /// or an idle journal closes a segment early, and no report says where. So the rest of the
+    /// segment only counts as far as the traffic before and after it makes that plausible.
+    fn skipped_before(&self, end: Position, segment_bytes: u64) -> u64 {
+        let next_segment = self.last.end.0.next_multiple_of(segment_bytes);
+        let Some(after) = end.0.checked_sub(next_segment) else { return 0 };
+        (next_segment - self.last.end.0).saturating_sub(2 * self.last_written.max(after))
+    }
+}
+
 impl Reports {
+    /// The reports of a cluster whose segments have this size.
+    pub fn new(segment_bytes: u64) -> Reports {
+        Reports { segment_bytes, own: BTreeMap::new(), groups: BTreeMap::new() }
+    }
+
     /// Stores the report of one of this node's shards.
     pub fn hear_shard(&mut self, shard: ShardId, report: ShardReport) {
         self.own.insert(shard, report);
@@ -60,10 +81,24 @@ impl Reports {
     /// Takes in the reports of a node.
     pub fn hear(&mut self, reports: &[GroupReport], now: Time) {
         for &report in reports {
-            let first = Traffic { last: report, heard_at: now, written: 0.0, seconds: 0.0 };
+            let first = Traffic {
+                last: report,
+                heard_at: now,
+                last_written: 0,
+                skipped: 0,
+                written: 0.0,
+                seconds: 0.0,
+            };
             let traffic = self.groups.entry(report.group).or_insert(first);
             // A former leader's report may come after that of its successor.
-            let Some(written) = report.end.0.checked_sub(traffic.last.end.0) else { continue };
+            let Some(passed) = report.end.0.checked_sub(traffic.last.end.0) else { continue };
+            let skipped = traffic.skipped_before(report.end, self.segment_bytes);
+            let written = passed - skipped;
+            traffic.skipped += skipped;
+            // A report is repeated with each news, until its shard makes the next one.
+            if written > 0 {
+                traffic.last_written = written;
+            }
             let seconds = now.since(traffic.heard_at).as_secs_f64();
             let kept = WINDOW_SECONDS / (WINDOW_SECONDS + seconds);
             traffic.written = traffic.written * kept + written as f64;
@@ -72,10 +107,12 @@ impl Reports {
         }
     }
 
-    /// Where a group's journal ends, if that was reported a moment ago.
+    /// Where a group's journal would end without its skipped positions, if its end was reported a
+    /// moment ago.
     pub fn end_of(&self, group: RaftGroupId, now: Time) -> Option<Position> {
         let traffic = self.groups.get(&group)?;
-        (now.since(traffic.heard_at) <= REPORT_LIFE).then_some(traffic.last.end)
+        (now.since(traffic.heard_at) <= REPORT_LIFE)
+            .then_some(Position(traffic.last.end.0 - traffic.skipped))
     }
 
     /// The loads of the catalog's groups. They only have the numbers of partitions while a group
@@ -106,7 +143,7 @@ mod tests {
     #[test]
     fn the_traffic_is_an_average_that_fades_and_ignores_former_leaders() {
         let catalog = Catalog::new(1, &[NodeId(1)], FeatureLevel::NEWEST);
-        let mut reports = Reports::default();
+        let mut reports = Reports::new(128 << 20);
         let mut hear = |second: u32, end: u64| {
             let report = GroupReport { group: RaftGroupId(0), end: Position(end), bytes: end / 2 };
             reports.hear(&[report], Time(0).after_ms(second * 1000));
@@ -121,5 +158,19 @@ mod tests {
         let quiet = (61..=600).map(|second| hear(second, 5_060_000).bytes_per_second);
         let quiet = Vec::from_iter(quiet);
         assert!(quiet[0] > 950 && quiet[539] < 10, "{quiet:?}");
+    }
+
+    #[test]
+    fn the_rest_of_a_segment_that_was_closed_early_is_no_traffic() {
+        const MIB: u64 = 1 << 20;
+        let counted = |ends_mib: &[u64]| {
+            let (mut reports, group) = (Reports::new(128 * MIB), RaftGroupId(0));
+            for end in ends_mib {
+                reports.hear(&[GroupReport { group, end: Position(end * MIB), bytes: 0 }], Time(0));
+            }
+            reports.end_of(group, Time(0)).expect("it was reported").0 / MIB
+        };
+        assert_eq!(counted(&[30, 31, 32, 129, 130]), 36);
+        assert_eq!(counted(&[60, 110, 160, 460]), 460, "a busy journal fills its segments");
     }
 }

@@ -135,6 +135,8 @@ pub struct GroupNumbers {
     pub damaged_messages: u64,
     /// Where the oldest segment begins.
     pub start: u64,
+    /// The bytes from `start` to `append`, without the rests of segments that have no disk space.
+    pub kept_bytes: u64,
     pub checkpoint: u64,
     pub apply: u64,
     pub commit: u64,
@@ -267,6 +269,7 @@ impl RaftGroup {
             disk_hangs: self.disk_hangs(),
             damaged_messages: self.following.damaged_messages,
             start: self.log.journal.start().0,
+            kept_bytes: self.log.journal.bytes_between(self.log.journal.start(), progress.append),
             checkpoint: self.log.checkpoint.position.0,
             apply: self.log.applied().end.0,
             commit: progress.commit.0,
