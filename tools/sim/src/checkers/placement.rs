@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::base::PartitionId;
 use hutong_core::journal::format::{Entry, EntryHead, RunKind};
-use hutong_core::metadata::{Applied, Catalog, Command, Layout, MoveChange, PartitionPlacement};
+use hutong_core::metadata::{
+    Applied, Catalog, Command, Layout, MoveChange, PartitionPlacement, Target,
+};
 use hutong_protocol::model::ids::{NodeId, PartitionKey};
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::release::FeatureLevel;
@@ -21,6 +23,8 @@ pub struct Placement {
     applied: u64,
     /// All layouts of the cluster, from the first to the current one.
     pub layouts: Vec<Layout>,
+    /// The epochs of the layouts that add groups for the brokers which an operator has named.
+    pub assigned_epochs: BTreeSet<u64>,
     /// The groups of each topic's partitions.
     pub groups: BTreeMap<[u8; 16], Vec<u32>>,
     /// The keys under which journals and dense files have the partitions now. `ids` also has their
@@ -146,6 +150,12 @@ impl Placement {
                 }
                 if self.layouts.last().is_none_or(|last| last.epoch != catalog.layout().epoch) {
                     self.layouts.push(catalog.layout().clone());
+                    if matches!(
+                        command,
+                        Command::Move(MoveChange::Begin { target: Target::Brokers(_), .. })
+                    ) {
+                        self.assigned_epochs.insert(catalog.layout().epoch);
+                    }
                 }
             }
         }

@@ -431,6 +431,8 @@ impl World {
         }
         self.layout_followed()?;
         self.replicas_apart()?;
+        let assigned = &self.checks.consensus.placement.assigned_epochs;
+        steps.retain(|step| !assigned.contains(&step[1].epoch));
         groups_are_bounded(&steps)?;
         for (number, host) in self.hosts.iter().enumerate() {
             for group in host.disk.groups_here().filter(|_| host.node.is_some()) {
