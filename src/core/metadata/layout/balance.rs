@@ -72,12 +72,17 @@ impl Layout {
         }
         let mut next = self.next();
         next.relieve_disks(loads);
-        next.plan_from_gap(self, self, loads, &|_, _, _| true, WIDE_GAP);
+        // No replica goes back to the crowded disk that it has just left.
+        let relieved = next.clone();
+        let may_move = &|group, _, to| {
+            !self.holders(group).contains(&to) || relieved.holders(group).contains(&to)
+        };
+        next.plan_from_gap(self, self, loads, may_move, WIDE_GAP);
         // A search with racks may miss a chain of moves that it finds from another start.
         let mut before = self.clone();
         while next.has_racks() && next.groups != before.groups {
             before = next.clone();
-            next.plan_from_gap(self, &before, loads, &|_, _, _| true, WIDE_GAP);
+            next.plan_from_gap(self, &before, loads, may_move, WIDE_GAP);
         }
         next.check_room(self, loads)?;
         Ok(next)
