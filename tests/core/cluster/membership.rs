@@ -242,3 +242,16 @@ fn a_balance_that_would_move_a_pinned_partition_is_refused() {
     let refused = cluster.change(0, Change::BalanceLoads { epoch, loads }).unwrap_err();
     assert!(refused.contains("which has a pinned partition"), "{refused}");
 }
+
+#[test]
+fn no_node_warns_of_its_links_after_a_removal() {
+    let mut cluster = Cluster::start(4);
+    begin_removal(&mut cluster);
+    cluster.change(0, Change::Forget { node: NODE }).expect("it is forgotten");
+    cluster.run_ms(15_000);
+    for node in 0..4 {
+        let warnings =
+            ["check the network", "check its network"].map(|words| cluster.said(node, words));
+        assert_eq!(warnings, [0, 0], "{:#?}", cluster.log_of(node));
+    }
+}

@@ -47,6 +47,11 @@ impl Links {
         is_latest
     }
 
+    /// Forgets the news of nodes that have left the cluster. No link to them is missing.
+    pub fn keep_only(&mut self, members: &[NodeId]) {
+        self.news.retain(|node, _| members.contains(node));
+    }
+
     /// The latest news of a node, unless it is too old.
     pub fn news_of(&self, node: NodeId) -> Option<&News> {
         self.news.get(&node).map(|held| &held.news)

@@ -122,6 +122,7 @@ impl Shard {
             space: self.moves.space,
         };
         self.reports.hear(&news.reports, now);
+        self.links.keep_only(self.cluster.members());
         self.links.hear(&news, now);
         // A starting node doesn't count itself as out of date. It has no clients to send away, and
         // must serve them as soon as it can.

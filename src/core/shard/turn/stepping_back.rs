@@ -29,9 +29,11 @@ impl Shard {
         if overview == *before {
             return;
         }
+        // A node that was removed hears no more of the others, and gets no newer catalog.
+        let has_left = self.has_left();
         let mut log = |level, line| self.outputs.push_back(Output::Log { level, line });
         for node in overview.unreached_by(own) {
-            if !before.unreached_by(own).contains(node) {
+            if !before.unreached_by(own).contains(node) && !has_left {
                 let line = format!(
                     "node {node} runs, but this node has no link to it: check the network between \
                      them, and stop no other node meanwhile"
@@ -40,6 +42,9 @@ impl Shard {
             }
         }
         match (before.own != Staleness::Current, overview.own != Staleness::Current) {
+            (false, true) if has_left => {
+                log(LogLevel::Info, "this node has left the cluster, and serves no client".into());
+            }
             (false, true) => {
                 let line = "this node is out of date: it lacks changes of topics, settings or \
                             users that other nodes have. It hands its groups over and serves no \

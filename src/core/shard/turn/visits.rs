@@ -261,7 +261,7 @@ impl Shard {
     }
 
     /// Whether this node is being removed, and has left group 0.
-    fn has_left(&self) -> bool {
+    pub(super) fn has_left(&self) -> bool {
         let (node, members) = (self.config.node, self.cluster.members_of(CATALOG_GROUP));
         !self.cluster.holders(CATALOG_GROUP).contains(&node)
             && members.is_some_and(|members| !members.voters.contains(&node))
