@@ -18,7 +18,7 @@
 //! - `snapshot_wire`, `repair_wire`, `settled_wire`: the bytes of messages about snapshots, and of
 //!   questions about journals and settled records
 //! - `news_wire`: a node's news about itself, and its bytes
-//! - `visit`: the bytes of requests from tools and from nodes that want to join
+//! - `visit`, `visit_answers`: the bytes of requests from tools and from nodes that want to join
 //! - `loads_wire`: the bytes of the groups' loads, for tools
 //! - `backup_wire`: the bytes of a backup's questions about files and committed entries
 //! - `cut`: the order of the questions by which a backup finds the ends of its journals
@@ -76,6 +76,7 @@ pub mod snapshot_wire;
 mod speaking;
 pub mod trust;
 pub mod visit;
+mod visit_answers;
 pub mod wire;
 
 pub use hearing::PeerEvent;

@@ -15,15 +15,13 @@ use crate::metadata::layout::GroupState;
 use crate::metadata::layout::loads::Loads;
 use crate::metadata::{CatalogError, Layout};
 use crate::shard::boundary::config::NodeAddress;
-use crate::shard::boundary::ends::{EndsPart, PartitionEnds};
 use crate::shard::boundary::files::FileQuestion;
 use crate::shard::peers::fields::{
-    self, NotUnderstood, PROTOCOL_VERSION, PeerFields, PeerReads, put_text,
+    NotUnderstood, PROTOCOL_VERSION, PeerFields, PeerReads, put_text,
 };
 use crate::shard::peers::hello::RANGES_FROM;
 use crate::shard::peers::loads_wire::{self, put_loads};
-use hutong_protocol::limits::NODES_MAX;
-use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL_OLDEST};
 
 /// The start of each visit, since a connection may begin with one. Read as a Kafka request, it
@@ -419,130 +417,12 @@ pub fn answer(payload: &[u8]) -> Result<Result<&[u8], String>, NotUnderstood> {
     }
 }
 
-impl Joining {
-    /// Encodes the answer for a node that supports the feature level `level`. If that is the first
-    /// level, the answer names no level, since the node's release may not know levels.
-    pub fn encode(&self, level: FeatureLevel) -> Vec<u8> {
-        let mut out = Vec::new();
-        match self {
-            Joining::Formed { formation, nodes } => {
-                out.push(0);
-                formation.encode(&mut out);
-                put_addresses(nodes, &mut out);
-                if level > FeatureLevel::FIRST {
-                    out.extend(formation.level.0.to_le_bytes());
-                }
-            }
-            Joining::NotYet(why) => {
-                out.push(1);
-                put_text(why, &mut out);
-            }
-        }
-        out
-    }
-
-    /// Reads the answer to a node that wants to join.
-    ///
-    /// # Errors
-    /// If it is invalid.
-    pub fn decode(bytes: &[u8]) -> Result<Joining, NotUnderstood> {
-        match bytes.split_first().ok_or(NotUnderstood)? {
-            (0, rest) => {
-                let mut reader = PeerFields::new(rest);
-                let mut formation = Formation::decode(&mut reader)?;
-                let nodes = addresses(&mut reader)?;
-                if !reader.rest.is_empty() {
-                    formation.level = FeatureLevel(reader.u16()?);
-                }
-                reader.end()?;
-                Ok(Joining::Formed { formation, nodes })
-            }
-            (1, rest) => Ok(Joining::NotYet(PeerFields::new(rest).text()?)),
-            _ => Err(NotUnderstood),
-        }
-    }
-}
-
-impl EndsPart {
-    /// Encodes the ends of the partitions. A log start above 0 follows its partition's end, under
-    /// the same key.
-    pub fn encode(&self, level: FeatureLevel) -> Vec<u8> {
-        let mut out = self.next.unwrap_or(u32::MAX).to_le_bytes().to_vec();
-        for (key, ends) in &self.ends {
-            out.extend(key.0.to_le_bytes());
-            out.extend(ends.high_watermark.to_le_bytes());
-            if ends.log_start > 0 && level >= FeatureLevel::LOG_STARTS {
-                out.extend(key.0.to_le_bytes());
-                out.extend(ends.log_start.to_le_bytes());
-            }
-        }
-        out
-    }
-
-    /// Reads the ends of partitions.
-    ///
-    /// # Errors
-    /// If the bytes are invalid.
-    pub fn decode(bytes: &[u8]) -> Result<EndsPart, NotUnderstood> {
-        let mut reader = PeerFields::new(bytes);
-        let next = Some(reader.u32()?).filter(|next| *next != u32::MAX);
-        let mut ends: Vec<(PartitionKey, PartitionEnds)> = Vec::new();
-        while !reader.rest.is_empty() {
-            let (key, offset) = (PartitionKey(reader.u32()?), reader.i64()?);
-            match ends.last_mut() {
-                Some((last, ends)) if *last == key => ends.log_start = offset,
-                _ => ends.push((key, PartitionEnds { log_start: 0, high_watermark: offset })),
-            }
-        }
-        Ok(EndsPart { ends, next })
-    }
-}
-
-impl Formation {
-    fn encode(&self, out: &mut Vec<u8>) {
-        out.extend(self.groups.to_le_bytes());
-        out.extend(self.segment_bytes.to_le_bytes());
-        fields::put_nodes(&self.nodes, out);
-    }
-
-    fn decode(reader: &mut PeerFields<'_>) -> Result<Formation, NotUnderstood> {
-        let (groups, segment_bytes) = (reader.u32()?, reader.u64()?);
-        let nodes = fields::nodes(reader)?;
-        Ok(Formation { nodes, groups, segment_bytes, level: FeatureLevel::FIRST })
-    }
-}
-
-fn put_addresses(nodes: &[NodeAddress], out: &mut Vec<u8>) {
-    out.extend((nodes.len() as u16).to_le_bytes());
-    for address in nodes {
-        out.extend(address.node.0.to_le_bytes());
-        put_text(&address.host, out);
-        out.extend(address.port.to_le_bytes());
-        out.extend(address.directory.to_le_bytes());
-    }
-}
-
-fn addresses(reader: &mut PeerFields<'_>) -> Result<Vec<NodeAddress>, NotUnderstood> {
-    let count = usize::from(reader.u16()?);
-    if count > NODES_MAX {
-        return Err(NotUnderstood);
-    }
-    let mut nodes = Vec::new();
-    for _ in 0..count {
-        nodes.push(NodeAddress {
-            node: NodeId(reader.u32()?),
-            host: reader.text()?,
-            port: reader.u16()?,
-            directory: u128::from_le_bytes(reader.array()?),
-        });
-    }
-    Ok(nodes)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::shard::boundary::ends::{EndsPart, PartitionEnds};
     use crate::shard::peers::hello::tests::encoded;
+    use hutong_protocol::model::ids::PartitionKey;
 
     #[test]
     fn visits_come_back_as_they_were_and_cuts_are_errors() {
