@@ -679,6 +679,9 @@ pub const PINS_MAX: usize = 64;
 /// is the reserve for a full disk, and an entry of the usual size.
 pub const YOUNG_AHEAD_BYTES: u64 = 9 << 20;
 
+/// A new data directory needs this much disk space for each journal.
+pub const JOURNAL_DISK_BYTES_MIN: u64 = 64 << 20;
+
 /// A young journal grows by multiples of this.
 pub const YOUNG_STEP_BYTES: u64 = 5 << 20;
 

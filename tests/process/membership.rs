@@ -282,7 +282,7 @@ fn a_removal_is_cancelled_and_a_dead_node_costs_only_the_topics_that_are_named()
 
 #[test]
 fn the_status_advises_a_balance_only_for_topics_that_it_would_move() {
-    let nodes = Nodes::start(3, &[]);
+    let nodes = Nodes::start(3, &["--groups", "4"]);
     let all = nodes.bootstrap();
     ask(&all, "topic create orders --partitions 6").ok();
     ask(&all, "topic move orders --to-group 1").ok();

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use crate::broker::{Broker, Scratch, free_ports, serve};
 use crate::disk::segment_path;
+use crate::full_disk::SmallDisk;
 use crate::program::HUTONG;
 use crate::raw::{RawClient, batch_of};
 use crate::records::read_partition;
@@ -112,14 +113,13 @@ fn a_port_in_use_is_named_with_the_shard_that_wanted_it() {
 }
 
 #[test]
-fn a_disk_too_small_for_the_first_segments_is_told_before_anything_is_written() {
-    let scratch = Scratch::new();
-    let dir = scratch.path.join("new/data");
+fn a_disk_too_small_for_its_journals_is_told_before_anything_is_written() {
+    let Some(disk) = SmallDisk::mount() else { return };
+    let dir = disk.path().join("new/data");
     let mut command = serve(&dir, free_ports(1), 1);
-    // This needs 4 TB, more than is free on the machines that run the tests.
-    let said =
-        refusal(command.args(["--no-pin", "--segment-bytes", "4GiB", "--groups", "1024"]), 1);
-    for part in [dir.to_str().unwrap(), "4GiB", "1024 groups", "free some space", "--groups"] {
+    // The segments would fit, but such journals couldn't go on.
+    let said = refusal(command.args(["--no-pin", "--segment-bytes", "32MiB", "--groups", "6"]), 1);
+    for part in [dir.to_str().unwrap(), "64MiB", "6 groups", "free some space", "--groups"] {
         assert!(said.contains(part), "{part}: {said}");
     }
     assert!(!dir.join("hutong.json").exists(), "it can be started with smaller ones");

@@ -72,7 +72,7 @@ fn a_cluster_rises_to_the_newest_level_under_load_and_its_nodes_start_again_ther
     raise_level(&all);
     for node in &nodes.all {
         let facts = facts(&node.data_dir());
-        assert_eq!((&facts["format_version"], &facts["level"]), (&Value::from(3), &Value::from(5)));
+        assert_eq!((&facts["format_version"], &facts["level"]), (&Value::from(3), &Value::from(6)));
     }
     wait_for_records(&running, RECORDS);
     for node in &mut nodes.all {

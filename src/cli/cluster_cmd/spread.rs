@@ -21,7 +21,7 @@ use hutong_protocol::limits::MOVES_MAX;
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::text::printable;
 
-/// What became of the plan for partitions.
+/// The result of the plan for partitions.
 #[derive(Default)]
 pub(super) struct Outcome {
     pub has_moves: bool,

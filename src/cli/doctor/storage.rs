@@ -18,9 +18,8 @@ use super::kernel::{Version, kernel_version};
 use super::report::{Check, Level};
 use super::scratch::ScratchFile;
 use crate::cli::output::human_bytes;
-use hutong_core::journal::sizes::SHARE_BYTES_MIN;
 use hutong_node::os::file_system::{Mount, NO_FALLOCATE, can_reserve, mount_of, weakness};
-use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
+use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, JOURNAL_DISK_BYTES_MIN};
 
 /// The smallest block that many disks accept for O_DIRECT. The broker itself always writes
 /// multiples of `ENTRY_ALIGN_BYTES`.
@@ -108,7 +107,7 @@ fn space(directory: &Path, shards: u64) -> Check {
 fn judge_space(free: u64, all: u64, shards: u64) -> Check {
     let name = "disk.space";
     let value = format!("{} free of {}", human_bytes(free), human_bytes(all));
-    let needed = SHARE_BYTES_MIN * shards;
+    let needed = JOURNAL_DISK_BYTES_MIN * shards;
     if free < needed {
         let advice = format!(
             "a broker with {shards} shards needs {} for its journals: free some, or give a new \

@@ -6,8 +6,6 @@
 
 use hutong_protocol::limits::{YOUNG_AHEAD_BYTES, YOUNG_STEP_BYTES};
 
-/// A new data directory needs this much space for each journal.
-pub const SHARE_BYTES_MIN: u64 = 64 << 20;
 /// By default, journals keep at most the disk divided by this number.
 pub const KEPT_PART: u64 = 8;
 /// A journal takes whole segments if its share has room for this many. It needs about five.

@@ -27,11 +27,11 @@ use crate::data_dir::files::{
 };
 use crate::os::process::disk;
 use crate::os::retry::patiently;
-use hutong_core::journal::sizes::SHARE_BYTES_MIN;
 use hutong_core::metadata::placement::REPLICAS_DEFAULT;
 use hutong_core::shard::input::DiskSpace;
 use hutong_protocol::limits::{
-    SEGMENT_PART_BYTES_MAX, SEGMENTS_AHEAD, YOUNG_AHEAD_BYTES, YOUNG_STEP_BYTES,
+    JOURNAL_DISK_BYTES_MIN, SEGMENT_PART_BYTES_MAX, SEGMENTS_AHEAD, YOUNG_AHEAD_BYTES,
+    YOUNG_STEP_BYTES,
 };
 use hutong_protocol::model::ids::RaftGroupId;
 
@@ -332,7 +332,7 @@ pub(crate) fn check_first(data_dir: &Path, facts: &DirFacts, can_choose: bool) -
         false => (1 + shared).min(facts.groups.into()),
     };
     let free = free_bytes(data_dir);
-    let needed = count * SHARE_BYTES_MIN + CHECKPOINT_GROWTH_BYTES;
+    let needed = count * JOURNAL_DISK_BYTES_MIN + CHECKPOINT_GROWTH_BYTES;
     if free >= needed {
         return Ok(());
     }
@@ -343,7 +343,7 @@ pub(crate) fn check_first(data_dir: &Path, facts: &DirFacts, can_choose: bool) -
         data_dir.display(),
         ByteSize(free >> 20 << 20),
         ByteSize(needed),
-        ByteSize(SHARE_BYTES_MIN)
+        ByteSize(JOURNAL_DISK_BYTES_MIN)
     )
 }
 

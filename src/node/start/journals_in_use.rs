@@ -15,9 +15,8 @@ use crate::config::Config;
 use crate::data_dir::DataDir;
 use crate::disk::disk_room::free_bytes;
 use crate::os::aligned::{AlignedMemory, open_direct};
-use hutong_core::journal::sizes::SHARE_BYTES_MIN;
 use hutong_core::metadata::placement::{JOURNALS_PER_NODE, LED_MIN, REPLICAS_DEFAULT};
-use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, GROUPS_MAX};
+use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, GROUPS_MAX, JOURNAL_DISK_BYTES_MIN};
 use hutong_protocol::model::release::FeatureLevel;
 
 /// The disk operations a second that each busy journal should have. A write then waits for 2 ms at
@@ -76,7 +75,7 @@ pub(super) fn find_room(config: &mut Config, dir: &DataDir) -> anyhow::Result<()
     let wanted = shards * nodes.min(REPLICAS_DEFAULT) as u32;
     let journals = (dir.groups_here()?.len() as u32).saturating_sub(u32::from(!is_alone));
     let lacking = if config.room.is_fixed { 0 } else { wanted.saturating_sub(journals) };
-    config.room.lacks_space = free_bytes(dir.path()) < u64::from(lacking) * SHARE_BYTES_MIN;
+    config.room.lacks_space = free_bytes(dir.path()) < u64::from(lacking) * JOURNAL_DISK_BYTES_MIN;
     let mut operations = config.disk_limits.operations;
     if operations.is_none() && lacking > 0 {
         // Groups can't be removed, so a disk that is only disturbed counts as slow here. The next
@@ -87,7 +86,7 @@ pub(super) fn find_room(config: &mut Config, dir: &DataDir) -> anyhow::Result<()
     }
     // In a cluster, one share of the disk is that of group 0.
     let shares =
-        (config.settling.disk_bytes / SHARE_BYTES_MIN).saturating_sub(u64::from(!is_alone));
+        (config.settling.disk_bytes / JOURNAL_DISK_BYTES_MIN).saturating_sub(u64::from(!is_alone));
     let by_space = (lacking > 0 && shares < wanted.into()).then_some(shares as u32);
     let limits = operations.map(journals_for).into_iter().chain(by_space);
     config.room.by_disk = limits.min().map(|journals| journals.min(GROUPS_MAX) as u16);

@@ -579,12 +579,16 @@ fn assert_trimmed(cluster: &mut Cluster) {
 
 #[test]
 fn no_journal_is_kept_for_a_new_node_that_is_removed_again() {
-    // The node may be forgotten before the group has removed it.
     for (nodes, ms) in [(1, 500), (1, 0), (3, 500)] {
         let mut cluster = while_a_new_node_is_brought_up(nodes);
         let node = NodeId(nodes as u32);
         cluster.change(0, Change::Remove { node }).expect("it is removed");
-        cluster.run_ms(ms);
+        if ms == 0 {
+            // The group may be about to give the node a vote.
+            let refused = cluster.change(0, Change::Forget { node }).unwrap_err();
+            assert!(refused.contains("is still needed"), "{refused}");
+        }
+        cluster.run_ms(ms.max(100));
         cluster.change(0, Change::Forget { node }).expect("it is forgotten");
         assert_trimmed(&mut cluster);
         assert_eq!(cluster.members(), ((0..node.0).collect(), vec![]));

@@ -12,7 +12,7 @@ use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 /// How many topics an error names.
 const NAMED_MAX: usize = 3;
 
-/// What a removal must know of a group, besides the layout.
+/// The facts about a group that a removal needs, besides the layout.
 #[derive(Clone, Debug, Default)]
 pub struct GroupState {
     /// The topics with partitions in the group.

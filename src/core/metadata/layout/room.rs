@@ -66,8 +66,8 @@ impl Layout {
             let room = loads.room_of(node, FULL_PERCENT);
             if added > room {
                 return Err(format!(
-                    "node {node} {NO_ROOM} for the {} MiB that it would get, since its disk is \
-                     {FULL_PERCENT} % full after {} MiB: add a node, enlarge that disk, or keep \
+                    "node {node} {NO_ROOM} for the {} MiB that it would get, since more than {} \
+                     MiB would fill its disk beyond {FULL_PERCENT} %: add a node, enlarge that disk, or keep \
                      fewer records, and try again",
                     added.div_ceil(1 << 20),
                     room >> 20

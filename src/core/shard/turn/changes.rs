@@ -123,11 +123,11 @@ impl Shard {
             let has_node = self.cluster.members_of(group).map(|members| members.has(node));
             let why = match self.cluster.current_members(group) {
                 Some(members) if !members.has(node) => continue,
-                _ if has_node == Some(true) => "still has a replica there",
-                _ => "may still have a replica there, and no leader has told otherwise",
+                _ if has_node == Some(true) => "has it as a member",
+                _ => "may have it as a member, and no leader has told otherwise",
             };
             return Err(format!(
-                "node {node} {STILL_NEEDED}: group {group} {why}. Start the nodes that 'hutong \
+                "node {node} {STILL_NEEDED}: group {group} {why}. Start any node that 'hutong \
                  cluster status' misses, and run 'hutong cluster remove {node}' again"
             ));
         }

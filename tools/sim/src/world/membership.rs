@@ -218,7 +218,7 @@ impl World {
         }
     }
 
-    /// What an operator may ask of an unfinished removal. It is for the cluster to refuse what
+    /// A request of an operator about an unfinished removal. It is for the cluster to refuse what
     /// isn't safe.
     fn impatient_change(&mut self, node: NodeId) -> Change {
         let is_newest = self.checks.consensus.level() == FeatureLevel::NEWEST;

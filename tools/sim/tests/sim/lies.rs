@@ -50,7 +50,7 @@ mod cluster {
 
     #[test]
     fn acknowledging_before_the_flush() {
-        breaks(large_journals(3), Lie::AcknowledgesEarly, 1, LOST);
+        breaks(large_journals(3), Lie::AcknowledgesEarly, 9, LOST);
     }
 
     #[test]
@@ -60,7 +60,7 @@ mod cluster {
 
     #[test]
     fn skipping_the_truncation() {
-        breaks(large_journals(3), Lie::SkipsTruncation, 6, "doesn't hold Written");
+        breaks(large_journals(3), Lie::SkipsTruncation, 5, "doesn't hold Written");
     }
 
     #[test]
@@ -101,7 +101,7 @@ mod membership {
 
     #[test]
     fn taking_the_catalog_from_a_node_with_the_only_replica() {
-        breaks(lasting(4, "removals"), Lie::TakesCatalogFromLeaver, 1, "takes no record");
+        breaks(lasting(4, "removals"), Lie::TakesCatalogFromLeaver, 36, "takes no record");
     }
 }
 
@@ -121,7 +121,7 @@ mod groups {
 
     #[test]
     fn never_telling_a_member_to_join_again() {
-        breaks(large_journals(3), Lie::SaysAllIsWell, 21, "belongs to");
+        breaks(large_journals(3), Lie::SaysAllIsWell, 30, "belongs to");
     }
 }
 
@@ -166,12 +166,12 @@ mod dense {
 
     #[test]
     fn erasing_too_little() {
-        breaks(nodes(1), Lie::ErasesTooLittle, 9, "has the removed value");
+        breaks(nodes(1), Lie::ErasesTooLittle, 10, "has the removed value");
     }
 
     #[test]
     fn noting_an_erasure_before_it_is_done() {
-        breaks(nodes(1), Lie::ErasesHeaderFirst, 9, "has the removed value");
+        breaks(nodes(1), Lie::ErasesHeaderFirst, 10, "has the removed value");
     }
 
     #[test]
@@ -196,7 +196,7 @@ mod dense {
 
     #[test]
     fn dropping_tombstones_while_a_member_is_down() {
-        breaks(nodes(3), Lie::ForgetsMembersThatAreDown, 2, "goes too early");
+        breaks(nodes(3), Lie::ForgetsMembersThatAreDown, 1, "goes too early");
     }
 
     #[test]
@@ -216,7 +216,7 @@ mod dense {
 
     #[test]
     fn a_full_disk_without_a_reserve() {
-        breaks(nodes(1), Lie::KeepsNoReserve, 2, "the full disk keeps segment");
+        breaks(nodes(1), Lie::KeepsNoReserve, 5, "the full disk keeps segment");
     }
 
     #[test]
@@ -295,7 +295,7 @@ mod queues {
 
     #[test]
     fn a_renewal_without_effect() {
-        breaks(queues(1), Lie::DropsRenewed, 2, "two locks");
+        breaks(queues(1), Lie::DropsRenewed, 4, "two locks");
     }
 
     #[test]
@@ -313,7 +313,7 @@ mod queues {
 #[test]
 fn a_backup_that_cuts_each_journal_once() {
     breaks(large_journals(1), Lie::CutsOnce, 3, "has the later Commit");
-    breaks(queues(1), Lie::CutsOnce, 8, "has the later Queue");
+    breaks(queues(1), Lie::CutsOnce, 12, "has the later Queue");
 }
 
 /// Bugs of a journal.
@@ -480,7 +480,7 @@ mod while_faults_last {
         breaks(
             Options { settles: false, ..lasting(3, "writes") },
             Lie::SkipsRepair,
-            2,
+            3,
             "doesn't hold Written",
         );
     }
@@ -508,7 +508,7 @@ mod moves {
 
     #[test]
     fn leaving_the_producers_behind() {
-        breaks(with_moves(nodes(1)), Lie::MovesWithoutProducers, 15, "idempotence:");
+        breaks(with_moves(nodes(1)), Lie::MovesWithoutProducers, 6, "idempotence:");
     }
 
     #[test]
@@ -550,6 +550,6 @@ mod moves {
 
     #[test]
     fn a_backup_that_ignores_moves() {
-        breaks(with_moves(large_journals(1)), Lie::CutsThroughMoves, 36, "of the moved key");
+        breaks(with_moves(large_journals(1)), Lie::CutsThroughMoves, 41, "of the moved key");
     }
 }
