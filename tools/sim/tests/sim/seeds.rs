@@ -109,8 +109,13 @@ fn leaders_move_by_load_under_faults() {
 
 #[test]
 fn partitions_move_under_faults() {
+    // Only runs with a bucket and with compaction that has time have these two.
+    let is_of_copies = |(_, name): &(u64, &str)| name.starts_with("copies ");
     pass_and_count(crate::with_moves(transactions(3)), &[6, 7, 16, 26], 80, |report| {
-        report.moves.named()
+        report.moves.named().filter(|count| !is_of_copies(count))
+    });
+    pass_and_count(crate::with_moves(bucket(1)), &[13], 80, |report| {
+        report.moves.named().filter(is_of_copies)
     });
     for load in [nodes(1), nodes(3), queues(3), bucket(3), Options { racks: true, ..nodes(3) }] {
         pass_and_count(crate::with_moves(load), &[2], 20, |report| {
