@@ -67,8 +67,8 @@ impl Layout {
             if added > room {
                 return Err(format!(
                     "node {node} {NO_ROOM} for the {} MiB that it would get, since more than {} \
-                     MiB would fill its disk beyond {FULL_PERCENT} %: add a node, enlarge that disk, or keep \
-                     fewer records, and try again",
+                     MiB would fill its disk beyond {FULL_PERCENT} %: add a node, enlarge that \
+                     disk, or keep fewer records, and try again",
                     added.div_ceil(1 << 20),
                     room >> 20
                 ));
