@@ -60,7 +60,7 @@ mod cluster {
 
     #[test]
     fn skipping_the_truncation() {
-        breaks(large_journals(3), Lie::SkipsTruncation, 5, "doesn't hold Written");
+        breaks(large_journals(3), Lie::SkipsTruncation, 22, "doesn't hold Written");
     }
 
     #[test]
