@@ -99,6 +99,10 @@ impl FeatureLevel {
     /// The first level at which files name their cluster, and a checkpoint its group.
     pub const FILE_OWNERS: FeatureLevel = FeatureLevel(6);
 
+    /// The lowest level at which a node serves clients: the newest one of the previous release. A
+    /// cluster that is below it rises by itself.
+    pub const FLOOR: FeatureLevel = FeatureLevel(5);
+
     /// The newest level that this program supports.
     pub const NEWEST: FeatureLevel = FeatureLevel(6);
 
@@ -149,6 +153,3 @@ impl fmt::Display for Release {
         }
     }
 }
-
-#[doc(hidden)]
-pub use FeatureLevel as Level;
