@@ -11,26 +11,26 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
-use hutong::dense::{Block, Class, Directory};
-use hutong::journal::cluster_tag::ClusterTag;
-use hutong::journal::format::{
+use hutong_core::dense::{Block, Class, Directory};
+use hutong_core::journal::cluster_tag::ClusterTag;
+use hutong_core::journal::format::{
     ENTRY_HEADER_BYTES, Entry, EntryHeader, RUN_BYTES, Run, RunKind, SegmentHeader, checksum,
     entry_bytes, write_entry,
 };
-use hutong::journal::recovery::Truncation;
-use hutong::limits;
-use hutong::model::ids::{DenseId, NodeId, PartitionKey, RaftGroupId, SegmentId};
-use hutong::model::position::{LogIndex, Offset, Position, Term};
-use hutong::model::release::{FeatureLevel, PEER_PROTOCOL_OLDEST};
-use hutong::model::time::Wallclock;
-use hutong::partition::Partition;
-use hutong::replica::Members;
-use hutong::replica::vote::{VOTE_FILE_BYTES, Vote, VoteFile};
-use hutong::runtime::data_dir::{DataDir, DirFacts, segment_of_name, segment_path};
-use hutong::runtime::{group_dirs, known_nodes};
-use hutong::shard::log::checkpoint::{Checkpoint, decode};
-use hutong::shard::log::marker::{add_term, given_up, marker};
-use hutong::shard::peers::kinds::RequestKind;
+use hutong_core::journal::recovery::Truncation;
+use hutong_core::partition::Partition;
+use hutong_core::replica::Members;
+use hutong_core::replica::vote::{VOTE_FILE_BYTES, Vote, VoteFile};
+use hutong_core::shard::log::checkpoint::{Checkpoint, decode};
+use hutong_core::shard::log::marker::{add_term, given_up, marker};
+use hutong_core::shard::peers::kinds::RequestKind;
+use hutong_node::data_dir::{DataDir, DirFacts, segment_of_name, segment_path};
+use hutong_node::data_dir::{group_dirs, known_nodes};
+use hutong_protocol::limits;
+use hutong_protocol::model::ids::{DenseId, NodeId, PartitionKey, RaftGroupId, SegmentId};
+use hutong_protocol::model::position::{LogIndex, Offset, Position, Term};
+use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL_OLDEST};
+use hutong_protocol::model::time::Wallclock;
 
 const GROUP: RaftGroupId = RaftGroupId(3);
 

@@ -9,15 +9,17 @@ use std::fs;
 use std::path::Path;
 
 use clap::{Arg, Command};
-use hutong::kafka::api::APIS;
-use hutong::limits;
-use hutong::metadata::{
+use hutong::cli::limits::*;
+use hutong::page::limits::*;
+use hutong_core::metadata::{
     BalanceMode, BrokerConfig, BrokerFacts, DescribedConfig, ForAllTopics, GroupConfigs,
     TopicConfig,
 };
-use hutong::model::release::FeatureLevel;
-use hutong::runtime::metrics::families::FAMILIES;
-use hutong::shard::clients::access::needs::NEEDS;
+use hutong_core::shard::clients::access::needs::NEEDS;
+use hutong_node::metrics::families::FAMILIES;
+use hutong_protocol::kafka::api::APIS;
+use hutong_protocol::limits::*;
+use hutong_protocol::model::release::FeatureLevel;
 
 const BEGIN: &str = "<!-- generated: ";
 const END: &str = "<!-- end -->";
@@ -202,7 +204,7 @@ fn limit(name: &str) -> String {
     macro_rules! value_of {
         ($($constant:ident)*) => {
             match name {
-                $(stringify!($constant) => limits::$constant.to_string(),)*
+                $(stringify!($constant) => $constant.to_string(),)*
                 _ => panic!("add {name} to this list"),
             }
         };
