@@ -10,14 +10,15 @@ use std::time::{Duration, Instant};
 use hutong_sim::{Lasting, Options, Report, run};
 
 const USAGE: &str = "\
-usage: hutong-sim (--seed S | --seeds A..B) [--nodes N] [--jobs N] [--keep-going] [--trace]
-                  [--large-journals] [--transactions] [--queues] [--racks] [--mirror]
+usage: hutong-sim (--seed S | --seeds A..B) [--nodes N] [--jobs N] [--minutes N] [--keep-going]
+                  [--trace] [--large-journals] [--transactions] [--queues] [--racks] [--mirror]
                   [--small-steps] [--bucket] [--moves] [--lasting KINDS]
 
   --seed S      run the seed S: the same each time
   --seeds A..B  run the seeds from A up to, but without, B
   --nodes N     of clusters of so many nodes, 1 to 9 (default 3)
   --jobs N      so many seeds at a time, each in a thread of its own (default 1)
+  --minutes N   begin no new seed after so many minutes, such as 20 or 0.5
   --keep-going  run the other seeds too when one fails, and list the failed ones at the end
   --trace       write all that happens to standard error
   --large-journals
@@ -52,6 +53,8 @@ struct Arguments {
     first: Options,
     to: u64,
     jobs: usize,
+    /// No seed begins after this time.
+    time_limit: Duration,
     keep_going: bool,
 }
 
@@ -59,7 +62,9 @@ struct Arguments {
 struct Work {
     arguments: Arguments,
     next: AtomicU64,
-    results: Sender<(u64, Result<Report, String>)>,
+    began: Instant,
+    /// A thread sends `None` when it ends.
+    results: Sender<Option<(u64, Result<Report, String>)>>,
 }
 
 thread_local! {
@@ -84,17 +89,23 @@ fn main() -> ExitCode {
 }
 
 fn run_all(arguments: Arguments) -> ExitCode {
-    let Arguments { first, to, jobs, keep_going } = arguments;
+    let Arguments { first, to, jobs, keep_going, .. } = arguments;
     let (results, finished) = channel();
-    let work = Arc::new(Work { arguments, next: AtomicU64::new(first.seed), results });
+    let (began, all) = (Instant::now(), to - first.seed);
+    let work = Arc::new(Work { arguments, next: AtomicU64::new(first.seed), began, results });
     survive_panics(work.clone());
     (0..jobs).for_each(|_| spawn_worker(work.clone()));
-    let (began, all) = (Instant::now(), to - first.seed);
     let mut total = Report::default();
     let mut passed = 0;
     let mut told = began;
     let (mut failed, mut panics) = (Vec::new(), 0);
-    for (seeds, (seed, result)) in (1..=all).zip(&finished) {
+    let (mut seeds, mut threads) = (0_u64, jobs);
+    while threads > 0 {
+        let Some((seed, result)) = finished.recv().expect("`work` has the sender") else {
+            threads -= 1;
+            continue;
+        };
+        seeds += 1;
         match result {
             // The sum doesn't depend on the order in which threads finish.
             Ok(report) => {
@@ -146,21 +157,23 @@ fn run_all(arguments: Arguments) -> ExitCode {
         return ExitCode::SUCCESS;
     }
     failed.sort_unstable();
-    println!("{} of {all} seeds failed: {failed:?}", failed.len());
+    println!("{} of {seeds} seeds failed: {failed:?}", failed.len());
     ExitCode::FAILURE
 }
 
-/// Starts a thread that runs seeds until none are left.
+/// Starts a thread that runs seeds until none are left, or the time is over.
 fn spawn_worker(work: Arc<Work>) {
     std::thread::spawn(move || {
-        loop {
+        while work.began.elapsed() < work.arguments.time_limit {
             let seed = work.next.fetch_add(1, Ordering::Relaxed);
             SEED.set(Some(seed));
             let options = Options { seed, ..work.arguments.first };
-            if seed >= work.arguments.to || work.results.send((seed, run(&options))).is_err() {
-                return;
+            if seed >= work.arguments.to || work.results.send(Some((seed, run(&options)))).is_err()
+            {
+                break;
             }
         }
+        work.results.send(None).ok();
     });
 }
 
@@ -170,7 +183,7 @@ fn survive_panics(work: Arc<Work>) {
     let usual = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
         let Some(seed) = SEED.get() else { return usual(info) };
-        if work.results.send((seed, Err(format!("{PANIC}{info}")))).is_ok() {
+        if work.results.send(Some((seed, Err(format!("{PANIC}{info}"))))).is_ok() {
             spawn_worker(work.clone());
         }
         loop {
@@ -196,6 +209,7 @@ fn parse(arguments: &[String]) -> Result<Arguments, String> {
     let mut seeds = None;
     let mut nodes = 3;
     let mut jobs = 1;
+    let mut time_limit = Duration::MAX;
     let mut keep_going = false;
     let mut trace = false;
     let mut settles = true;
@@ -219,6 +233,7 @@ fn parse(arguments: &[String]) -> Result<Arguments, String> {
             "--lasting" => lasting = value()?.parse()?,
             "--keep-going" => keep_going = true,
             "--jobs" => jobs = number(value()?)? as usize,
+            "--minutes" => time_limit = minutes(value()?)?,
             "--seed" => {
                 let seed = number(value()?)?;
                 seeds = Some((seed, seed + 1));
@@ -258,7 +273,7 @@ fn parse(arguments: &[String]) -> Result<Arguments, String> {
         ..Options::new(from, nodes)
     };
     check_together(&first)?;
-    Ok(Arguments { first, to, jobs, keep_going })
+    Ok(Arguments { first, to, jobs, time_limit, keep_going })
 }
 
 /// Checks that the options go with each other.
@@ -275,6 +290,13 @@ fn check_together(options: &Options) -> Result<(), &'static str> {
                     --mirror and --bucket");
     }
     Ok(())
+}
+
+fn minutes(text: &str) -> Result<Duration, String> {
+    let minutes = text.parse::<f64>().ok().filter(|minutes| *minutes > 0.0);
+    minutes
+        .and_then(|minutes| Duration::try_from_secs_f64(minutes * 60.0).ok())
+        .ok_or_else(|| format!("'{text}' is not a number of minutes above 0"))
 }
 
 fn number(text: &str) -> Result<u64, String> {
