@@ -47,7 +47,7 @@ mod doctor;
 mod escapes;
 mod group;
 mod journal;
-pub(crate) mod limits;
+pub mod limits;
 mod man;
 mod mirror;
 mod moment;

@@ -15,8 +15,8 @@ const CONFIG_TIMEOUT: Duration = Duration::from_secs(60);
 /// Runs a node.
 ///
 /// # Errors
-/// The error contains a [`crate::config::ConfigError`] if the settings are wrong (exit code 2). Any
-/// other error is what went wrong while the node started or ran.
+/// The error contains a [`hutong_node::config::ConfigError`] if the settings are wrong (exit
+/// code 2). Any other error is what went wrong while the node started or ran.
 pub fn run(args: ServeArgs) -> anyhow::Result<()> {
     if args.wait_for_config
         && let Some(file) = &args.config

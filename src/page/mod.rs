@@ -12,7 +12,7 @@ mod audit;
 mod entrance;
 mod form;
 mod hosts;
-pub(crate) mod limits;
+pub mod limits;
 mod problem;
 mod schemas;
 mod sessions;
@@ -28,7 +28,7 @@ use hutong_node::start::node::Started;
 
 /// Starts the web UI, unless it is turned off. If it can't start, the node logs a warning and runs
 /// without it.
-pub fn start(config: &Config, node: Started) {
+pub(crate) fn start(config: &Config, node: Started) {
     let Some(page) = &config.page else { return };
     let scheme = if config.security.page.is_some() { "https" } else { "http" };
     match serve(config, page, node) {

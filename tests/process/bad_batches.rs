@@ -7,8 +7,8 @@ use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 
 use crate::bystander::Arena;
 use crate::raw::{Answer, PRODUCE, create_topic, frame_of, one_record, produce, topic_name};
-use hutong::kafka::record_batch::{Producer, build_batch};
-use hutong::limits::{PRODUCE_DECOMPRESSED_BYTES_MAX, RECORD_BATCH_BYTES_DEFAULT};
+use hutong_protocol::kafka::record_batch::{Producer, build_batch};
+use hutong_protocol::limits::{PRODUCE_DECOMPRESSED_BYTES_MAX, RECORD_BATCH_BYTES_DEFAULT};
 
 /// The records here are from 1970.
 const NO_RETENTION: [&str; 2] = ["--set", "log.retention.ms=-1"];
@@ -110,7 +110,7 @@ fn compressed(plain: &[u8], codec: u8, compress: Compress) -> Vec<u8> {
 fn sealed(mut batch: Vec<u8>) -> Vec<u8> {
     let length = batch.len() as u32 - 12;
     batch[8..12].copy_from_slice(&length.to_be_bytes());
-    let crc = hutong::kafka::crc::crc32c(&batch[21..]);
+    let crc = hutong_protocol::kafka::crc::crc32c(&batch[21..]);
     batch[17..21].copy_from_slice(&crc.to_be_bytes());
     batch
 }

@@ -9,8 +9,8 @@ use kafka_protocol::protocol::Decodable;
 use crate::broker::Broker;
 use crate::bystander::Arena;
 use crate::raw::{Answer, PRODUCE, RawClient, frame_around, frame_of, one_record, produce};
-use hutong::kafka::api::{API_VERSIONS_KEY, APIS};
-use hutong::limits::FRAME_BYTES_MAX;
+use hutong_protocol::kafka::api::{API_VERSIONS_KEY, APIS};
+use hutong_protocol::limits::FRAME_BYTES_MAX;
 use hutong_testkit::Dice;
 
 /// From one to `len_max` random bytes.

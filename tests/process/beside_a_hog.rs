@@ -28,7 +28,7 @@ fn pin(cpu: usize) {
 
 #[test]
 fn no_answer_takes_a_second_beside_a_busy_loop() {
-    let cpus = hutong::config::allowed_cpus().unwrap();
+    let cpus = hutong_node::config::allowed_cpus().unwrap();
     let (shared, free) = (cpus[0], *cpus.last().unwrap());
     let flags = ["--cpus", &shared.to_string(), "--segment-bytes", "32MiB"];
     let broker = Broker::start_placed(1, &flags);

@@ -15,8 +15,8 @@ use crate::raw::{
 };
 use crate::scrape::Scrape;
 use crate::waiting::{PATIENCE, wait_until};
-use hutong::kafka::error_code::ErrorCode;
-use hutong::runtime::host::raise_open_files;
+use hutong_node::os::host::raise_open_files;
+use hutong_protocol::kafka::error_code::ErrorCode;
 
 const METADATA: i16 = 12;
 const CROWD: usize = 10_000;

@@ -7,7 +7,7 @@ use crate::broker::Broker;
 use crate::disk::FilePosition;
 use crate::program::hutong;
 use crate::raw::{KAFKA_STORAGE_ERROR, RawClient, now_ms};
-use hutong::kafka::record_batch::{Producer, batches, build_batch};
+use hutong_protocol::kafka::record_batch::{Producer, batches, build_batch};
 
 const RECORDS: i64 = 40;
 /// How long the broker's message about the damage may take on a busy machine.

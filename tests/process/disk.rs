@@ -5,8 +5,8 @@ use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use hutong::journal::format::Entry;
-use hutong::model::position::Position;
+use hutong_core::journal::format::Entry;
+use hutong_protocol::model::position::Position;
 
 use crate::broker::Broker;
 use crate::program::system;

@@ -12,7 +12,7 @@ use crate::raw::batch_of;
 use crate::records::read_partition;
 use crate::stops_and_refusals::refusal;
 use crate::waiting::{PATIENCE, wait_until};
-use hutong::config::allowed_cpus;
+use hutong_node::config::allowed_cpus;
 
 const ENOSYS: u32 = libc::SECCOMP_RET_ERRNO | libc::ENOSYS as u32;
 pub const EPERM: u32 = libc::SECCOMP_RET_ERRNO | libc::EPERM as u32;

@@ -22,7 +22,7 @@ use crate::raw::batch_of;
 use crate::records::read_partition;
 use crate::stops_and_refusals::refusal;
 use crate::waiting::{LONG_PATIENCE, wait_until};
-use hutong::config::allowed_cpus;
+use hutong_node::config::allowed_cpus;
 use hutong_testkit::or_skip;
 
 const ON_GLOMMIO: &str = ", on glommio";

@@ -12,9 +12,9 @@ use serde_json::{Value, json};
 use crate::broker::{Broker, Scratch, serve};
 use crate::program::HUTONG;
 use crate::raw::now_ms;
-use hutong::config::{Config, RawConfig};
-use hutong::kafka::record_batch::{Producer, build_batch};
-use hutong::runtime::data_dir::DataDir;
+use hutong_node::config::{Config, RawConfig};
+use hutong_node::data_dir::DataDir;
+use hutong_protocol::kafka::record_batch::{Producer, build_batch};
 use hutong_testkit::requests::delete_before;
 
 const SEGMENT_BYTES: u64 = 32 << 20;

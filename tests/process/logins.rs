@@ -16,9 +16,9 @@ use crate::raw::{RawClient, now_ms, one_record};
 use crate::scrape::Scrape;
 use crate::waiting::{PATIENCE, wait_until};
 use crate::web_server::WebServer;
-use hutong::kafka::error_code::ErrorCode;
-use hutong::security::scram::{Hash, ScramClient};
-use hutong::security::secret::Secret;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::security::scram::{Hash, ScramClient};
+use hutong_protocol::security::secret::Secret;
 
 const PASSWORD: &str = "correct horse";
 const SMALL: [&str; 6] =

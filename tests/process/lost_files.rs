@@ -12,7 +12,7 @@ use crate::raw::now_ms;
 use crate::records::{create_topic, read_partition};
 use crate::released::unpack;
 use crate::waiting::{LONG_PATIENCE, wait_until};
-use hutong::kafka::record_batch::{Producer, batches, build_batch};
+use hutong_protocol::kafka::record_batch::{Producer, batches, build_batch};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {

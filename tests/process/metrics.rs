@@ -21,7 +21,7 @@ use crate::records::{Ledger, producer, send};
 use crate::scrape::{METRICS, Scrape, exchange, get, metrics_address};
 use crate::tls::Ca;
 use crate::waiting::{PATIENCE, wait_until};
-use hutong::kafka::record_batch::{self, build_batch};
+use hutong_protocol::kafka::record_batch::{self, build_batch};
 
 /// These need a cluster or a bucket in use. The tests of zones, alerts and buckets read them.
 const SAMPLED_ELSEWHERE: [&str; 4] = [

@@ -14,11 +14,11 @@ use crate::repair::{RECORDS, lose_checkpoints, value};
 use crate::scrape::Scrape;
 use crate::tls::{Ca, Issued, assert_no_start, assert_refused, connect, ssl_flags};
 use crate::waiting::{PATIENCE, wait_until};
-use hutong::kafka::record_batch::batches;
-use hutong::model::ids::NodeId;
-use hutong::runtime::node_connection::{Dialer, NodeConnection};
-use hutong::runtime::tls::client::{ClientStream, ClientTls};
-use hutong::shard::peers::hello::Hello;
+use hutong_core::shard::peers::hello::Hello;
+use hutong_node::net::node_connection::{Dialer, NodeConnection};
+use hutong_protocol::kafka::record_batch::batches;
+use hutong_protocol::model::ids::NodeId;
+use hutong_tls::client::{ClientStream, ClientTls};
 
 fn peer_flags<'a>(ca: &'a Ca, own: &'a Issued) -> [&'a str; 6] {
     ["--peer-ca", ca.path(), "--peer-certificate", &own.certificate, "--peer-key", &own.key]

@@ -22,8 +22,8 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
 
 use crate::waiting::wait_until;
-use hutong::kafka::error_code::ErrorCode;
-use hutong::kafka::record_batch::{Producer, build_batch};
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::record_batch::{Producer, build_batch};
 
 /// The version of Produce that this client uses.
 pub const PRODUCE: i16 = 9;

@@ -13,9 +13,9 @@ use crate::program::{Ran, hutong};
 use crate::raw::{RawClient, batch_of, numbered};
 use crate::scrape::{METRICS, Scrape};
 use crate::waiting::{PATIENCE, wait_for, wait_until};
-use hutong::journal::format::checksum;
-use hutong::kafka::error_code::ErrorCode;
-use hutong::kafka::record_batch::batches;
+use hutong_core::journal::format::checksum;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::record_batch::batches;
 
 /// Behind the damaged entries lie more than may be in flight. So the damaged ones were on disk.
 pub const RECORDS: i64 = 110;

@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 
 use crate::broker::{Broker, Scratch, free_ports};
 use crate::program::{HUTONG, Ran, first_block, shell};
-use hutong::cli::client::Connection;
-use hutong::cli::login::Login;
+use hutong_client::connection::Connection;
+use hutong_client::login::Login;
 
 const ADMIN: &str = "--ssl-ca ca.crt --user admin --password-file admin.txt";
 const ANN: &str = "--ssl-ca ca.crt --user ann --password-file ann.txt";

@@ -11,7 +11,7 @@ use crate::raw::{create_topic, numbered};
 use crate::records::watermarks;
 use crate::scrape::{METRICS, Scrape};
 use crate::waiting::{LONG_PATIENCE, wait_until};
-use hutong::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::error_code::ErrorCode;
 
 const MEGABYTE: usize = 1 << 20;
 /// How many large records each of the two partitions gets. The partitions lie in different groups.

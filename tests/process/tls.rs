@@ -19,9 +19,9 @@ use crate::raw::{
 use crate::scrape::{METRICS, Scrape};
 use crate::waiting::{PATIENCE, wait_until};
 use certificates::write;
-use hutong::limits::{UNAUTHENTICATED_FRAME_BYTES_MAX, UNAUTHENTICATED_MAX};
-use hutong::runtime::host::raise_open_files;
-use hutong::runtime::tls::client::{ClientSettings, ClientStream, ClientTls, is_tls_record};
+use hutong_node::os::host::raise_open_files;
+use hutong_protocol::limits::{UNAUTHENTICATED_FRAME_BYTES_MAX, UNAUTHENTICATED_MAX};
+use hutong_tls::client::{ClientSettings, ClientStream, ClientTls, is_tls_record};
 
 pub use certificates::{Ca, Issued};
 
@@ -266,7 +266,7 @@ fn large_frames_need_a_login_where_the_listener_has_one() {
          sasl.password=a long password\nssl.ca.location={}",
         ca.path()
     );
-    let login = hutong::cli::login::Login::from_properties(&properties).unwrap();
+    let login = hutong_client::login::Login::from_properties(&properties).unwrap();
     let (stream, _) = login.connect(&broker.address().parse().unwrap(), PATIENCE).unwrap();
     let mut client = RawClient::over(stream);
     client.create_topic("t", 1, &[]);

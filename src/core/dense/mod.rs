@@ -51,6 +51,3 @@ pub use storage::Storage;
 
 #[cfg(test)]
 mod tests;
-
-#[doc(hidden)]
-pub use manifest as shelf;

@@ -48,8 +48,7 @@ pub(super) const RETENTION_MS_DEFAULT: i64 = 604_800_000;
 /// The default of [`TIMESTAMP_AFTER_MAX_MS`], which is an hour.
 pub(super) const TIMESTAMP_AFTER_MAX_MS_DEFAULT: i64 = 3_600_000;
 
-/// The names of [`AckLevel::WITH_RESPONSE`](hutong_protocol::model::qos::Qos::WITH_RESPONSE). A
-/// test compares them.
+/// The names of `AckLevel::WITH_RESPONSE`. A test compares them.
 const LEVELS: &[&str] = &["received", "flushed", "replicated", "durable"];
 
 /// The settings that topics can have at a level of their cluster.

@@ -56,6 +56,3 @@ impl AckLevel {
         all.find(|ack_level| ack_level.name() == name)
     }
 }
-
-#[doc(hidden)]
-pub use AckLevel as Qos;

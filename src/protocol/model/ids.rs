@@ -147,6 +147,3 @@ impl fmt::Display for TopicId {
         Ok(())
     }
 }
-
-#[doc(hidden)]
-pub use RaftGroupId as GroupId;

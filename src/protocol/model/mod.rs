@@ -29,6 +29,3 @@ pub mod words;
 
 /// The setting that makes a topic a mirror.
 pub const MIRROR_SOURCE: &str = "hutong.mirror.source";
-
-#[doc(hidden)]
-pub use ack_level as qos;

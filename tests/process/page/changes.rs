@@ -16,8 +16,8 @@ use crate::program::ask;
 use crate::scrape::exchange;
 use crate::tls::assert_no_start;
 use crate::waiting::{PATIENCE, wait_until};
-use hutong::runtime::tls::client::{ClientSettings, ClientStream, ClientTls};
-use hutong::runtime::tls::pem::Pem;
+use hutong_tls::client::{ClientSettings, ClientStream, ClientTls};
+use hutong_tls::pem::Pem;
 
 #[test]
 fn without_a_login_only_an_option_allows_changes() {

@@ -19,7 +19,7 @@ use crate::raw::{RawClient, join, now_ms, one_record};
 use crate::scrape::exchange;
 use crate::waiting::{PATIENCE, wait_until};
 use browser::{Browser, column, hutong};
-use hutong::kafka::record_batch::{Producer, build_batch};
+use hutong_protocol::kafka::record_batch::{Producer, build_batch};
 
 const PAGE: [&str; 2] = ["--page", "127.0.0.1:0"];
 

@@ -11,7 +11,7 @@ use super::browser::column;
 use super::start;
 use crate::raw::{batch_of, now_ms};
 use crate::web_server::WebServer;
-use hutong::kafka::record_batch::{Producer, build_batch};
+use hutong_protocol::kafka::record_batch::{Producer, build_batch};
 
 fn registry(head: &[String]) -> Result<String, u16> {
     if !head.iter().any(|line| line.ends_with(": Basic a2V5OmEvYg==")) {

@@ -9,8 +9,8 @@ use super::PATIENCE;
 use crate::broker::Broker;
 use crate::disk::{numbered_files, segments};
 use crate::waiting::wait_until;
-use hutong::dense::{Block, Directory};
-use hutong::model::ids::{CATALOG_GROUP, DenseId};
+use hutong_core::dense::{Block, Directory};
+use hutong_protocol::model::ids::{CATALOG_GROUP, DenseId};
 
 const PAGE: u64 = 4096;
 

@@ -10,7 +10,7 @@ use crate::disk::{copy, numbered_files, remove, segment_path, segments};
 use crate::program::{ask, hutong};
 use crate::raw::batch_of;
 use crate::waiting::wait_until;
-use hutong::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::error_code::ErrorCode;
 
 /// So many records fill more than two segments.
 const RECORDS: i64 = 72;

@@ -10,7 +10,7 @@ use crate::broker::{Broker, Scratch};
 use crate::program::{ask, hutong};
 use crate::raw::{PRODUCE, now_ms, produce};
 use crate::waiting::wait_until;
-use hutong::kafka::record_batch::{Producer, build_batch};
+use hutong_protocol::kafka::record_batch::{Producer, build_batch};
 
 const SECRET: u8 = 0xA7;
 /// They fill two segments, and most of a third.

@@ -12,8 +12,8 @@ use kafka_protocol::records::RecordBatchDecoder;
 use super::PATIENCE;
 use crate::raw::{self, FETCH, PRODUCE, RawClient, now_ms};
 use crate::waiting::{wait_for, wait_until};
-use hutong::kafka::error_code::ErrorCode;
-use hutong::kafka::record_batch::{self, NewRecord, Producer, build_timed_batch};
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::record_batch::{self, NewRecord, Producer, build_timed_batch};
 
 /// The records of a batch.
 pub const PER_BATCH: i64 = 50;

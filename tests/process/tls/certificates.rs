@@ -4,8 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use hutong::runtime::tls::client::{ClientSettings, ClientTls};
-use hutong::runtime::tls::pem::Pem;
+use hutong_tls::client::{ClientSettings, ClientTls};
+use hutong_tls::pem::Pem;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, SigningKey};
 use time::{Duration, OffsetDateTime};
 

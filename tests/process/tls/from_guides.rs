@@ -20,9 +20,9 @@ use crate::broker::{Broker, Scratch};
 use crate::nodes::Nodes;
 use crate::page::browser::Browser;
 use crate::waiting::PATIENCE;
-use hutong::runtime::tls::client::{ClientSettings, ClientStream, ClientTls};
-use hutong::runtime::tls::pem::Pem;
-use hutong::runtime::tls::provider;
+use hutong_tls::client::{ClientSettings, ClientStream, ClientTls};
+use hutong_tls::pem::Pem;
+use hutong_tls::provider;
 
 fn joined(dir: &Scratch, name: &str, files: &[&str]) -> String {
     let texts: Vec<String> = files.iter().map(|path| fs::read_to_string(path).unwrap()).collect();

@@ -14,10 +14,10 @@ use crate::broker::{Broker, Scratch, free_ports};
 use crate::raw::RawClient;
 use crate::scrape::{METRICS, Scrape};
 use crate::waiting::{PATIENCE, wait_until};
-use hutong::limits::UNAUTHENTICATED_MAX;
-use hutong::runtime::host::raise_open_files;
-use hutong::runtime::tls::client::ClientStream;
+use hutong_node::os::host::raise_open_files;
+use hutong_protocol::limits::UNAUTHENTICATED_MAX;
 use hutong_testkit::or_skip;
+use hutong_tls::client::ClientStream;
 
 const NAMES: &str = "--advertised-listeners=SSL://s{shard}.example.org:443";
 const PLAIN: &str = "--listener-security-protocol-map=OWN:PLAINTEXT";

@@ -29,6 +29,3 @@ pub mod message;
 pub mod news;
 pub mod output;
 pub mod request_ids;
-
-#[doc(hidden)]
-pub use request_ids as tickets;

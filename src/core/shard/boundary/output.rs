@@ -157,6 +157,3 @@ impl ResponseSlice {
         self.len() == 0
     }
 }
-
-#[doc(hidden)]
-pub use ResponseSlice as Part;

@@ -84,9 +84,6 @@ mod vote_queue;
 mod votes;
 pub mod write_throttle;
 
-#[doc(hidden)]
-pub use write_throttle as brake;
-
 /// The log of a group.
 pub struct Log {
     pub id: RaftGroupId,
