@@ -36,11 +36,8 @@ struct TopicSpread {
 impl TopicSpread {
     /// Whether the advice to move the topic's partitions would help. `is_next_step` says whether
     /// the cluster has the groups for that already.
-    fn may_move(&self, level: Option<FeatureLevel>, is_next_step: bool) -> bool {
-        match is_next_step && level >= Some(FeatureLevel::PARTITION_MOVES) {
-            true => self.would_move,
-            false => !self.stays,
-        }
+    fn may_move(&self, is_next_step: bool) -> bool {
+        if is_next_step { self.would_move } else { !self.stays }
     }
 }
 
@@ -58,21 +55,23 @@ impl Cluster<'_> {
                  for each: start the nodes with fewer --shards, or raise the clients' ulimit -n"
             ));
         }
-        let Some(layout) = &found.layout else { return all };
+        // Below the floor, the next step is the upgrade, which the status names by itself.
+        let layout = found.layout.as_ref().filter(|_| found.level >= Some(FeatureLevel::FLOOR));
+        let Some(layout) = layout else { return all };
         let journals = self.journals_per_node(found);
         if layout.count_members() == 1 && brokers == 1 && journals.is_none() {
             return all;
         }
         // If the topics can't be read, the rest of the status is still worth showing.
         let topics = self.topics().unwrap_or_default();
-        let told = self.loads(found).ok().flatten();
+        let told = self.loads(found).ok();
         let (loads, supply) = told.map(|told| (told.loads, told.supply)).unwrap_or_default();
         if layout.count_members() > 1 {
             all.extend(of_racks(found, layout, loads.pinned));
-            all.extend(of_catalog(layout, found.level, &topics));
+            all.extend(of_catalog(layout, &topics));
         }
         all.extend(supply.as_ref().and_then(|supply| of_supply(supply, journals, &topics)));
-        all.extend(of_topics(layout, found.level, supply.as_ref(), &topics));
+        all.extend(of_topics(layout, supply.as_ref(), &topics));
         all.extend(journals.and_then(|journals| of_journals(layout, journals, brokers, &topics)));
         all
     }
@@ -82,7 +81,7 @@ impl Cluster<'_> {
     fn journals_per_node(&self, found: &Found) -> Option<usize> {
         // Reading a setting from a cluster with a failing node could keep the status waiting.
         let is_well = found.nodes.iter().all(|node| node.problem.is_none());
-        if !is_well || found.level? < FeatureLevel::SHARED_DISKS {
+        if !is_well {
             return None;
         }
         let mut client = self.client().ok()?;
@@ -140,13 +139,6 @@ fn of_racks(found: &Found, layout: &Layout, pinned: BTreeSet<RaftGroupId>) -> Ve
     if without.len() == found.nodes.len() {
         return Vec::new();
     }
-    if found.level < Some(FeatureLevel::ZONES) {
-        return vec![format!(
-            "racks count from level {} on: run 'hutong cluster upgrade', and then 'hutong cluster \
-             balance'",
-            FeatureLevel::ZONES
-        )];
-    }
     let lacking = (!without.is_empty())
         .then(|| format!("these nodes have no rack: {}; start them with --rack", list(&without)));
     let is_known = without.is_empty() && layout.has_racks();
@@ -190,24 +182,16 @@ fn named(topics: &Topics, is_meant: impl Fn(&TopicSpread) -> bool) -> Option<Str
 }
 
 /// Advice for the topics with partitions in group 0.
-fn of_catalog(layout: &Layout, level: Option<FeatureLevel>, topics: &Topics) -> Option<String> {
-    let are_spared = level.is_some_and(|level| layout.spares_catalog(level));
+fn of_catalog(layout: &Layout, topics: &Topics) -> Option<String> {
+    let are_spared = layout.spares_catalog(FeatureLevel::FLOOR);
     let matters = are_spared || layout.count_members() > REPLICAS_USUAL;
     let names = named(topics, |topic| {
-        matters && topic.groups.contains(&CATALOG_GROUP) && topic.may_move(level, are_spared)
+        matters && topic.groups.contains(&CATALOG_GROUP) && topic.may_move(are_spared)
     })?;
-    let cure = match (are_spared, level >= Some(FeatureLevel::PARTITION_MOVES)) {
-        (true, true) => "run 'hutong cluster balance'",
-        (false, true) => "run 'hutong cluster add-groups', and then 'hutong cluster balance'",
-        (true, false) => "copy each into a new topic",
-        _ if level < Some(FeatureLevel::ZONES) => {
-            "copy each into a new topic after 'hutong cluster upgrade'"
-        }
-        _ => "copy each into a new topic after 'hutong cluster add-groups'",
-    };
+    let first = if are_spared { "" } else { "'hutong cluster add-groups', and then " };
     Some(format!(
         "these topics have partitions in group 0, which every node has a copy of: {names}; to end \
-         that, {cure}"
+         that, run {first}'hutong cluster balance'"
     ))
 }
 
@@ -221,17 +205,11 @@ fn of_supply(supply: &Supply, journals: Option<usize>, topics: &Topics) -> Optio
 
 /// Advice for the topics that could be spread over more shards. Without the `supply`,
 /// only nodes are counted.
-fn of_topics(
-    layout: &Layout,
-    level: Option<FeatureLevel>,
-    supply: Option<&Supply>,
-    topics: &Topics,
-) -> Option<String> {
+fn of_topics(layout: &Layout, supply: Option<&Supply>, topics: &Topics) -> Option<String> {
     let nodes = layout.count_members();
     let shards = supply.map_or(0, |supply| supply.shards.min(supply.open + supply.lacking));
-    let is_spared = |group: RaftGroupId| {
-        group == CATALOG_GROUP && level.is_some_and(|level| layout.spares_catalog(level))
-    };
+    let is_spared =
+        |group: RaftGroupId| group == CATALOG_GROUP && layout.spares_catalog(FeatureLevel::FLOOR);
     let usable =
         layout.group_ids().filter(|group| !layout.is_given_up(*group) && !is_spared(*group));
     let first = match (supply, nodes.saturating_sub(usable.count())) {
@@ -245,15 +223,11 @@ fn of_topics(
             |group: &RaftGroupId| layout.holders(*group).len() == nodes.min(REPLICAS_USUAL);
         let width = if topic.groups.iter().any(is_usual) { shards as usize } else { 0 };
         (1..topic.partitions.min(width.max(nodes))).contains(&topic.groups.len())
-            && topic.may_move(level, first.is_empty())
+            && topic.may_move(first.is_empty())
     })?;
-    let cure = match level >= Some(FeatureLevel::PARTITION_MOVES) {
-        true => "run 'hutong cluster balance'",
-        false => "give them more partitions with 'hutong topic alter'",
-    };
     Some(format!(
         "these topics lie in fewer groups than there are shards, so some shards can't lead any of \
-         their partitions: {names}; {first}{cure}"
+         their partitions: {names}; {first}run 'hutong cluster balance'"
     ))
 }
 
@@ -267,17 +241,16 @@ mod tests {
         let layout = Layout::formed(3, &[1, 2, 3, 4].map(NodeId));
         let topic = |name: &str, partitions, groups: &[u32]| {
             let groups = groups.iter().copied().map(RaftGroupId).collect();
-            (name.to_owned(), TopicSpread { partitions, groups, ..TopicSpread::default() })
+            (name.to_owned(), TopicSpread { partitions, groups, would_move: true, stays: false })
         };
         let topics = Topics::from([
             topic("old", 3, &[0, 1, 2]),
             topic("wide", 8, &[1, 2]),
             topic("small", 1, &[1]),
         ]);
-        let level = Some(FeatureLevel::ZONES);
-        let said = of_catalog(&layout, level, &topics).unwrap();
+        let said = of_catalog(&layout, &topics).unwrap();
         assert!(said.contains("has a copy of: old; to end"), "{said}");
-        let said = of_topics(&layout, level, None, &topics).unwrap();
+        let said = of_topics(&layout, None, &topics).unwrap();
         assert!(said.contains("partitions: wide; run 'hutong cluster add-groups 2'"), "{said}");
     }
 
@@ -287,14 +260,15 @@ mod tests {
         let spread = TopicSpread {
             partitions: 48,
             groups: (1..=6).map(RaftGroupId).collect(),
-            ..TopicSpread::default()
+            would_move: true,
+            stays: false,
         };
         let topics = Topics::from([("t".to_owned(), spread)]);
         let said = |open| {
             let supply = Supply { shards: 12, open, lacking: 0, obstacle: None };
-            of_topics(&layout, Some(FeatureLevel::ZONES), Some(&supply), &topics)
+            of_topics(&layout, Some(&supply), &topics)
         };
-        assert!(said(12).unwrap().contains("partitions: t; give them more partitions"));
+        assert!(said(12).unwrap().contains("partitions: t; run 'hutong cluster balance'"));
         assert_eq!(said(6), None, "the disks serve no more journals");
     }
 }

@@ -121,8 +121,7 @@ pub struct RestoreArgs {
     /// All nodes of the new cluster, as for 'hutong serve' [default: this node is alone]
     #[arg(long, value_name = "LIST")]
     peers: Option<PeerList>,
-    /// Keep old records and offsets until 'hutong cluster config unset hutong.retention.hold'. The
-    /// new cluster is at level 4 or later then
+    /// Keep old records and offsets until 'hutong cluster config unset hutong.retention.hold'
     #[arg(long)]
     hold_retention: bool,
     /// Do nothing, and end with 0, if DIR is a data directory already. If the bucket lacks a pack,

@@ -10,12 +10,11 @@ use super::{handovers, loads, spread};
 use crate::cli::output::{human_bytes, plural, print, table};
 use hutong_client::cluster::Cluster as Client;
 use hutong_core::metadata::layout::loads::Loads;
-use hutong_core::metadata::layout::{Layout, NodeState, balance};
+use hutong_core::metadata::layout::{Layout, NodeState};
 use hutong_core::shard::peers::visit::{Change, Visit};
 use hutong_core::shard::peers::wire::{self, Request};
 use hutong_node::net::node_connection::NodeConnection;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
-use hutong_protocol::model::release::FeatureLevel;
 
 #[derive(Debug, Args)]
 #[command(
@@ -25,13 +24,13 @@ use hutong_protocol::model::release::FeatureLevel;
                   their traffic, and small differences move nothing. No disk is filled beyond \
                   80 %, and one that is over 85 % full gives replicas away. The replicas of a \
                   group with a pinned partition stay. Run this when some nodes are \
-                  fuller or busier than others, after an upgrade to level 3, and after a node was \
+                  fuller or busier than others, and after a node was \
                   started with another rack or number of shards. \
                   All nodes must run. Clients lose no more than a retry. A replica that \
                   moves is copied to its new node before the old one is deleted. A leader that \
                   was chosen with 'hutong cluster transfer' may move, too. The command waits \
                   until each group has its planned leader.\n\n\
-                  From cluster level 5 on, it first copies partitions to other groups, until each \
+                  It first copies partitions to other groups, until each \
                   topic is led evenly by all shards, and none lies in group 0. A dry run plans \
                   the leaders for the present partitions.\n\n\
                   Examples:\n\n  hutong cluster balance --dry-run\n  hutong cluster balance"
@@ -85,14 +84,7 @@ impl Cluster<'_> {
         if !has_moves {
             print("nothing to move: the groups are spread as evenly as they can be\n")?;
         }
-        match found.level.filter(|level| *level < FeatureLevel::PARTITION_MOVES) {
-            Some(level) => print(&format!(
-                "partitions stay in their groups, since the cluster is at level {level}: 'hutong \
-                 cluster upgrade' raises it to level {}, at which they move\n",
-                FeatureLevel::PARTITION_MOVES
-            )),
-            None => Ok(()),
-        }
+        Ok(())
     }
 
     fn spread_partitions(&self, args: &BalanceArgs) -> anyhow::Result<spread::Outcome> {
@@ -141,18 +133,14 @@ impl Cluster<'_> {
             .context("no node answers")?;
         let mut node = self.open(&asked.address)?;
         let level = found.level.unwrap_or(node.hello.levels.current);
-        balance::check_level(level).map_err(|why| anyhow!(why))?;
+        level.check_floor().map_err(|why| anyhow!(why))?;
         let now = wire::layout(&node.ask(&Request::Layout)?).ok().flatten();
         let now = now.with_context(|| format!("node {} was just started: try again", asked.id))?;
         let is_up = |id: NodeId| {
             found.nodes.iter().any(|node| node.id == id.0 as i32 && node.problem.is_none())
         };
-        let told = loads::ask(&mut node)?.map(|told| told.loads);
-        let change = match told.clone() {
-            Some(loads) => Change::BalanceLoads { epoch: now.epoch, loads },
-            None => Change::Balance { epoch: now.epoch },
-        };
-        let loads = told.unwrap_or_default();
+        let loads = loads::ask(&mut node)?.loads;
+        let change = Change::BalanceLoads { epoch: now.epoch, loads: loads.clone() };
         let plan =
             Plan { next: now.balanced(is_up, &loads).map_err(|why| anyhow!(why))?, now, loads };
         Ok((plan, change, node))

@@ -1,19 +1,13 @@
-//! The lines about tiered storage and its bucket in `hutong cluster status` and `hutong cluster
-//! upgrade`.
+//! The lines about tiered storage and its bucket in `hutong cluster status`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::change::Cluster;
 use super::found::{Found, list};
 use crate::cli::output::human_age;
-use hutong_client::cluster::Cluster as Client;
 use hutong_client::records::now_ms;
-use hutong_client::settings::Described;
-use hutong_client::topic::metadata::name;
-use hutong_client::topic::settings::settings;
 use hutong_protocol::kafka::bucket_fields::BucketHealth;
 use hutong_protocol::model::text::printable;
 
@@ -83,32 +77,4 @@ pub(super) fn json(found: &Found) -> Option<Value> {
             "problems": Vec::from_iter(problems),
         })
     })
-}
-
-impl Cluster<'_> {
-    /// A line that names the topics with `remote.storage.enable=true`. That setting had no effect
-    /// below the feature level of tiered storage, so an upgrade starts to move their records.
-    pub(super) fn tiered_topics(&self) -> anyhow::Result<Option<String>> {
-        let mut client = Client::connect_as(self.bootstrap, self.timeout, self.login)?;
-        let names = Vec::from_iter(client.metadata(None)?.topics.iter().map(name));
-        let mut topics = settings(&mut client, &names)?;
-        let has = |all: &[Described], name: &str, word: &str| {
-            let setting = all.iter().find(|setting| setting.name.as_str() == name);
-            setting
-                .and_then(|setting| setting.value.as_ref())
-                .is_some_and(|value| value.to_lowercase().contains(word))
-        };
-        topics.retain(|_, all| {
-            all.as_ref().is_some_and(|all| {
-                has(all, "remote.storage.enable", "true") && !has(all, "cleanup.policy", "compact")
-            })
-        });
-        Ok((!topics.is_empty()).then(|| {
-            format!(
-                "these topics have remote.storage.enable=true, so nodes with --bucket move their \
-                 old records there: {}; remote.log.copy.disable=true stops that\n",
-                list(&Vec::from_iter(topics.keys()))
-            )
-        }))
-    }
 }

@@ -448,7 +448,7 @@ mod tests {
         all.level = Some(FeatureLevel::FIRST);
         let said = all.next_level().unwrap();
         assert!(said.starts_with("level 6 is there for all nodes: 'hutong cluster upgr"), "{said}");
-        all.nodes[1].program = Some(Release::without_levels());
+        all.nodes[1].program = Some(Release { level: FeatureLevel::FLOOR, ..Release::this() });
         let said = "level 6 waits for release 0.6.0 or a later one on node 2";
         assert_eq!(all.next_level().unwrap(), said);
         all.nodes[1].program = None;

@@ -10,26 +10,23 @@ use crate::cli::complain;
 use crate::cli::output::{plural, print};
 use hutong_core::metadata::layout::growth::Supply;
 use hutong_core::shard::peers::loads_wire::LoadsTold;
-use hutong_core::shard::peers::visit::{LOADS_FROM, Visit};
+use hutong_core::shard::peers::visit::Visit;
 use hutong_node::net::node_connection::NodeConnection;
 use hutong_protocol::model::text::printable;
 
 /// How long a command waits for the groups that the cluster adds by itself, which takes seconds.
 const GROWTH_MAX: Duration = Duration::from_secs(30);
 
-/// The loads that a node knows. `None` if its release doesn't tell them.
-pub(super) fn ask(node: &mut NodeConnection) -> anyhow::Result<Option<LoadsTold>> {
-    if node.hello.version < LOADS_FROM {
-        return Ok(None);
-    }
+/// The loads that a node knows.
+pub(super) fn ask(node: &mut NodeConnection) -> anyhow::Result<LoadsTold> {
     let answer = node.visit(Visit::Loads)?.map_err(|why| anyhow!(why))?;
     let told = LoadsTold::decode(&answer, node.hello.version);
-    Ok(Some(told.with_context(|| format!("{} says nonsense", node.address()))?))
+    told.with_context(|| format!("{} says nonsense", node.address()))
 }
 
 impl Cluster<'_> {
-    /// The loads that the leader of group 0 knows. `None` if its release doesn't tell them.
-    pub(super) fn loads(&self, found: &Found) -> anyhow::Result<Option<LoadsTold>> {
+    /// The loads that the leader of group 0 knows.
+    pub(super) fn loads(&self, found: &Found) -> anyhow::Result<LoadsTold> {
         let leader = found.leaders().find(|(group, _)| *group == 0).map(|(_, led)| led.node);
         let node =
             found.nodes.iter().find(|node| Some(node.id) == leader && node.problem.is_none());
@@ -37,21 +34,19 @@ impl Cluster<'_> {
         ask(&mut self.open(&node.address)?)
     }
 
-    /// How many groups the cluster has for its shards, once its nodes have met. `None` if the
-    /// release of the leader of group 0 doesn't tell that.
+    /// How many groups the cluster has for its shards, once its nodes have met.
     fn wait_for_supply(
         &self,
         is_final: impl Fn(&Found, &Supply) -> bool,
-    ) -> anyhow::Result<Option<(Found, Supply)>> {
+    ) -> anyhow::Result<(Found, Supply)> {
         let until = Instant::now() + GROWTH_MAX;
         loop {
             let told = self.query_state().and_then(|found| Ok((self.loads(&found)?, found)));
             let problem = match told {
-                Ok((None, _)) => return Ok(None),
-                Ok((Some(LoadsTold { supply: Some(supply), loads }), found))
+                Ok((LoadsTold { supply: Some(supply), loads }, found))
                     if loads.groups.len() == found.groups.len() && is_final(&found, &supply) =>
                 {
-                    return Ok(Some((found, supply)));
+                    return Ok((found, supply));
                 }
                 Ok(_) => anyhow!("the cluster is still changing: see 'hutong cluster status'"),
                 Err(error) => error,
@@ -75,7 +70,7 @@ impl Cluster<'_> {
             !supply.is_growing() && found.groups.iter().skip(known).all(|group| group.led.is_some())
         };
         match self.wait_for_supply(is_done) {
-            Ok(Some((found, supply))) if found.groups.len() > known => print(&format!(
+            Ok((found, supply)) if found.groups.len() > known => print(&format!(
                 "the cluster has added {} for its {}\n",
                 plural(found.groups.len() - known, "group"),
                 plural(supply.shards as usize, "shard")
@@ -91,9 +86,7 @@ impl Cluster<'_> {
     /// Runs the command `hutong cluster add-groups --dry-run`.
     pub(super) fn show_supply(&self) -> anyhow::Result<()> {
         self.query_state()?;
-        let (_, supply) = self.wait_for_supply(|_, _| true)?.context(
-            "a node of an older release leads group 0, and can't tell that: upgrade all nodes",
-        )?;
+        let (_, supply) = self.wait_for_supply(|_, _| true)?;
         print(&format!("{}\n", printable(&supply.sentence())))
     }
 }

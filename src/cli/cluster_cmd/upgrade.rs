@@ -5,7 +5,6 @@ use clap::Args;
 
 use super::change::{Cluster, PAUSE, repeated};
 use super::found::Found;
-use crate::cli::complain;
 use crate::cli::output::print;
 use hutong_core::metadata::layout::OVERTAKEN;
 use hutong_core::shard::peers::visit::Visit;
@@ -77,15 +76,7 @@ impl Cluster<'_> {
         print(&format!(
             "the cluster is at level {to} now: its nodes can't go back to a release before {}\n",
             to.release()
-        ))?;
-        if level < FeatureLevel::BUCKETS && to >= FeatureLevel::BUCKETS {
-            match self.tiered_topics() {
-                Ok(Some(sentence)) => print(&sentence)?,
-                Ok(None) => {}
-                Err(why) => complain(&format!("can't tell which topics are tiered: {why:#}")),
-            }
-        }
-        Ok(())
+        ))
     }
 
     /// Asks the leader of group 0 to raise the cluster's feature level to `to`.
@@ -94,8 +85,8 @@ impl Cluster<'_> {
             found.leaders().find(|(group, _)| *group == CATALOG_GROUP).context(NO_LEADER)?;
         let node = found.nodes.iter().find(|node| node.id == leader.node);
         let node = node.context("nobody knows where the leader of group 0 is")?;
-        // A leader of group 0 that runs an earlier release wouldn't understand the request to raise
-        // the feature level, so it isn't asked.
+        // A leader of group 0 that doesn't know the level can't name the release that has it, so it
+        // isn't asked.
         if node.program.as_ref().is_some_and(|program| program.level < to) {
             let why = found.next_level().unwrap_or_default();
             bail!("the cluster stays at level {level}: {why}");

@@ -7,7 +7,6 @@ use super::found::{Found, Group, Led, Node, Replica, list};
 use crate::cli::output::{human_age, human_bytes, plural, table};
 use hutong_core::metadata::layout::NodeState;
 use hutong_protocol::kafka::replica_lag::{NodeLag, ReplicaLag};
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::text::printable;
 
 /// Lists nodes and groups. The last line says that the cluster is healthy. If it isn't, the caller
@@ -53,12 +52,7 @@ pub fn text(found: &Found) -> String {
 }
 
 fn release(node: &Node) -> String {
-    match &node.program {
-        None => "?".to_string(),
-        // A node of the first releases doesn't send the name of its release.
-        Some(program) if program.name.is_empty() => format!("before {}", FeatureLevel(2).release()),
-        Some(program) => printable(&program.name),
-    }
+    node.program.as_ref().map_or("?".to_string(), |program| printable(&program.name))
 }
 
 fn state(node: &Node) -> String {

@@ -8,14 +8,14 @@ use serde_json::{Value, json};
 
 use super::brokers::of_brokers;
 use super::choice::Choice;
-use super::compare::{LOW_LEVEL, audit_with_retries};
+use super::compare::audit_with_retries;
 use super::status::{Row, rows};
 use crate::cli::FoundBad;
 use crate::cli::output::{human_bytes, human_count, or_dash, plural, print_as, table};
 use hutong_client::access::users;
 use hutong_client::cluster::Cluster;
 use hutong_client::mirror::access::{Copied, copy_acls, copy_quotas};
-use hutong_client::mirror::survey::{DELETED, Pair, State, Topic, remembers};
+use hutong_client::mirror::survey::{DELETED, Pair, State, Topic};
 use hutong_client::mirror::{groups, settings};
 use hutong_client::queue::describe::SHARE;
 use hutong_client::topic::sizes::Sizes;
@@ -68,9 +68,6 @@ pub fn run(pair: &mut Pair, args: &CheckArgs) -> Result<()> {
     });
     for found in [of_users(pair), of_brokers(pair)] {
         notes.extend(found.unwrap_or_else(|why| vec![format!("{why:#}")]));
-    }
-    if !remembers(&mut pair.target)? {
-        notes.push(LOW_LEVEL.into());
     }
     let json = || {
         let topics = rows.iter().map(|row| {
@@ -146,7 +143,6 @@ fn sizes(source: &mut Cluster, choice: &Choice) -> Result<BTreeMap<String, u64>>
 
 fn of_groups(pair: &mut Pair, topics: &[Topic]) -> Result<Copied> {
     let mut all = groups::read(&mut pair.source, &|_| true).context("groups are left behind")?;
-    let takes_queues = remembers(&mut pair.target)?;
     let hidden = groups::hidden(&all);
     let names = BTreeSet::from_iter(topics.iter().map(|topic| &topic.name));
     all.retain(|_, group| group.topics.iter().any(|topic| names.contains(topic)));
@@ -155,7 +151,7 @@ fn of_groups(pair: &mut Pair, topics: &[Topic]) -> Result<Copied> {
             "group {id} is a streams group: its offsets are copied, but its program needs \
              group.protocol=classic here"
         )),
-        SHARE if !takes_queues || group.lags.is_some() => Some(format!(
+        SHARE if group.lags.is_some() => Some(format!(
             "share group {id} keeps only its start offsets: later records that it has finished \
              are delivered again"
         )),

@@ -21,7 +21,7 @@ use hutong_client::mirror::access::{Acls, copy_quotas, topics_of};
 use hutong_client::mirror::audit::{Finding, Obstacle, SampledRecord, audit, audit_open};
 use hutong_client::mirror::groups::{Group, Sides};
 use hutong_client::mirror::settings::{differing, follow};
-use hutong_client::mirror::survey::{Pair, Part, State, Topic, mirrored, remembers};
+use hutong_client::mirror::survey::{Pair, Part, State, Topic, mirrored};
 use hutong_client::topic::offsets::{held_back, offsets};
 use hutong_protocol::security::acl::{Acl, ResourceKind};
 
@@ -31,11 +31,6 @@ const AUDIT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How many ACLs one message lists at most.
 const ACLS_NAMED: usize = 3;
-
-/// The warning for a target cluster below feature level 4, which can't remember what was copied.
-pub const LOW_LEVEL: &str = "the target is below level 4, to which 'hutong cluster upgrade' raises \
-    it: until then its producer ids may meet the source's, and a mirror brings back the promoted \
-    topics, ACLs and offsets that are deleted or set back here";
 
 /// The options of a comparison: which topics, groups and ACLs of both clusters it covers.
 pub struct Question<'a> {
@@ -96,9 +91,6 @@ impl Comparison {
             found.add_failure(&why, "--no-acls");
         }
         found.has_quotas = !scope.no_quotas && mirrors.iter().any(|mirror| !mirror.no_quotas);
-        if !remembers(&mut pair.target)? {
-            found.differences.add(Note, None, LOW_LEVEL.into());
-        }
         Ok(found)
     }
 

@@ -22,7 +22,7 @@ use hutong_client::cluster::{Cluster, ConnectArgs};
 use hutong_client::command_line::UsageError;
 use hutong_client::connection::{ClientError, Endpoint};
 use hutong_client::login::PropertiesFile;
-use hutong_client::mirror::survey::Pair;
+use hutong_client::mirror::survey::{Pair, check_target};
 
 #[derive(Debug, Args)]
 #[command(
@@ -63,7 +63,10 @@ enum MirrorCommand {
 /// Runs one of the mirror's commands.
 pub fn run(args: &MirrorArgs) -> Result<()> {
     let connect = args.connect.connector()?;
-    let target = || connect().context("can't connect to the target");
+    let target = || {
+        let mut target = connect().context("can't connect to the target")?;
+        check_target(&mut target).map(|()| target)
+    };
     let pair = || anyhow::Ok(Pair { source: args.source()?, target: target()? });
     match &args.command {
         MirrorCommand::Check(own) => check::run(&mut pair()?, own),

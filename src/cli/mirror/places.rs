@@ -67,7 +67,7 @@ pub fn compare(
         }
         let all = sides.compare(id, &bounds);
         for of_topic in all.chunk_by(|left, right| left.topic() == right.topic()) {
-            in_topic(id, of_topic, sides, found);
+            in_topic(id, of_topic, found);
         }
         unread.extend(all.into_iter().filter_map(|compared| unread_in(id, compared, ends)));
     }
@@ -127,7 +127,7 @@ fn add_unread_losses(
 
 /// Adds the most serious difference that a group has in the partitions of one topic. For a share
 /// group, it also warns of finished jobs that the target may deliver again.
-fn in_topic(id: &str, all: &[Compared], sides: &Sides, found: &mut Differences) {
+fn in_topic(id: &str, all: &[Compared], found: &mut Differences) {
     let Some(worst) = all.iter().rev().max_by_key(|compared| compared.relation) else { return };
     let (topic, number) = &worst.key;
     let topic = topic.as_str();
@@ -135,10 +135,7 @@ fn in_topic(id: &str, all: &[Compared], sides: &Sides, found: &mut Differences) 
         .iter()
         .filter(|compared| matches!(compared.relation, Relation::Same | Relation::Outdated));
     if let repeats @ 1.. = copied.fold(0, |sum, compared| compared.repeats.saturating_add(sum)) {
-        let why = match sides.remembers {
-            true => "the source only tells where its queues start",
-            false => "a target below level 4 only takes the start of a queue",
-        };
+        let why = "the source only tells where its queues start";
         let jobs = plural(repeats as usize, "finished job");
         let text = format!("share group {id} may run up to {jobs} of topic {topic} again: {why}");
         found.add(Note, Some(topic), text);

@@ -7,17 +7,17 @@ use clap::Args;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 
 use super::choice::Scope;
-use super::compare::{Comparison, LOW_LEVEL, Question};
+use super::compare::{Comparison, Question};
 use super::differences::Effect;
 use super::places::AllEnds;
 use super::wait::{Hopeless, WaitArgs};
+use crate::cli::nearest;
 use crate::cli::output::{human_count, or_dash, plural, print, table};
-use crate::cli::{complain, nearest};
 use hutong_client::cluster::{Cluster, metadata_request};
 use hutong_client::group::coordinator::retry_while;
 use hutong_client::group::reset::topic_names;
 use hutong_client::mirror::audit::audit;
-use hutong_client::mirror::survey::{Pair, State, Topic, mirrored, remembers};
+use hutong_client::mirror::survey::{Pair, State, Topic, mirrored};
 use hutong_client::mirror::writer::trim;
 use hutong_client::settings::{Of, alter};
 use hutong_client::topic::metadata::name;
@@ -193,9 +193,6 @@ pub fn force(mut target: Cluster, source: Result<Cluster>, args: &PromoteArgs) -
     });
     let rows = table(0, &["TOPIC", "PARTITION", "END", "LOST"], rows);
     open(&mut target, &Vec::from_iter(copies.iter().map(name)), args)?;
-    if matches!(remembers(&mut target), Ok(false)) {
-        complain(LOW_LEVEL);
-    }
     print(&(rows + MAY_BE_LOST))
 }
 

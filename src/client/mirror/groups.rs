@@ -15,14 +15,14 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::queues;
 use super::relation::{Relation, judge};
-use super::survey::{Pair, by_leader, remembers};
+use super::survey::{Pair, by_leader};
 use crate::cluster::{Cluster, Key};
 use crate::connection::{code_of, is_denial};
 use crate::group::coordinator::{Commit, Commits, commits_of};
 use crate::group::list::{Filter, groups_of_all};
 use crate::group::reset::commit_all;
 use crate::group::standing::{GROUPS_PER_REQUEST, has_members};
-use crate::queue::describe::{SHARE, alter_starts};
+use crate::queue::describe::SHARE;
 use crate::settings::{Of, SOURCE_GROUP, alter, value_of, values};
 use hutong_protocol::kafka::mirror_fields::Image;
 
@@ -91,9 +91,8 @@ impl Group {
     }
 
     /// Returns the committed offset or the queue that the target should get for this group of the
-    /// source in a partition. A target that `remembers` what was copied (feature level 4) takes the
-    /// whole state of a queue, and an older one only its start offset.
-    fn to_copy(&self, key: &Key, offsets: &Range<i64>, remembers: bool) -> Option<PositionToCopy> {
+    /// source in a partition.
+    fn to_copy(&self, key: &Key, offsets: &Range<i64>) -> Option<PositionToCopy> {
         let Some(position) = self.places.get(key) else {
             // A share group reads a partition that was added to its topic from the start.
             let (topic, _) = key;
@@ -104,7 +103,7 @@ impl Group {
             let position = Image { print: 0, ..Image::at(offsets.start) };
             return Some(PositionToCopy { position, repeats: 0 });
         };
-        if remembers && !position.lanes.is_empty() && position.seen <= offsets.end {
+        if !position.lanes.is_empty() && position.seen <= offsets.end {
             return Some(PositionToCopy { position: position.clone(), repeats: 0 });
         }
         let start = position.start.min(offsets.end);
@@ -166,9 +165,6 @@ pub struct Sides {
     /// The target's groups. They are read before the source's, so no other mirror can have copied a
     /// position that is newer than those in `source`.
     pub target: Groups,
-    /// Whether the target cluster stores which group offsets a mirror has copied last, as it does
-    /// from feature level 4 on.
-    pub remembers: bool,
 }
 
 /// The comparison of a group's positions at the source and at the target, in one partition.
@@ -199,7 +195,7 @@ impl Sides {
         let failed = |side| format!("can't read the groups of the {side}");
         let target = read(&mut pair.target, is_wanted).with_context(|| failed("target"))?;
         let source = read(&mut pair.source, is_wanted).with_context(|| failed("source"))?;
-        Ok(Sides { source, target, remembers: remembers(&mut pair.target)? })
+        Ok(Sides { source, target })
     }
 
     /// Compares a group's positions at the source and at the target, in each partition of `bounds`
@@ -218,7 +214,7 @@ impl Sides {
             !there.is_hidden && !there.unsettled.contains(key) && !here.unsettled.contains(key)
         };
         let each = all.filter(|(key, _)| is_known(*key)).filter_map(|(key, offsets)| {
-            let to_copy = there.to_copy(key, offsets, self.remembers);
+            let to_copy = there.to_copy(key, offsets);
             let repeats = to_copy.as_ref().map_or(0, |to_copy| to_copy.repeats);
             let source = to_copy.map(|to_copy| to_copy.position);
             let target = here.places.get(key);
@@ -272,7 +268,7 @@ impl Sides {
             let is_still = old == self.target.get(id).and_then(|group| group.places.get(&key));
             let is_exact =
                 old.is_some_and(|old| old.print == source.print && old.copied == Some(old.print));
-            let is_renewed = there.kind != SHARE || self.remembers && !is_exact;
+            let is_renewed = there.kind != SHARE || !is_exact;
             match relation {
                 Relation::Outdated if is_still => new.push((key, source)),
                 Relation::Same if renews && is_renewed && !here.has_members => {
@@ -289,14 +285,8 @@ impl Sides {
                 (key, Commit { offset: position.start, metadata, copied: Some(position.start) })
             });
             commit_all(target, id, commits.collect())?;
-        } else if self.remembers {
-            queues::write(target, id, here, new)?;
         } else {
-            alter_starts(
-                target,
-                id,
-                &new.into_iter().map(|(key, position)| (key, position.start)).collect(),
-            )?;
+            queues::write(target, id, here, new)?;
         }
         Ok(is_whole)
     }

@@ -1,5 +1,5 @@
 //! Reads and writes the queues of a share group for a mirror. Hutong reports and accepts their
-//! whole state. Kafka and earlier releases of Hutong only report their start offsets.
+//! whole state. Kafka only reports their start offsets.
 
 use std::collections::BTreeMap;
 

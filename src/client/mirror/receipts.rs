@@ -17,8 +17,8 @@ use hutong_protocol::model::codec::put_list;
 
 #[derive(Debug, Default)]
 pub(super) struct Receipts {
-    /// The key under which the target stores the receipts. `None` below feature level 4, and for a
-    /// user who may not describe the cluster.
+    /// The key under which the target stores the receipts. `None` for a user who may not describe
+    /// the cluster.
     list: Option<u64>,
     pub all: BTreeSet<u64>,
 }

@@ -1,10 +1,10 @@
 //! Decides whether the source's or the target's position of a group in a partition wins. A position
 //! is a committed offset, or the state of a share group's queue.
 //!
-//! From feature level 4 on, the target remembers the position that was copied last, and the cluster
-//! whose position has changed since then wins. If both have changed, or that isn't known, a cluster
-//! wins if the group has finished there all records that it has finished in the other one, unless
-//! that could undo a reset.
+//! The target remembers the position that was copied last, and the cluster whose position has
+//! changed since then wins. If both have changed, or that isn't known, a cluster wins if the group
+//! has finished there all records that it has finished in the other one, unless that could undo a
+//! reset.
 
 use hutong_protocol::kafka::mirror_fields::Image;
 

@@ -207,9 +207,7 @@ impl Followed {
                 let (name, _) = setting;
                 match ask(std::slice::from_ref(&setting), true) {
                     Err(why) if is_refusal(&why) && name == MIRROR_SOURCE => {
-                        let cure = "--bootstrap must name a Hutong cluster at level 3, to which \
-                                    'hutong cluster upgrade' raises it";
-                        bail!(UsageError(format!("the target takes no mirrors: {cure}")));
+                        bail!(UsageError(format!("the target takes no mirrors: {why:#}")));
                     }
                     Err(why) if is_refusal(&why) => self.note(topic, name, why),
                     _ => taken.push(setting),

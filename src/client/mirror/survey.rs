@@ -9,11 +9,11 @@ use kafka_protocol::messages::{MetadataResponse, TopicName};
 use uuid::Uuid;
 
 use crate::cluster::{self, Cluster, Key, metadata_request};
+use crate::command_line::UsageError;
 use crate::connection::explained;
 use crate::topic::offsets::{EARLIEST, LATEST, list_offsets};
 use hutong_protocol::kafka::mirror::{OFFSET_END, source_of};
 use hutong_protocol::kafka::mirror_fields::{MIRROR_TAG, Memory};
-use hutong_protocol::model::release::FeatureLevel;
 
 /// The most bytes that the value of the `hutong.mirror.source` setting may have.
 const MARK_BYTES_MAX: usize = 1024;
@@ -161,7 +161,7 @@ pub fn mirrored(topics: &[Topic]) -> Vec<&Part> {
 }
 
 /// Requests the metadata of these topics or of all, together with the cluster's record of promoted
-/// topics. Kafka and earlier releases of Hutong have no such record.
+/// topics. Kafka has no such record.
 pub(super) fn with_memory(
     cluster: &mut Cluster,
     topics: Option<&[String]>,
@@ -172,11 +172,17 @@ pub(super) fn with_memory(
     Ok((told, memory.transpose()?))
 }
 
-/// Whether a target cluster stores what mirrors have copied and which topics were promoted, as it
-/// does from feature level 4 on.
-pub fn remembers(target: &mut Cluster) -> Result<bool> {
-    let (_, memory) = with_memory(target, Some(&[]))?;
-    Ok(memory.is_some_and(|memory| memory.level >= FeatureLevel::MOVES))
+/// Checks that a cluster can be a mirror's target.
+///
+/// # Errors
+/// A [`UsageError`] if it doesn't run Hutong, or if its feature level is too low.
+pub fn check_target(target: &mut Cluster) -> Result<()> {
+    let (_, memory) = with_memory(target, Some(&[])).context("can't ask the target")?;
+    let checked = match memory {
+        Some(memory) => memory.level.check_floor(),
+        None => Err("--bootstrap must name a Hutong cluster of release 0.5.0 or later".into()),
+    };
+    checked.map_err(|why| UsageError(format!("the target takes no mirrors: {why}")).into())
 }
 
 /// Counts the topics among `names` that a target cluster has opened to producers, also if it has

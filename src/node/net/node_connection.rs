@@ -2,9 +2,7 @@
 //! for tools, for nodes that haven't joined or aren't open yet, and for metrics.
 //!
 //! Each connection begins with the hello of a *visitor*, which is no member of the cluster. The
-//! node's answer tells which node and shard
-//! it is, and which version of the protocol it speaks. Nodes answer a [`Visit`] without a hello as
-//! well, because tools of release 0.1.0 send none.
+//! node's answer tells which node and shard it is, and which version of the protocol it speaks.
 
 use std::io::ErrorKind;
 use std::time::{Duration, Instant};
@@ -18,7 +16,6 @@ use hutong_core::shard::peers::visit::{self, Visit};
 use hutong_core::shard::peers::wire::Request;
 use hutong_protocol::duplex::{self, Frames, Kind, Outstanding};
 use hutong_protocol::limits::FRAME_BYTES_MAX;
-use hutong_protocol::model::release::PEER_PROTOCOL_OLDEST;
 use hutong_tls::client::{ClientStream, is_tls_record};
 pub use hutong_tls::dialer::Dialer;
 use hutong_tls::mistakes::{is_mistake, mistake};
@@ -53,16 +50,11 @@ impl NodeConnection {
         timeout: Duration,
     ) -> Result<NodeConnection> {
         let own = Hello::of_visitor(cluster_id);
-        let answer = match NodeConnection::greet_by(dialer, host, port, own.clone(), timeout)? {
-            // A node that only speaks the oldest peer protocol refuses a newer hello, and has hung
-            // up. Connect again in its version.
-            Err(refusal) if refusal.speaks == PEER_PROTOCOL_OLDEST => {
-                let own = own.spoken_in(PEER_PROTOCOL_OLDEST);
-                NodeConnection::greet_by(dialer, host, port, own, timeout)?
-            }
-            answer => answer,
-        };
-        answer.map_err(|refusal| anyhow!("{host}:{port} refuses: {}", refusal.why))
+        NodeConnection::greet_by(dialer, host, port, own, timeout)?.map_err(|refusal| {
+            let address = format!("{host}:{port}");
+            let why = refusal.of_old_release(&address);
+            anyhow!(why.unwrap_or_else(|| format!("{address} refuses: {}", refusal.why)))
+        })
     }
 
     /// Connects to a shard and says hello once. A visitor's hello gets the name of this program's

@@ -152,7 +152,7 @@ fn answer_all(socket: TcpStream, id: ListenerId, shared: &Shared) -> Result<()> 
             Request::Hello(hello) if hello.node == VISITOR => {
                 let answer = match refusal_of_visitor(&shared.hello, &hello) {
                     Some(why) => Err(why.into()),
-                    None => Ok(shared.hello.spoken_in(hello.version)),
+                    None => Ok(shared.hello.clone()),
                 };
                 is_welcome = answer.is_ok();
                 put_hello_answer(&answer, &mut payload);

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Error, Result, bail, ensure};
 
 use super::successor::{self, Identity};
 use crate::config::Config;
@@ -62,6 +62,7 @@ pub(super) fn decide(
     let existing = find(&config, dialer, &mut keep_waiting)?;
     let may_found = existing.as_ref().is_none_or(|cluster| cluster.awaits(&config));
     if may_found && let Some(Existing { hello, .. }) = &existing {
+        hello.levels.marked.check_floor().map_err(Error::msg).context("can't join the cluster")?;
         // A founding node that starts late takes the number of Raft groups, the segment size and
         // the feature level from the running cluster. Its own defaults depend on its CPUs and its
         // release.
@@ -140,8 +141,10 @@ fn wait_for_id(
     let mut logged = String::new();
     loop {
         let identity = match &existing {
-            Some(cluster) if cluster.hello.levels.current < FeatureLevel::ZONES => Identity::Own,
-            Some(cluster) => successor::identity(&config, &cluster.layout)?,
+            Some(cluster) => match cluster.hello.levels.current.check_floor() {
+                Ok(()) => successor::identity(&config, &cluster.layout)?,
+                Err(why) => Identity::NotYet(why),
+            },
             None => Identity::NotYet(format!(
                 "an earlier start has found it, and none of its nodes serves. If it is gone for \
                  good, empty {} to found a new one",

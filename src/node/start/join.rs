@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Error, Result, bail};
 
 use crate::config::Config;
 use crate::net::node_connection::NodeConnection;
 use hutong_core::shard::NodeAddress;
 use hutong_core::shard::peers::visit::{Formation, Joining, Visit};
-use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL_OLDEST};
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_tls::NodeTls;
 
 /// How long to wait for one node's answer.
@@ -27,27 +27,17 @@ pub(crate) fn ask_to_join(
     tls: &NodeTls,
     is_stopped: impl Fn() -> bool,
 ) -> Result<(Formation, Vec<NodeAddress>)> {
-    let question = |level| {
-        let cluster_id = config.cluster_id.clone().unwrap_or_default();
-        Visit::Join { cluster_id, node: config.node_id, level }
-    };
+    let cluster_id = config.cluster_id.clone().unwrap_or_default();
+    let question = Visit::Join { cluster_id, node: config.node_id, level: FeatureLevel::NEWEST };
     let mut said = String::new();
     loop {
         let mut heard = Vec::new();
         for peer in config.peers.iter().filter(|peer| peer.node != config.node_id) {
             let ask = |mut node: NodeConnection| {
-                // A node of the oldest version knows no levels.
-                let is_oldest = node.hello.version == PEER_PROTOCOL_OLDEST;
-                node.visit(question(if is_oldest {
-                    FeatureLevel::FIRST
-                } else {
-                    FeatureLevel::NEWEST
-                }))
+                node.hello.levels.current.check_floor().map_err(Error::msg)?;
+                node.visit(question.clone())
             };
             let node = NodeConnection::open_by(&tls.dialer(), &peer.host, peer.port, "", TIMEOUT);
-            if let Ok(node) = &node {
-                config.check_level(node.hello.levels.marked)?;
-            }
             match node.and_then(ask) {
                 Ok(Ok(answer)) => match Joining::decode(&answer) {
                     Ok(Joining::Formed { formation, nodes }) => return Ok((formation, nodes)),

@@ -17,9 +17,8 @@ pub const NAME: &str = env!("CARGO_PKG_VERSION");
 /// The newest version of the peer protocol that this program speaks.
 pub const PEER_PROTOCOL: u16 = 12;
 
-/// The oldest version of the peer protocol that this program still speaks. Nodes of this version
-/// know no other, and close connections that name one.
-pub const PEER_PROTOCOL_OLDEST: u16 = 7;
+/// The oldest version of the peer protocol that this program speaks: that of the previous release.
+pub const PEER_PROTOCOL_OLDEST: u16 = 11;
 
 /// Decides what the nodes of a cluster may write and send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -106,6 +105,22 @@ impl FeatureLevel {
     /// The newest level that this program supports.
     pub const NEWEST: FeatureLevel = FeatureLevel(6);
 
+    /// Checks that this program can work with a cluster of the previous release at this level.
+    ///
+    /// # Errors
+    /// A sentence with the cure, if the level is below [`FeatureLevel::FLOOR`].
+    pub fn check_floor(self) -> Result<(), String> {
+        let floor = FeatureLevel::FLOOR;
+        if self >= floor {
+            return Ok(());
+        }
+        Err(format!(
+            "the cluster is at level {self}, and this release needs level {floor}: run 'hutong \
+             cluster upgrade' first, or use release {}",
+            floor.release()
+        ))
+    }
+
     /// The first release that supports the level.
     pub fn release(self) -> &'static str {
         match self.0 {
@@ -125,7 +140,7 @@ display_as_number!(FeatureLevel);
 /// A program's description of itself for other nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Release {
-    /// The release's name, for users. It is empty if the program didn't send one.
+    /// The release's name, for users.
     pub name: String,
     /// The newest version of the peer protocol that the program speaks.
     pub protocol: u16,
@@ -138,18 +153,10 @@ impl Release {
     pub fn this() -> Release {
         Release { name: NAME.to_owned(), protocol: PEER_PROTOCOL, level: FeatureLevel::NEWEST }
     }
-
-    /// A program that knows neither levels nor later versions of the peer protocol.
-    pub fn without_levels() -> Release {
-        Release { name: String::new(), protocol: PEER_PROTOCOL_OLDEST, level: FeatureLevel::FIRST }
-    }
 }
 
 impl fmt::Display for Release {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.name.as_str() {
-            "" => write!(f, "an earlier release than {}", FeatureLevel(2).release()),
-            name => write!(f, "release {name}"),
-        }
+        write!(f, "release {}", self.name)
     }
 }

@@ -42,18 +42,12 @@ impl Room {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Seen {
     Down,
-    /// The node runs a release that doesn't tell its room.
-    Older,
-    Running {
-        shards: u16,
-        room: Room,
-    },
+    Running { shards: u16, room: Room },
 }
 
 /// Everything besides the layout that decides whether groups are added.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Circumstances {
-    pub level: FeatureLevel,
     /// The value of `hutong.raft.groups.auto`.
     pub is_allowed: bool,
     /// The value of `hutong.journals.per.node`, if it is set. It overrides the nodes' own limits.
@@ -101,7 +95,7 @@ impl Circumstances {
     fn rooms(&self) -> impl Iterator<Item = (NodeId, Room)> {
         self.nodes.iter().filter_map(|(id, seen)| match seen {
             Seen::Running { room, .. } => Some((*id, *room)),
-            Seen::Down | Seen::Older => None,
+            Seen::Down => None,
         })
     }
 
@@ -123,10 +117,6 @@ impl Circumstances {
     /// Why no groups may be added now, with the cure.
     fn obstacle(&self, lacking: u32) -> Option<String> {
         let by_hand = format!("run 'hutong cluster add-groups {lacking}'");
-        if self.level < FeatureLevel::SHARDS_IN_LAYOUT {
-            let level = self.level;
-            return Some(format!("the cluster is at level {level}: raise the level, or {by_hand}"));
-        }
         if !self.is_allowed {
             return Some(format!("{ADDS_GROUPS} is false: {by_hand}"));
         }
@@ -135,7 +125,6 @@ impl Circumstances {
         }
         self.nodes.iter().find_map(|(id, seen)| match seen {
             Seen::Down => Some(format!("node {id} can't be reached: start it, or remove it")),
-            Seen::Older => Some(format!("node {id} runs an older release: upgrade it")),
             Seen::Running { room, .. } => {
                 room.lacks_space.then(|| format!("the disk of node {id} is too full: free space"))
             }
@@ -148,11 +137,11 @@ impl Layout {
     pub(crate) fn growth(&self, given: &Circumstances, loads: &Loads) -> (Supply, Option<Layout>) {
         let shards_of = |(id, seen): (&NodeId, &Seen)| match seen {
             Seen::Running { shards, .. } => u32::from(*shards),
-            Seen::Down | Seen::Older => self.shards_of(*id).into(),
+            Seen::Down => self.shards_of(*id).into(),
         };
         let shards: u32 = given.nodes.iter().map(shards_of).sum();
         let copies = self.copies_usual();
-        let open = self.count_open(given.level, given.journals.filter(|journals| *journals > 0));
+        let open = self.count_open(given.journals.filter(|journals| *journals > 0));
         let supply = |lacking, obstacle| Supply { shards, open, lacking, obstacle };
         if open >= shards {
             return (supply(0, None), None);
@@ -172,9 +161,11 @@ impl Layout {
         let grown = match given.obstacle(lacking) {
             Some(why) => Err(why),
             // Only `--groups 1` leaves the partitions of several nodes in group 0.
-            None if self.count_members() > 1 && !self.spares_catalog(given.level) => Err(format!(
-                "the cluster was formed with --groups 1: run 'hutong cluster add-groups {lacking}'"
-            )),
+            None if self.count_members() > 1 && !self.spares_catalog(FeatureLevel::FLOOR) => {
+                Err(format!(
+                    "the cluster was formed with --groups 1: run 'hutong cluster add-groups {lacking}'"
+                ))
+            }
             None => self.grown(lacking, given, loads),
         };
         match grown {
@@ -188,17 +179,16 @@ impl Layout {
     pub(crate) fn has_noted(&self, given: &Circumstances) -> bool {
         let is_noted = |(id, seen): (&NodeId, &Seen)| match seen {
             Seen::Running { shards, .. } => self.nodes[id].shards == *shards,
-            Seen::Down | Seen::Older => true,
+            Seen::Down => true,
         };
-        given.level < FeatureLevel::SHARDS_IN_LAYOUT
-            || given.nodes.len() == 1
+        given.nodes.len() == 1
             || given.nodes.values().any(|seen| *seen == Seen::Down)
             || given.nodes.iter().all(is_noted)
     }
 
     /// How many groups take the partitions of a new topic with the usual number of replicas.
-    fn count_open(&self, level: FeatureLevel, journals: Option<usize>) -> u32 {
-        let spares_catalog = self.spares_catalog(level);
+    fn count_open(&self, journals: Option<usize>) -> u32 {
+        let spares_catalog = self.spares_catalog(FeatureLevel::FLOOR);
         let copies = self.copies_default(spares_catalog);
         let groups = self.groups_of(copies, &[], spares_catalog);
         let formed = groups.partition_point(|group| group.0 < self.formed_groups);

@@ -6,7 +6,7 @@
 //! applied all that may be committed in the journals of a majority. A change of the voters is such
 //! an entry, too.
 //!
-//! A round needs no leader and no room on a disk, and nodes of all releases answer its question.
+//! A round needs no leader and no room on a disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

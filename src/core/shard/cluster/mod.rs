@@ -270,12 +270,6 @@ impl Cluster {
         if self.resigned.contains(&group) { None } else { leader }
     }
 
-    /// Each group whose leader is known, with that leader.
-    pub(crate) fn all_leaders(&self) -> impl Iterator<Item = (RaftGroupId, Leader)> {
-        let groups = (0..self.leaders.len() as u32).map(RaftGroupId);
-        groups.filter_map(|group| Some((group, self.leading(group)?)))
-    }
-
     /// Whether the node that should lead a group runs and leads it.
     pub(crate) fn is_led_as_preferred(&self, group: RaftGroupId) -> bool {
         let leader = self.leading(group).map(|leader| leader.node).filter(|node| self.is_up(*node));
@@ -455,7 +449,7 @@ mod tests {
             let endpoints = Endpoints::new(endpoints).unwrap();
             cluster.learn_node(NodeId(id), Node { endpoints, ..node(id, 1) });
         }
-        // Node 3 has release 0.1.0, which has one listener for all clients.
+        // Node 3 has one unnamed listener for all clients.
         cluster.learn_node(NodeId(3), node(3, 1));
         let told = |listener: u8| {
             let brokers = cluster.brokers(ListenerId(listener));

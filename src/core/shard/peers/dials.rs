@@ -109,14 +109,6 @@ impl Dials {
         }
     }
 
-    /// Dials a shard again without a pause, as when only the protocol version of the hello didn't
-    /// fit.
-    pub fn again(&mut self, place: RemoteShard, now: Time) {
-        if let Some(dial) = self.places.get_mut(&place) {
-            dial.state = State::Waiting(now);
-        }
-    }
-
     /// The handshake succeeded: the other side is the expected shard.
     pub fn agreed(&mut self, place: RemoteShard) {
         if let Some(dial) = self.places.get_mut(&place) {

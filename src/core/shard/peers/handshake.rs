@@ -95,7 +95,7 @@ impl Peers {
             return self.close(reply.connection, now);
         }
         let answer = match &refusal {
-            None => Ok(self.hello.spoken_in(hello.version)),
+            None => Ok(self.hello.clone()),
             Some(refusal) => Err(Refusal { speaks: self.hello.version, ..refusal.clone() }),
         };
         self.answer(reply, |out| hello::put_hello_answer(&answer, out));
@@ -125,11 +125,10 @@ impl Peers {
         level.is_some()
     }
 
-    /// A dialed node has answered a hello that was sent in this version.
+    /// A dialed node has answered a hello.
     pub(super) fn on_hello_answer(
         &mut self,
         connection: ConnectionId,
-        version: u16,
         answer: Result<Hello, Refusal>,
         now: Time,
     ) {
@@ -152,19 +151,12 @@ impl Peers {
                 }
                 return self.close(connection, now);
             }
-            // Nodes of the oldest version accept no other version. They are dialed again with that
-            // one.
-            Err(refusal) if refusal.speaks == PEER_PROTOCOL_OLDEST && refusal.speaks < version => {
-                self.of_oldest.insert(place);
-                if let Some(link) = self.links.get_mut(&connection) {
-                    link.dialed = None;
-                }
-                self.dials.again(place, now);
-                return self.close(connection, now);
-            }
             Err(refusal) => refusal,
         };
-        self.note_failure(place, "it says: ", &refusal);
+        match refusal.of_old_release(&format!("node {}", place.node)) {
+            Some(why) => self.note_failure(place, "", &why.into()),
+            None => self.note_failure(place, "it says: ", &refusal),
+        }
         self.end_if_lost(place.node, &refusal);
         self.close(connection, now);
     }

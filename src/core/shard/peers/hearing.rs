@@ -219,6 +219,9 @@ impl Peers {
             }
             Request::Visit(visit) => PeerEvent::Visit { visit, reply },
             Request::Propose { command } => {
+                if self.refuses_layout(from, command, reply) {
+                    return Ok(());
+                }
                 PeerEvent::Propose { command: bytes.slice_ref(command), reply }
             }
             Request::Layout => PeerEvent::AsksLayout { reply },
@@ -311,9 +314,9 @@ impl Peers {
                 let version = wire::proposed(payload)?;
                 self.events.push(PeerEvent::Proposed { proposal, version });
             }
-            (Asked::Hello { version }, _) => {
+            (Asked::Hello, _) => {
                 let answer = hello::hello_answer(payload)?;
-                self.on_hello_answer(connection, version, answer, now);
+                self.on_hello_answer(connection, answer, now);
             }
             (Asked::Mark, Some(from)) => {
                 self.events.push(PeerEvent::Marked { from, marked: wire::marked(payload)? });

@@ -17,9 +17,6 @@ use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL_OLDEST, Releas
 /// levels.
 pub const RANGES_FROM: u16 = 8;
 
-/// The first version whose hello has the rack and the origin.
-const RACKS_FROM: u16 = 9;
-
 /// The node id in the hello of a tool, or of a node that hasn't joined or isn't open yet. Such a
 /// sender may only send a `Visit`, ask about journals and the layout, and offer entries for damaged
 /// ones.
@@ -75,7 +72,7 @@ pub struct FeatureLevels {
 }
 
 impl FeatureLevels {
-    /// The levels of a node whose release doesn't have levels yet.
+    /// The levels in a hello that tells none, such as a visitor's.
     pub const FIRST: FeatureLevels = FeatureLevels {
         known: FeatureLevel::FIRST,
         formed: FeatureLevel::FIRST,
@@ -107,11 +104,6 @@ impl Hello {
         }
     }
 
-    /// A copy of this hello in a protocol version that the other side can read.
-    pub fn spoken_in(&self, version: u16) -> Hello {
-        Hello { version: version.min(self.version), ..self.clone() }
-    }
-
     /// The release of the sender.
     pub fn program(&self) -> Release {
         let Hello { version, release, levels, .. } = self;
@@ -132,22 +124,19 @@ impl Hello {
         put_text(&first.host, out);
         out.extend(first.port.to_le_bytes());
         put_nodes(&self.formed, out);
-        if self.version >= RANGES_FROM {
-            let FeatureLevels { known, formed, marked, current } = self.levels;
-            out.extend(self.oldest.to_le_bytes());
-            put_text(&self.release, out);
-            for level in [known, formed, marked, current] {
-                out.extend(level.0.to_le_bytes());
-            }
-            put_endpoints(&self.endpoints, out);
+        let FeatureLevels { known, formed, marked, current } = self.levels;
+        out.extend(self.oldest.to_le_bytes());
+        put_text(&self.release, out);
+        for level in [known, formed, marked, current] {
+            out.extend(level.0.to_le_bytes());
         }
-        if self.version >= RACKS_FROM {
-            put_text(&self.rack, out);
-            out.extend(self.origin.to_le_bytes());
-        }
+        put_endpoints(&self.endpoints, out);
+        put_text(&self.rack, out);
+        out.extend(self.origin.to_le_bytes());
     }
 
-    /// Of a hello in a later version, only the known fields are read. New fields come last.
+    /// Of a hello in a later version, only the known fields are read. New fields come last. Of one
+    /// that is too old, only the start is read, so that its refusal can name the node.
     pub(super) fn decode(bytes: &[u8]) -> Result<Hello, NotUnderstood> {
         let mut reader = PeerFields::new(bytes);
         let version = reader.u16()?;
@@ -162,17 +151,15 @@ impl Hello {
             groups: reader.u32()?,
             segment_bytes: reader.u64()?,
             endpoints: Endpoints::unnamed(reader.text()?, reader.u16()?),
-            formed: match version {
-                PEER_PROTOCOL_OLDEST.. => nodes(&mut reader)?,
-                _ => Vec::new(),
-            },
+            formed: Vec::new(),
             oldest: version,
             release: String::new(),
             levels: FeatureLevels::FIRST,
             rack: String::new(),
             origin: 0,
         };
-        if version >= RANGES_FROM {
+        if version >= PEER_PROTOCOL_OLDEST {
+            hello.formed = nodes(&mut reader)?;
             hello.oldest = reader.u16()?;
             hello.release = reader.text()?;
             let mut level = || reader.u16().map(FeatureLevel);
@@ -183,8 +170,6 @@ impl Hello {
                 current: level()?,
             };
             hello.endpoints = endpoints(&mut reader)?;
-        }
-        if version >= RACKS_FROM {
             hello.rack = reader.text()?;
             hello.origin = reader.u64()?;
         }
@@ -229,6 +214,7 @@ pub fn hello_answer(payload: &[u8]) -> Result<Result<Hello, Refusal>, NotUnderst
 pub(super) mod tests {
     use super::*;
     use crate::shard::boundary::endpoints::Endpoint;
+    use crate::shard::peers::refusal::unauthenticated;
     use crate::shard::peers::wire::Request;
 
     /// The bytes that `put` appends.
@@ -257,7 +243,7 @@ pub(super) mod tests {
             .expect("there are some"),
             formed: vec![NodeId(1), NodeId(3)],
             oldest: PEER_PROTOCOL_OLDEST,
-            release: "0.2.0 (abc)".into(),
+            release: "0.6.0 (abc)".into(),
             rack: "a".into(),
             origin: 5,
             levels: FeatureLevels {
@@ -290,20 +276,52 @@ pub(super) mod tests {
         encoded(|out| Request::Hello(hello.clone()).encode(out))
     }
 
-    /// Nodes that only speak version 7 accept exactly these bytes.
+    /// The fields of node 3's hello that follow the version, as far as all releases send them.
+    const START: &[u8] =
+        b"\x01\0c\x03\0\0\0\x01\0M\0\0\0\0\0\0\0\x09\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\
+        \x02\0\x06\0\0\0\0\0\0\x08\0\0\0\0\x01\0h\x84\x23\x02\0\x01\0\0\0\x03\0\0\0";
+
     #[test]
-    fn a_hello_of_version_7_stays_what_it_was() {
-        let oldest = hello().spoken_in(7);
-        let bytes = said(&oldest);
-        let formed = [2, 0, 1, 0, 0, 0, 3, 0, 0, 0];
-        assert!(bytes.starts_with(b"HUTONG\x7f\xff\x07\0\x1e\0cccc"));
-        assert!(bytes.ends_with(&[&b"\x09\0localhost\x84\x23"[..], &formed].concat()));
-        let endpoints = Endpoints::unnamed("localhost", 9092);
-        let (release, levels) = (String::new(), FeatureLevels::FIRST);
-        let (rack, origin) = Default::default();
-        let known = Hello { oldest: 7, release, levels, endpoints, rack, origin, ..oldest };
-        assert_eq!(Request::decode(&bytes), Ok(Request::Hello(known)));
-        assert_eq!(Request::decode(&[&bytes[..], &[0]].concat()), Err(NotUnderstood));
+    fn a_hello_has_the_bytes_of_release_0_5_0() {
+        let rest = b"\x07\0\x05\x000.5.0\x05\0\x01\0\x04\0\x03\0\x01\0\0\x01\0h\x84\x23\
+            \x01\0a\x05\0\0\0\0\0\0\0";
+        let bytes = [b"HUTONG\x7f\xff\x0b\0", START, rest].concat();
+        let previous = Hello {
+            version: 11,
+            oldest: 7,
+            release: "0.5.0".into(),
+            cluster_id: "c".into(),
+            directory: 9,
+            endpoints: Endpoints::unnamed("h", 9092),
+            ..hello()
+        };
+        assert_eq!(said(&previous), bytes);
+        assert_eq!(Request::decode(&bytes), Ok(Request::Hello(previous.clone())));
+        assert_eq!(
+            unauthenticated(
+                &Hello { node: NodeId(1), cluster_id: "c".into(), ..hello() },
+                &previous
+            ),
+            None
+        );
+    }
+
+    #[test]
+    fn a_node_before_release_0_5_0_is_refused_with_the_cure() {
+        let own = Hello { node: NodeId(1), ..hello() };
+        let cure = "node 3 runs a release before 0.5.0: upgrade all nodes to 0.5.0 first, or stop \
+                    them all and upgrade them together";
+        for (version, rest) in [(7, &[][..]), (10, &[7; 30])] {
+            let old = Hello::decode(&[&[version, 0], START, rest].concat()).unwrap();
+            assert_eq!(unauthenticated(&own, &old).as_deref(), Some(cure));
+        }
+        // The refusals of releases 0.1.0 and 0.4.0.
+        for bytes in [&b"\x01\x02\0no\0"[..], b"\x01\x02\0no\0\x0a\0"] {
+            let refusal = hello_answer(bytes).unwrap().unwrap_err();
+            assert_eq!(refusal.of_old_release("node 3").as_deref(), Some(cure));
+        }
+        let previous = hello_answer(b"\x01\x02\0no\0\x0b\0").unwrap().unwrap_err();
+        assert_eq!(previous.of_old_release("node 3"), None);
     }
 
     #[test]
@@ -322,7 +340,8 @@ pub struct Refusal {
     pub why: String,
     /// The cluster knows the refused node with another data directory.
     pub is_lost: bool,
-    /// The newest version of the peer protocol that the refusing node speaks.
+    /// The newest version of the peer protocol that the refusing node speaks, or 0 if it
+    /// doesn't tell.
     pub speaks: u16,
 }
 
@@ -336,9 +355,7 @@ impl Refusal {
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         put_text(&self.why, out);
         out.push(u8::from(self.is_lost));
-        if self.speaks >= RANGES_FROM {
-            out.extend(self.speaks.to_le_bytes());
-        }
+        out.extend(self.speaks.to_le_bytes());
     }
 
     /// Reads a refusal. Nodes of other protocol versions may send nothing after the reason.
@@ -346,7 +363,7 @@ impl Refusal {
         Ok(Refusal {
             why: reader.text()?,
             is_lost: reader.u8().is_ok_and(|is_lost| is_lost == 1),
-            speaks: reader.u16().unwrap_or(PEER_PROTOCOL_OLDEST),
+            speaks: reader.u16().unwrap_or(0),
         })
     }
 }

@@ -9,8 +9,10 @@
 //! (`kinds/tests`) and for its line in `docs/dev/peer-protocol.md`. Nodes that aren't open yet
 //! refuse it, unless it is a question about journals (`repair_wire`).
 //!
-//! `Request::Hello` and `Request::Visit` aren't in the list. A connection may begin with either. So
-//! they begin with other bytes, which can't be taken for a Kafka request.
+//! `Request::Hello` and `Request::Visit` aren't in the list. They begin with magic bytes in place
+//! of a number.
+
+use hutong_protocol::model::release::PEER_PROTOCOL_OLDEST;
 
 #[cfg(test)]
 mod tests;
@@ -36,7 +38,7 @@ pub enum Answer {
 }
 
 macro_rules! requests {
-    ($($kind:ident = $number:literal, since $version:literal, from $senders:ident,
+    ($($kind:ident = $number:literal, $(since $version:literal,)? from $senders:ident,
         answer $answer:ident;)*) => {
         /// The kind of a [`Request`](super::wire::Request), whose variants say what each asks for.
         /// The number is the first byte of the request.
@@ -58,10 +60,12 @@ macro_rules! requests {
                 }
             }
 
-            /// The first version of the protocol that has the request.
+            /// The first version of the protocol that has the request, among those that this
+            /// program speaks.
             pub fn since(self) -> u16 {
                 match self {
-                    $(RequestKind::$kind => $version,)*
+                    $($(RequestKind::$kind => $version,)?)*
+                    _ => PEER_PROTOCOL_OLDEST,
                 }
             }
 
@@ -83,35 +87,35 @@ macro_rules! requests {
 }
 
 requests! {
-    Raft     = 1,  since 7, from Nodes, answer Full;
-    Leads    = 2,  since 7, from Nodes, answer Empty;
-    Propose  = 3,  since 7, from Nodes, answer Full;
-    Where    = 4,  since 7, from Nodes, answer Full;
-    Members  = 5,  since 7, from Nodes, answer Full;
-    Refuse   = 6,  since 7, from Nodes, answer Missing;
-    Epoch    = 7,  since 7, from Nodes, answer Empty;
-    Layout   = 8,  since 7, from All,   answer Full;
-    Offer    = 10, since 7, from Nodes, answer Full;
-    Part     = 11, since 7, from Nodes, answer Full;
-    Standing = 12, since 7, from Nodes, answer Empty;
-    Unfit    = 13, since 7, from Nodes, answer Empty;
-    Mark     = 14, since 8, from Nodes, answer Full;
-    Entry    = 16, since 7, from All,   answer Full;
-    Sums     = 17, since 7, from All,   answer Full;
-    Held     = 18, since 7, from All,   answer Full;
-    Led      = 19, since 7, from All,   answer Full;
-    Damaged  = 20, since 7, from All,   answer Full;
-    Give     = 21, since 7, from All,   answer Empty;
-    Records  = 22, since 8, from Nodes, answer Full;
-    Cleaned  = 23, since 8, from Nodes, answer Full;
-    Transact = 24, since 8, from Nodes, answer Empty;
-    Leaves   = 28, since 9, from Nodes, answer Empty;
-    Queues   = 29, since 9, from Nodes, answer Empty;
-    Clock    = 30, since 10, from Nodes, answer Empty;
-    News     = 40, since 11, from Nodes, answer Empty;
-    Catalog  = 41, since 11, from Nodes, answer Empty;
-    Relay    = 42, since 11, from Nodes, answer Full;
-    Probe    = 43, since 11, from Nodes, answer Empty;
-    Move     = 44, since 11, from Nodes, answer Empty;
+    Raft     = 1,  from Nodes, answer Full;
+    Leads    = 2,  from Nodes, answer Empty;
+    Propose  = 3,  from Nodes, answer Full;
+    Where    = 4,  from Nodes, answer Full;
+    Members  = 5,  from Nodes, answer Full;
+    Refuse   = 6,  from Nodes, answer Missing;
+    Epoch    = 7,  from Nodes, answer Empty;
+    Layout   = 8,  from All,   answer Full;
+    Offer    = 10, from Nodes, answer Full;
+    Part     = 11, from Nodes, answer Full;
+    Standing = 12, from Nodes, answer Empty;
+    Unfit    = 13, from Nodes, answer Empty;
+    Mark     = 14, from Nodes, answer Full;
+    Entry    = 16, from All,   answer Full;
+    Sums     = 17, from All,   answer Full;
+    Held     = 18, from All,   answer Full;
+    Led      = 19, from All,   answer Full;
+    Damaged  = 20, from All,   answer Full;
+    Give     = 21, from All,   answer Empty;
+    Records  = 22, from Nodes, answer Full;
+    Cleaned  = 23, from Nodes, answer Full;
+    Transact = 24, from Nodes, answer Empty;
+    Leaves   = 28, from Nodes, answer Empty;
+    Queues   = 29, from Nodes, answer Empty;
+    Clock    = 30, from Nodes, answer Empty;
+    News     = 40, from Nodes, answer Empty;
+    Catalog  = 41, from Nodes, answer Empty;
+    Relay    = 42, from Nodes, answer Full;
+    Probe    = 43, from Nodes, answer Empty;
+    Move     = 44, from Nodes, answer Empty;
     Quorum   = 50, since 12, from Nodes, answer Full;
 }

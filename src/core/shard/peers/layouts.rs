@@ -6,16 +6,34 @@
 
 use std::time::Duration;
 
+use crate::metadata::Command;
+use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::Peers;
 use crate::shard::peers::link::{Asked, Link, RemoteShard};
-use crate::shard::peers::wire::Request;
-use hutong_protocol::model::ids::ConnectionId;
+use crate::shard::peers::visit::below_floor;
+use crate::shard::peers::wire::{self, Request};
+use hutong_protocol::model::ids::{ConnectionId, NodeId};
 use hutong_protocol::model::time::Time;
 
 /// A node that has sent nothing for this long gets a request, so that it answers.
 const QUIET: Duration = Duration::from_millis(150);
 
 impl Peers {
+    /// Refuses a proposed layout while the cluster is below the floor. Returns whether it has done
+    /// that. The answer to a proposal has no room for a reason, so the reason is logged.
+    pub(super) fn refuses_layout(&mut self, from: NodeId, command: &[u8], reply: ReplyTo) -> bool {
+        let Some(why) = below_floor(self.hello.node, self.hello.levels.current) else {
+            return false;
+        };
+        if !matches!(Command::decode(command), Ok(Command::SetLayout { .. })) {
+            return false;
+        }
+        let line = format!("refused a change of the layout from node {from}: {why}");
+        self.note_refusal(from, &why.into(), line);
+        self.answer(reply, |out| wire::put_proposed(None, out));
+        true
+    }
+
     /// Tells the epoch of this node's layout to all nodes that haven't heard it yet, and asks one
     /// of the nodes with the newest layout for it. Only accepted nodes of the cluster are
     /// connected, so they can be believed.

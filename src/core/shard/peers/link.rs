@@ -27,10 +27,7 @@ const DOWN_AFTER: Duration = Duration::from_millis(1500);
 /// The purpose of a request to another node. It is kept until the answer comes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Asked {
-    /// The protocol version of the hello that was sent.
-    Hello {
-        version: u16,
-    },
+    Hello,
     Raft {
         group: RaftGroupId,
     },

@@ -32,7 +32,7 @@
 //! - `refusal`: why two nodes refuse to work together
 //! - `speaking`, `hearing`: the requests to other nodes, and the requests from them
 //! - `relay`: takes requests around failed links, by way of other nodes
-//! - `layouts`: notices that another node has a newer layout, and asks for it
+//! - `layouts`: asks other nodes for newer layouts, and refuses proposed ones below the floor
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -51,7 +51,7 @@ use crate::shard::peers::relay::Detours;
 use crate::shard::peers::trust::Trust;
 use crate::shard::peers::wire::Request;
 use hutong_protocol::model::ids::{ConnectionId, DIALED_CONNECTION, NodeId, RaftGroupId};
-use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL_OLDEST, Release};
+use hutong_protocol::model::release::{FeatureLevel, Release};
 use hutong_protocol::model::time::Time;
 
 pub mod backup_wire;
@@ -105,8 +105,6 @@ pub struct Peers {
     facts: BTreeMap<NodeId, NodeFacts>,
     /// The release of each node, from its latest hello.
     programs: BTreeMap<NodeId, Release>,
-    /// Shards that get the next hello in the oldest version of the protocol.
-    of_oldest: BTreeSet<RemoteShard>,
     /// The groups that run on this shard.
     groups: Vec<RaftGroupId>,
     /// The epoch of the layout that this node follows. 0 if it has none yet.
@@ -179,7 +177,6 @@ impl Peers {
             directories: known_directories(config),
             facts: BTreeMap::new(),
             programs: BTreeMap::new(),
-            of_oldest: BTreeSet::new(),
             groups,
             epoch: 0,
             links: BTreeMap::new(),
@@ -269,16 +266,8 @@ impl Peers {
             return self.closing.push((connection, Vec::new()));
         };
         let mut link = Link::new(Some(place), self.unsent_bytes_max, now);
-        // A hello falls back to the oldest protocol version for one dial only, since the dialed
-        // node may have been upgraded by the next dial.
-        let newest = match self.of_oldest.remove(&place) {
-            true => PEER_PROTOCOL_OLDEST,
-            false => self.hello.version,
-        };
-        let hello = self.hello.spoken_in(newest);
-        let asked = Asked::Hello { version: hello.version };
-        let hello = Request::Hello(hello);
-        link.ask(asked, |out| hello.encode(out), Vec::new());
+        let hello = Request::Hello(self.hello.clone());
+        link.ask(Asked::Hello, |out| hello.encode(out), Vec::new());
         self.links.insert(connection, link);
         self.dirty.insert(connection);
     }
@@ -286,9 +275,6 @@ impl Peers {
     /// A dial has failed.
     pub(crate) fn on_dial_failed(&mut self, connection: ConnectionId, reason: &str, now: Time) {
         if let Some(place) = self.dials.failed(connection, now) {
-            // The next dial offers the newest protocol version again, since the unreachable node
-            // may come back with another release.
-            self.of_oldest.remove(&place);
             self.note_absence(place, reason);
             // The node may have fewer shards than before, but its shard 0 always exists.
             self.plan(place.node, now);
@@ -450,13 +436,6 @@ impl Peers {
         let connection = self.up.get(&self.place_of(node, group));
         let link = connection.and_then(|connection| self.links.get(connection));
         link.is_some_and(|link| link.works(now))
-    }
-
-    /// Whether a node speaks a version of the protocol in which nodes don't send news about their
-    /// catalogs and links.
-    pub(crate) fn sends_no_news(&self, node: NodeId) -> bool {
-        let theirs = self.programs.get(&node).map_or(u16::MAX, |program| program.protocol);
-        theirs.min(self.hello.version) < kinds::RequestKind::News.since()
     }
 
     /// Handles all frames that have arrived, dials where that is due, and closes connections that

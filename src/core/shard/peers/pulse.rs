@@ -61,7 +61,7 @@ impl Pulse {
         (((nanos as f64 / 1000.0).log2() * 4.0).ceil() as usize).min(BUCKETS - 1)
     }
 
-    /// The numbers that every release sends, in the order of their bytes.
+    /// The numbers that an encoded pulse begins with, in the order of their bytes.
     fn numbers(&mut self) -> impl Iterator<Item = &mut u64> {
         let traffic = [&mut self.connections, &mut self.produced_bytes, &mut self.fetched_bytes];
         let groups = [&mut self.groups, &mut self.groups_led, &mut self.groups_full];
@@ -98,8 +98,8 @@ impl Pulse {
         for number in pulse.numbers() {
             *number = reader.u64()?;
         }
-        pulse.bucket_problems = if reader.rest.is_empty() { 0 } else { reader.u64()? };
-        for _ in 0..if reader.rest.is_empty() { 0 } else { reader.u8()? } {
+        pulse.bucket_problems = reader.u64()?;
+        for _ in 0..reader.u8()? {
             let (at, what) = (Wallclock(reader.u64()? as i64), reader.text()?);
             pulse.balancer_moves.push(BalancerMove {
                 at,
@@ -128,15 +128,11 @@ mod tests {
         pulse.numbers().zip(1..).for_each(|(number, value)| *number = value);
         let [what, way, why] = ["leader", "away", "load"].map(String::from);
         let moved = BalancerMove { at: Wallclock(7), what, way, why };
-        let newest = Pulse { bucket_problems: 2, balancer_moves: vec![moved], ..pulse.clone() };
-        let bytes = newest.clone().encode();
-        assert_eq!(Pulse::decode(&bytes), Ok(newest));
-        assert_eq!(Pulse::decode(&bytes[..bytes.len() - 1]), Err(NotUnderstood));
-        // Earlier releases end after the stages, or after the problems with the bucket.
-        let stages_end = 8 * pulse.numbers().count();
-        assert_eq!(Pulse::decode(&bytes[..stages_end]), Ok(pulse.clone()));
-        assert_eq!(Pulse::decode(&bytes[..stages_end - 1]), Err(NotUnderstood));
-        pulse.bucket_problems = 2;
-        assert_eq!(Pulse::decode(&bytes[..stages_end + 8]), Ok(pulse));
+        let pulse = Pulse { bucket_problems: 2, balancer_moves: vec![moved], ..pulse };
+        let bytes = pulse.clone().encode();
+        assert_eq!(Pulse::decode(&bytes), Ok(pulse));
+        for len in 0..bytes.len() {
+            assert_eq!(Pulse::decode(&bytes[..len]), Err(NotUnderstood), "{len}");
+        }
     }
 }

@@ -24,9 +24,26 @@ pub type Refused = BTreeSet<(NodeId, String)>;
 /// The newest version of the peer protocol that both sides speak, if there is one.
 pub(crate) fn common_version(own: &Hello, other: &Hello) -> Option<u16> {
     let version = own.version.min(other.version);
-    // Nodes of the oldest version know no other, and close connections that name one.
-    let is_alone = own.version == PEER_PROTOCOL_OLDEST && other.version != own.version;
-    (!is_alone && version >= own.oldest.max(other.oldest)).then_some(version)
+    (version >= own.oldest.max(other.oldest)).then_some(version)
+}
+
+/// Why this program can't work with `who`, if the newest version that it `speaks` is too old.
+fn too_old(who: &str, speaks: u16) -> Option<String> {
+    let previous = FeatureLevel::FLOOR.release();
+    (speaks < PEER_PROTOCOL_OLDEST).then(|| {
+        format!(
+            "{who} runs a release before {previous}: upgrade all nodes to {previous} first, or \
+             stop them all and upgrade them together"
+        )
+    })
+}
+
+impl Refusal {
+    /// The cause and the cure, if the refusing node `who` is too old. Its own words name no cure
+    /// for this release.
+    pub fn of_old_release(&self, who: &str) -> Option<String> {
+        too_old(who, self.speaks)
+    }
 }
 
 /// Why a tool is refused. The text is shown to its user.
@@ -48,7 +65,10 @@ pub fn refusal_of_visitor(own: &Hello, hello: &Hello) -> Option<String> {
 }
 
 /// Why two nodes have nothing in common. Both sides produce the same text.
-fn unauthenticated(own: &Hello, hello: &Hello) -> Option<String> {
+pub(super) fn unauthenticated(own: &Hello, hello: &Hello) -> Option<String> {
+    if let Some(why) = too_old(&format!("node {}", hello.node), hello.version) {
+        return Some(why);
+    }
     let (one, other) = in_order(own, hello);
     if common_version(own, hello).is_none() {
         return Some(format!(

@@ -2,12 +2,11 @@
 //! cluster, and a node that wants to join and has no data yet. `docs/dev/peer-protocol.md` shows
 //! their bytes.
 //!
-//! A visitor says hello under the id `hello::VISITOR`, and sends one request after the other. Tools
-//! of release 0.1.0 send these requests without a hello, so nodes answer that, too. `trust` says
-//! which right each request needs.
+//! A visitor says hello under the id `hello::VISITOR`, and sends one request after the other.
+//! `trust` says which right each request needs.
 //!
-//! Each request carries the first protocol version that has it, so that nodes of earlier releases
-//! understand as much as possible.
+//! Each request is stamped with the version of the protocol that its receiver must speak at least.
+//! Release 0.5.0 sends stamps from 7 on, so a stamp may be below `PEER_PROTOCOL_OLDEST`.
 
 use std::collections::BTreeSet;
 
@@ -19,13 +18,11 @@ use crate::shard::boundary::files::FileQuestion;
 use crate::shard::peers::fields::{
     NotUnderstood, PROTOCOL_VERSION, PeerFields, PeerReads, put_text,
 };
-use crate::shard::peers::hello::RANGES_FROM;
 use crate::shard::peers::loads_wire::{self, put_loads};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL_OLDEST};
 
-/// The start of each visit, since a connection may begin with one. Read as a Kafka request, it
-/// would be Produce version 0, as a hello would.
+/// The start of each visit.
 pub const MAGIC: &[u8; 8] = b"HUTONG\x7f\xfe";
 
 /// The refusal of a change while a node hears no controller. Commands know it by these words.
@@ -45,7 +42,6 @@ const TRANSFER: u8 = 7;
 const ENDS: u8 = 8;
 const RAISE: u8 = 9;
 const PULSE: u8 = 10;
-const BALANCE: u8 = 11;
 const FILES: u8 = 12;
 const CUT: u8 = 13;
 const PACKS: u8 = 14;
@@ -60,15 +56,18 @@ const LOST_TOPICS: u8 = 20;
 /// with pins and disks in loads. Its nodes refuse to forget a node that a group still has.
 pub const REMOVALS_FROM: u16 = 12;
 
-/// The first version of the protocol with [`Visit::Loads`] and [`Change::BalanceLoads`].
-pub const LOADS_FROM: u16 = 11;
-
-/// The first version of the protocol with the requests for tiered storage.
-const BUCKET_FROM: u16 = 10;
-
-/// The first version of the protocol with [`Change::Balance`], with the requests of a backup, and
-/// with the nodes' numbers of shards and racks in a layout.
-pub const BALANCE_FROM: u16 = 9;
+/// Why `node` neither changes nor backs up its cluster, if the catalog's `level` is below the floor.
+pub(crate) fn below_floor(node: NodeId, level: FeatureLevel) -> Option<String> {
+    let floor = FeatureLevel::FLOOR;
+    (level < floor).then(|| {
+        format!(
+            "node {node} waits for the cluster to rise from level {level} to level {floor}, which \
+             needs every node to run. Start the nodes that its log names. To remove a lost node, \
+             go back to release {} first",
+            floor.release()
+        )
+    })
+}
 
 /// A request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -100,7 +99,7 @@ pub enum Visit {
     Loads,
     /// Asks shard 0 for the [`names`] of the topics that keep a dead node from being removed.
     LostTopics { node: NodeId },
-    /// A request in another version of the protocol.
+    /// A request in a later version of the protocol.
     Foreign { version: u16 },
 }
 
@@ -121,11 +120,8 @@ pub enum Change {
     Transfer { group: RaftGroupId, to: NodeId },
     /// Adds groups. If `copies` is 0, they get the usual number of replicas.
     AddGroups { count: u32, copies: u16 },
-    /// Spreads replicas and leaders over all shards, by their number. It is refused unless the
-    /// layout has this epoch, so that the moves are those that the sender has shown.
-    Balance { epoch: u64 },
-    /// The same by the groups' loads. They are those with which the sender has planned, since the
-    /// node's own change all the time.
+    /// Spreads replicas and leaders over all shards, by these loads. So that the moves are those
+    /// that the sender has shown, the loads are the sender's, and the layout must have this epoch.
     BalanceLoads { epoch: u64, loads: Loads },
 }
 
@@ -173,10 +169,6 @@ impl Change {
                 out.extend(group.0.to_le_bytes());
                 out.extend(to.0.to_le_bytes());
             }
-            Change::Balance { epoch } => {
-                out.push(BALANCE);
-                out.extend(epoch.to_le_bytes());
-            }
             Change::BalanceLoads { epoch, loads } => {
                 out.push(BALANCE_LOADS);
                 out.extend(epoch.to_le_bytes());
@@ -215,19 +207,16 @@ impl Change {
                 };
                 layout.with_groups(*count, copies, is_up)
             }
-            Change::Balance { epoch } | Change::BalanceLoads { epoch, .. }
-                if *epoch != layout.epoch =>
-            {
+            Change::BalanceLoads { epoch, .. } if *epoch != layout.epoch => {
                 Err(CatalogError::LayoutChanged.to_string())
             }
-            Change::Balance { .. } => layout.balanced(is_up, Loads::NONE),
             Change::BalanceLoads { loads, .. } => layout.balanced(is_up, loads),
         }
     }
 }
 
 impl Visit {
-    /// The first version of the protocol that has the request.
+    /// The request's stamp.
     fn version(&self) -> u16 {
         match self {
             Visit::Foreign { version } => *version,
@@ -237,14 +226,7 @@ impl Visit {
             {
                 REMOVALS_FROM
             }
-            Visit::Loads | Visit::Change(Change::BalanceLoads { .. }) => LOADS_FROM,
-            Visit::Packs | Visit::Pin { .. } | Visit::Lost { .. } => BUCKET_FROM,
-            Visit::Join { level: FeatureLevel::FIRST, .. } => PEER_PROTOCOL_OLDEST,
-            Visit::Join { .. } | Visit::Raise { .. } | Visit::Pulse => RANGES_FROM,
-            Visit::Change(Change::Balance { .. }) | Visit::Files { .. } | Visit::Cut { .. } => {
-                BALANCE_FROM
-            }
-            Visit::Change(_) | Visit::Ends { .. } => PEER_PROTOCOL_OLDEST,
+            _ => PEER_PROTOCOL_OLDEST,
         }
     }
 
@@ -272,9 +254,7 @@ impl Visit {
                 out.push(JOIN);
                 out.extend(node.0.to_le_bytes());
                 put_text(cluster_id, &mut out);
-                if *level > FeatureLevel::FIRST {
-                    out.extend(level.0.to_le_bytes());
-                }
+                out.extend(level.0.to_le_bytes());
             }
             Visit::Raise { to } => {
                 out.push(RAISE);
@@ -299,7 +279,7 @@ impl Visit {
         out
     }
 
-    /// Reads a visitor's request. If it is in another version, only that version is read.
+    /// Reads a visitor's request. If it is in a later version, only that version is read.
     ///
     /// # Errors
     /// If it is no valid request of a visitor.
@@ -307,7 +287,7 @@ impl Visit {
         let rest = payload.strip_prefix(MAGIC).ok_or(NotUnderstood)?;
         let mut reader = PeerFields::new(rest);
         let version = reader.u16()?;
-        if !(PEER_PROTOCOL_OLDEST..=PROTOCOL_VERSION).contains(&version) {
+        if version > PROTOCOL_VERSION {
             return Ok(Visit::Foreign { version });
         }
         let kind = reader.u8()?;
@@ -316,13 +296,10 @@ impl Visit {
             JOIN => Visit::Join {
                 node: node()?,
                 cluster_id: reader.text()?,
-                level: match version {
-                    RANGES_FROM.. => FeatureLevel(reader.u16()?),
-                    _ => FeatureLevel::FIRST,
-                },
+                level: FeatureLevel(reader.u16()?),
             },
-            RAISE if version >= RANGES_FROM => Visit::Raise { to: FeatureLevel(reader.u16()?) },
-            PULSE if version >= RANGES_FROM => Visit::Pulse,
+            RAISE => Visit::Raise { to: FeatureLevel(reader.u16()?) },
+            PULSE => Visit::Pulse,
             ADD => Visit::Change(Change::Add {
                 node: node()?,
                 host: reader.text()?,
@@ -342,26 +319,19 @@ impl Visit {
                 let (group, to) = (RaftGroupId(reader.u32()?), NodeId(reader.u32()?));
                 Visit::Change(Change::Transfer { group, to })
             }
-            BALANCE if version >= BALANCE_FROM => {
-                Visit::Change(Change::Balance { epoch: reader.u64()? })
-            }
-            LOADS if version >= LOADS_FROM => Visit::Loads,
-            BALANCE_LOADS if version >= LOADS_FROM => Visit::Change(Change::BalanceLoads {
+            LOADS => Visit::Loads,
+            BALANCE_LOADS => Visit::Change(Change::BalanceLoads {
                 epoch: reader.u64()?,
                 loads: loads_wire::loads(&mut reader, version)?,
             }),
-            FILES if version >= BALANCE_FROM => Visit::Files {
+            FILES => Visit::Files {
                 group: reader.group()?,
                 question: FileQuestion::decode(&mut reader)?,
             },
-            CUT if version >= BALANCE_FROM => Visit::Cut { hold_ms: reader.u32()? },
-            PACKS if version >= BUCKET_FROM => Visit::Packs,
-            PIN if version >= BUCKET_FROM => {
-                Visit::Pin { backup: reader.u64()?, ms: reader.u32()? }
-            }
-            LOST if version >= BUCKET_FROM => {
-                Visit::Lost { group: reader.group()?, number: reader.u32()? }
-            }
+            CUT => Visit::Cut { hold_ms: reader.u32()? },
+            PACKS => Visit::Packs,
+            PIN => Visit::Pin { backup: reader.u64()?, ms: reader.u32()? },
+            LOST => Visit::Lost { group: reader.group()?, number: reader.u32()? },
             ENDS => Visit::Ends { group: RaftGroupId(reader.u32()?), from: reader.u32()? },
             _ => return Err(NotUnderstood),
         };
@@ -429,7 +399,6 @@ mod tests {
         let node = NodeId(4);
         let file = crate::shard::boundary::files::GroupFile::Checkpoint;
         for visit in [
-            Visit::Join { cluster_id: "c".into(), node, level: FeatureLevel(1) },
             Visit::Join { cluster_id: "c".into(), node, level: FeatureLevel(2) },
             Visit::Raise { to: FeatureLevel(2) },
             Visit::Change(Change::Add { node, host: "h".into(), port: 9 }),
@@ -444,7 +413,6 @@ mod tests {
             Visit::Change(Change::Drain { node, drains: true }),
             Visit::Change(Change::AddGroups { count: 3, copies: 0 }),
             Visit::Change(Change::Transfer { group: RaftGroupId(3), to: node }),
-            Visit::Change(Change::Balance { epoch: 7 << 40 }),
             Visit::Ends { group: RaftGroupId(3), from: 4096 },
             Visit::Change(Change::BalanceLoads {
                 epoch: 7,
@@ -470,16 +438,60 @@ mod tests {
         }
     }
 
-    /// Nodes that only speak version 7 understand all requests that this version has.
+    /// Release 0.5.0 stamps each request with the first version that had it. It accepts stamps up
+    /// to 11.
     #[test]
-    fn what_earlier_releases_know_is_asked_in_their_words() {
-        let remove = Visit::Change(Change::Remove { node: NodeId(4) }).encode();
-        assert_eq!(remove, b"HUTONG\x7f\xfe\x07\0\x03\x04\0\0\0");
-        let cluster_id = "c".into();
+    fn requests_have_the_bytes_of_release_0_5_0() {
         let node = NodeId(4);
+        let group = RaftGroupId(3);
+        let level = FeatureLevel(5);
+        let change = Visit::Change;
+        let examples: [(u8, &[u8], Visit); 17] = [
+            (
+                8,
+                b"\x01\x04\0\0\0\x01\0c\x05\0",
+                Visit::Join { cluster_id: "c".into(), node, level },
+            ),
+            (
+                7,
+                b"\x02\x04\0\0\0\x01\0h\x09\0",
+                change(Change::Add { node, host: "h".into(), port: 9 }),
+            ),
+            (7, b"\x03\x04\0\0\0", change(Change::Remove { node })),
+            (7, b"\x04\x04\0\0\0", change(Change::Forget { node })),
+            (7, b"\x05\x04\0\0\0\x01", change(Change::Drain { node, drains: true })),
+            (7, b"\x06\x02\0\0\0\x03\0", change(Change::AddGroups { count: 2, copies: 3 })),
+            (7, b"\x07\x03\0\0\0\x04\0\0\0", change(Change::Transfer { group, to: node })),
+            (7, b"\x08\x03\0\0\0\x09\0\0\0", Visit::Ends { group, from: 9 }),
+            (8, b"\x09\x05\0", Visit::Raise { to: level }),
+            (8, b"\x0a", Visit::Pulse),
+            (9, b"\x0c\x03\0\0\0\0", Visit::Files { group, question: FileQuestion::List }),
+            (9, b"\x0d\x09\0\0\0", Visit::Cut { hold_ms: 9 }),
+            (10, b"\x0e", Visit::Packs),
+            (10, b"\x0f\x07\0\0\0\0\0\0\0\x09\0\0\0", Visit::Pin { backup: 7, ms: 9 }),
+            (10, b"\x10\x03\0\0\0\x09\0\0\0", Visit::Lost { group, number: 9 }),
+            (11, b"\x11", Visit::Loads),
+            (
+                11,
+                b"\x12\x07\0\0\0\0\0\0\0\0\0",
+                change(Change::BalanceLoads { epoch: 7, loads: Loads::default() }),
+            ),
+        ];
+        for (stamp, fields, visit) in examples {
+            let stamped = |stamp| [&b"HUTONG\x7f\xfe"[..], &[stamp, 0], fields].concat();
+            assert_eq!(visit.encode(), stamped(11), "{visit:?}");
+            assert_eq!(Visit::decode(&stamped(stamp)), Ok(visit));
+        }
+    }
+
+    #[test]
+    fn a_node_that_joins_is_answered_in_the_bytes_of_release_0_5_0() {
         let level = FeatureLevel::FIRST;
-        let join = Visit::Join { cluster_id, node, level }.encode();
-        assert_eq!(join, b"HUTONG\x7f\xfe\x07\0\x01\x04\0\0\0\x01\0c");
+        let formation = Formation { nodes: vec![NodeId(1)], groups: 6, segment_bytes: 9, level };
+        let formed = Joining::Formed { formation, nodes: Vec::new() };
+        let bytes = b"\0\x06\0\0\0\x09\0\0\0\0\0\0\0\x01\0\x01\0\0\0\0\0\x01\0";
+        assert_eq!(formed.encode(), bytes);
+        assert_eq!(Joining::decode(bytes), Ok(formed));
     }
 
     #[test]
@@ -500,25 +512,21 @@ mod tests {
         let address =
             NodeAddress { node: NodeId(7), host: "h".into(), port: 9092, directory: 5 << 90 };
         let formed = Joining::Formed { formation, nodes: vec![address] };
-        for given in [Ok(formed.encode(FeatureLevel(2))), Err("no".to_string())] {
+        for given in [Ok(formed.encode()), Err("no".to_string())] {
             let bytes = encoded(|out| put_answer(&given, out));
             assert_eq!(answer(&bytes), Ok(given.as_deref().map_err(String::clone)));
         }
-        let untold = Joining::decode(&formed.encode(FeatureLevel::FIRST));
-        let Ok(Joining::Formed { formation, .. }) = untold else { panic!("{untold:?}") };
-        assert_eq!(formation.level, FeatureLevel::FIRST);
         for joining in [formed, Joining::NotYet("later".into())] {
-            assert_eq!(Joining::decode(&joining.encode(FeatureLevel(2))), Ok(joining));
+            assert_eq!(Joining::decode(&joining.encode()), Ok(joining));
         }
         assert_eq!(Joining::decode(&[]), Err(NotUnderstood));
         for next in [None, Some(4096)] {
             let ends = |high_watermark| PartitionEnds { log_start: 0, high_watermark };
             let ends = vec![(PartitionKey(3), ends(17)), (PartitionKey(5), ends(0))];
-            let part = EndsPart { ends, next };
-            let mut trimmed = part.clone();
-            trimmed.ends[0].1.log_start = 9;
-            assert_eq!(EndsPart::decode(&trimmed.encode(FeatureLevel(3))), Ok(part));
-            assert_eq!(EndsPart::decode(&trimmed.encode(FeatureLevel(4))), Ok(trimmed));
+            let mut part = EndsPart { ends, next };
+            assert_eq!(EndsPart::decode(&part.encode()).as_ref(), Ok(&part));
+            part.ends[0].1.log_start = 9;
+            assert_eq!(EndsPart::decode(&part.encode()), Ok(part));
         }
         assert_eq!(EndsPart::decode(&[0; 5]), Err(NotUnderstood));
     }

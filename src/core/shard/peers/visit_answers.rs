@@ -10,18 +10,17 @@ use hutong_protocol::model::ids::{NodeId, PartitionKey};
 use hutong_protocol::model::release::FeatureLevel;
 
 impl Joining {
-    /// Encodes the answer for a node that supports the feature level `level`. If that is the first
-    /// level, the answer names no level, since the node's release may not know levels.
-    pub fn encode(&self, level: FeatureLevel) -> Vec<u8> {
+    /// Encodes the answer to a node that wants to join.
+    pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         match self {
             Joining::Formed { formation, nodes } => {
                 out.push(0);
-                formation.encode(&mut out);
+                out.extend(formation.groups.to_le_bytes());
+                out.extend(formation.segment_bytes.to_le_bytes());
+                fields::put_nodes(&formation.nodes, &mut out);
                 put_addresses(nodes, &mut out);
-                if level > FeatureLevel::FIRST {
-                    out.extend(formation.level.0.to_le_bytes());
-                }
+                out.extend(formation.level.0.to_le_bytes());
             }
             Joining::NotYet(why) => {
                 out.push(1);
@@ -39,12 +38,13 @@ impl Joining {
         match bytes.split_first().ok_or(NotUnderstood)? {
             (0, rest) => {
                 let mut reader = PeerFields::new(rest);
-                let mut formation = Formation::decode(&mut reader)?;
+                let groups = reader.u32()?;
+                let segment_bytes = reader.u64()?;
+                let founders = fields::nodes(&mut reader)?;
                 let nodes = addresses(&mut reader)?;
-                if !reader.rest.is_empty() {
-                    formation.level = FeatureLevel(reader.u16()?);
-                }
+                let level = FeatureLevel(reader.u16()?);
                 reader.end()?;
+                let formation = Formation { nodes: founders, groups, segment_bytes, level };
                 Ok(Joining::Formed { formation, nodes })
             }
             (1, rest) => Ok(Joining::NotYet(PeerFields::new(rest).text()?)),
@@ -56,12 +56,12 @@ impl Joining {
 impl EndsPart {
     /// Encodes the ends of the partitions. A log start above 0 follows its partition's end, under
     /// the same key.
-    pub fn encode(&self, level: FeatureLevel) -> Vec<u8> {
+    pub fn encode(&self) -> Vec<u8> {
         let mut out = self.next.unwrap_or(u32::MAX).to_le_bytes().to_vec();
         for (key, ends) in &self.ends {
             out.extend(key.0.to_le_bytes());
             out.extend(ends.high_watermark.to_le_bytes());
-            if ends.log_start > 0 && level >= FeatureLevel::LOG_STARTS {
+            if ends.log_start > 0 {
                 out.extend(key.0.to_le_bytes());
                 out.extend(ends.log_start.to_le_bytes());
             }
@@ -85,20 +85,6 @@ impl EndsPart {
             }
         }
         Ok(EndsPart { ends, next })
-    }
-}
-
-impl Formation {
-    fn encode(&self, out: &mut Vec<u8>) {
-        out.extend(self.groups.to_le_bytes());
-        out.extend(self.segment_bytes.to_le_bytes());
-        fields::put_nodes(&self.nodes, out);
-    }
-
-    fn decode(reader: &mut PeerFields<'_>) -> Result<Formation, NotUnderstood> {
-        let (groups, segment_bytes) = (reader.u32()?, reader.u64()?);
-        let nodes = fields::nodes(reader)?;
-        Ok(Formation { nodes, groups, segment_bytes, level: FeatureLevel::FIRST })
     }
 }
 

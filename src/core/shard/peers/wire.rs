@@ -174,8 +174,7 @@ impl Route {
 /// Whether a frame looks like the first one of a node or a visitor.
 pub fn is_hello(frame: &[u8]) -> bool {
     // The magic bytes follow the serial of the first request, which is 0.
-    frame.starts_with(&[0; 4])
-        && (frame[4..].starts_with(MAGIC) || frame[4..].starts_with(visit::MAGIC))
+    frame.starts_with(&[0; 4]) && frame[4..].starts_with(MAGIC)
 }
 
 impl Request<'_> {
@@ -332,10 +331,7 @@ impl Request<'_> {
                 standing: Standing::decode(reader.rest)?,
             },
             RequestKind::Unfit => {
-                let group = reader.group()?;
-                // Release 0.1.0 sends no byte for `is_full`, and ignores the one that other
-                // releases send. A missing byte means a full disk.
-                Request::Unfit { group, is_full: !matches!(reader.u8(), Ok(0)) }
+                Request::Unfit { group: reader.group()?, is_full: reader.u8()? != 0 }
             }
             RequestKind::Leaves => Request::Leaves,
             RequestKind::Clock => Request::Clock(Wallclock(reader.u64()? as i64)),

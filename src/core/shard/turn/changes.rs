@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use crate::metadata::Layout;
 use crate::metadata::layout::loads::Loads;
 use crate::metadata::layout::room::DiskUse;
-use crate::metadata::layout::{GroupState, NodeState, STILL_NEEDED, balance};
+use crate::metadata::layout::{GroupState, NodeState, STILL_NEEDED};
 use crate::shard::boundary::input::DiskSpace;
 use crate::shard::peers::visit::Change;
 use crate::shard::{Shard, State};
@@ -22,7 +22,7 @@ impl Shard {
         let next = self.planned(change, |group| self.state_of(group))?;
         match change {
             Change::Forget { node } => self.check_left(*node)?,
-            Change::Balance { .. } | Change::BalanceLoads { .. } => self.check_balance(&next)?,
+            Change::BalanceLoads { .. } => self.check_balance(&next)?,
             _ => {}
         }
         Ok(next)
@@ -45,9 +45,6 @@ impl Shard {
         state_of: impl Fn(RaftGroupId) -> GroupState,
     ) -> Result<Layout, String> {
         let catalog = &self.control.catalog;
-        if matches!(change, Change::Balance { .. } | Change::BalanceLoads { .. }) {
-            balance::check_level(catalog.level())?;
-        }
         let is_up = |node| self.cluster.is_up(node);
         let next = change.made_to(catalog.layout(), is_up, state_of, &self.loads_for_replicas())?;
         catalog.check_targets_stay(&next)?;

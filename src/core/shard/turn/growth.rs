@@ -9,6 +9,7 @@ use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use crate::shard::{Shard, State};
 use hutong_protocol::model::ids::NodeId;
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Time;
 
 /// How long the layout and the nodes must have stayed as they are before groups are added. A node
@@ -71,7 +72,7 @@ impl Shard {
         if result.is_ok() {
             let line = format!(
                 "Raft groups were added for the cluster's {shards} shards: {added}. New partitions \
-                 use them, and from level 5 on 'hutong cluster balance' moves existing ones"
+                 use them, and 'hutong cluster balance' moves existing ones"
             );
             self.outputs.push_back(Output::Log { level: LogLevel::Info, line });
         }
@@ -114,6 +115,7 @@ impl Shard {
         // The first settings may limit the journals.
         let decides = self.groups.leads_catalog()
             && self.control.has_catalog()
+            && self.control.catalog.level() >= FeatureLevel::FLOOR
             && self.config.first_settings.is_empty()
             && matches!(self.state, State::Starting | State::Serving);
         if !decides {
@@ -122,7 +124,6 @@ impl Shard {
         let catalog = &self.control.catalog;
         let nodes = catalog.layout().staying().map(|id| Some((id, self.seen(id)?)));
         let given = Circumstances {
-            level: catalog.level(),
             is_allowed: !catalog.broker_config().has_fixed_groups,
             journals: catalog.broker_config().journals_set(),
             nodes: nodes.collect::<Option<_>>()?,
@@ -137,9 +138,6 @@ impl Shard {
         }
         if !self.peers.is_up(id) {
             return Some(Seen::Down);
-        }
-        if self.peers.sends_no_news(id) {
-            return Some(Seen::Older);
         }
         let news = self.links.news_of(id)?;
         Some(Seen::Running { shards: news.shards, room: news.room })

@@ -31,7 +31,6 @@ use crate::shard::log::entry::ControlItem;
 use crate::shard::log::marker::marker;
 use crate::shard::peers::Peers;
 use crate::shard::peers::snapshot_wire::Standing;
-use crate::shard::peers::visit::BALANCE_FROM;
 use crate::shard::peers::wire;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::follow::ReceivedAnswer;
@@ -423,9 +422,7 @@ impl Holding<'_> {
     /// Another node has an older layout than this one, and asks for it.
     pub(super) fn tell_layout(&mut self, reply: ReplyTo) {
         let layout = self.control.layout();
-        let is_older_tool = self.peers.is_visitor_before(reply.connection, BALANCE_FROM);
-        let plain = if is_older_tool { layout.map(Layout::without_shards) } else { None };
-        self.peers.answer(reply, |out| wire::put_layout(plain.as_ref().or(layout), out));
+        self.peers.answer(reply, |out| wire::put_layout(layout, out));
     }
 
     /// Another node has sent a newer layout.

@@ -133,17 +133,6 @@ impl Shard {
             self.links.to_pass_on(own, to, now).for_each(|third| self.peers.tell_news(to, third));
         }
         self.spread_overview(overview, now);
-        // A leader with an older release doesn't tell which replicas are in sync. Then each voter
-        // that runs is reported as in sync.
-        for (group, leader) in Vec::from_iter(self.cluster.all_leaders()) {
-            if leader.node != own
-                && self.peers.sends_no_news(leader.node)
-                && let Some(members) = self.cluster.members_of(group)
-            {
-                let nodes = members.voters.clone();
-                self.spread_in_sync(InSync { group, term: leader.term, nodes });
-            }
-        }
     }
 
     /// On shard 0: news of another node has come.

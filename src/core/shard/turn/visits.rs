@@ -11,7 +11,7 @@ use crate::shard::log::packed::Loss;
 use crate::shard::peers::backup_wire::{GroupCut, GroupPacks};
 use crate::shard::peers::loads_wire::LoadsTold;
 use crate::shard::peers::visit::{
-    self, Change, Formation, Joining, LEFT, LOADS_FROM, NO_MAJORITY, REMOVALS_FROM, Visit,
+    self, Change, Formation, Joining, LEFT, NO_MAJORITY, REMOVALS_FROM, Visit,
 };
 use crate::shard::peers::wire::PROTOCOL_VERSION;
 use crate::shard::repair::BackupRead;
@@ -44,14 +44,23 @@ impl Shard {
 
     fn take_visit(&mut self, visit: Visit, reply: ReplyTo, now: Now) {
         let answer = match visit {
+            Visit::Change(_)
+            | Visit::LostTopics { .. }
+            | Visit::Cut { .. }
+            | Visit::Files { .. }
+            | Visit::Pin { .. }
+            | Visit::Lost { .. }
+                if self.below_floor().is_some() =>
+            {
+                self.below_floor().map(Err)
+            }
             Visit::Join { cluster_id, node, level } => Some(self.joining(&cluster_id, node, level)),
             Visit::Raise { to } => {
                 self.upgrade().raise_level(to, CommandWaiter::Visitor(reply), now.time);
                 None
             }
             Visit::Ends { group, from } => {
-                let part =
-                    self.ends(group, from).map(|part| part.encode(self.control.catalog.level()));
+                let part = self.ends(group, from).map(|part| part.encode());
                 Some(part.map_err(|_| format!("no group {group} here")))
             }
             Visit::Pulse => Some(Ok(self.pulse().encode())),
@@ -85,7 +94,7 @@ impl Shard {
                 let is_older = self.peers.is_visitor_before(reply.connection, REMOVALS_FROM);
                 let told =
                     LoadsTold { loads: self.loads_for_replicas(), supply: self.supply(now.time) };
-                Some(Ok(told.encode(if is_older { LOADS_FROM } else { REMOVALS_FROM })))
+                Some(Ok(told.encode(if is_older { PEER_PROTOCOL_OLDEST } else { REMOVALS_FROM })))
             }
             Visit::LostTopics { node } => {
                 Some(self.topics_lost_with(node).map(|topics| visit::encode_names(&topics)))
@@ -224,7 +233,10 @@ impl Shard {
             return Err(format!("this is the cluster '{}', not '{cluster_id}'", own.cluster_id));
         }
         if !self.control.has_catalog() {
-            return Ok(Joining::NotYet(self.starting()).encode(known));
+            return Ok(Joining::NotYet(self.starting()).encode());
+        }
+        if let Some(why) = self.below_floor() {
+            return Ok(Joining::NotYet(why).encode());
         }
         let level = self.control.catalog.level();
         let layout = self.control.catalog.layout();
@@ -257,7 +269,7 @@ impl Shard {
                 nodes: self.cluster.addresses().to_vec(),
             },
         };
-        Ok(joining.encode(known))
+        Ok(joining.encode())
     }
 
     /// Whether this node is being removed, and has left group 0.
@@ -265,6 +277,13 @@ impl Shard {
         let (node, members) = (self.config.node, self.cluster.members_of(CATALOG_GROUP));
         !self.cluster.holders(CATALOG_GROUP).contains(&node)
             && members.is_some_and(|members| !members.voters.contains(&node))
+    }
+
+    /// Why this node refuses changes and backups, if its cluster is still below the floor. The
+    /// catalog of a checkpoint may be old, so only a complete one counts.
+    fn below_floor(&self) -> Option<String> {
+        let level = self.control.has_catalog().then(|| self.control.catalog.level())?;
+        visit::below_floor(self.config.node, level)
     }
 
     fn starting(&self) -> String {

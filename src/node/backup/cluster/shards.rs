@@ -17,10 +17,9 @@ use hutong_core::shard::boundary::files::{FileQuestion, GroupFile, Identity, Lis
 use hutong_core::shard::peers::backup_wire::{self, GroupCut, GroupPacks};
 use hutong_core::shard::peers::cut::{Cut, Indexes, Shards, leaderless};
 use hutong_core::shard::peers::hello::Hello;
-use hutong_core::shard::peers::visit::{BALANCE_FROM, Visit};
+use hutong_core::shard::peers::visit::Visit;
 use hutong_core::shard::peers::wire::{self, Request};
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};
-use hutong_protocol::model::release::FeatureLevel;
 
 const WHEN_WELL: &str = "try again when 'hutong cluster status' finds nothing wrong";
 
@@ -91,17 +90,9 @@ impl Shard {
         &self.0.hello
     }
 
-    /// Checks that the shard's release and the cluster's feature level allow a backup of the whole
-    /// cluster.
+    /// Checks that the cluster's feature level allows this release to back it up.
     pub fn check_level(&self) -> Result<()> {
-        let hello = self.hello();
-        let needed = FeatureLevel::ZONES;
-        ensure!(
-            hello.version >= BALANCE_FROM && hello.levels.marked >= needed,
-            "a backup of the whole cluster needs cluster level {needed}: raise it with 'hutong \
-             cluster upgrade', or copy single nodes with 'hutong backup'"
-        );
-        Ok(())
+        self.hello().levels.marked.check_floor().map_err(anyhow::Error::msg)
     }
 
     /// Asks the shard a question: with `ask_own` in this process, and otherwise with `ask`. If the

@@ -12,7 +12,7 @@ use hutong_protocol::model::ids::shard_of_group;
 /// All nodes run with so many shards and this room.
 fn running(layout: &Layout, shards: u16, room: Room) -> Circumstances {
     let nodes = layout.staying().map(|id| (id, Seen::Running { shards, room })).collect();
-    Circumstances { level: FeatureLevel::NEWEST, is_allowed: true, journals: None, nodes }
+    Circumstances { is_allowed: true, journals: None, nodes }
 }
 
 /// The layout once the nodes' shards are noted, and the cluster adds no more groups.
@@ -120,11 +120,9 @@ fn each_obstacle_is_named_and_adds_nothing() {
     let full = Room { lacks_space: true, ..Room::default() };
     for (given, words) in [
         (with(Seen::Down), "node 2 can't be reached"),
-        (with(Seen::Older), "node 2 runs an older release"),
         (with(Seen::Running { shards: 2, room: full }), "the disk of node 2 is too full"),
         (with(Seen::Running { shards: 2, room: Room::FIXED }), "'hutong cluster add-groups 3'"),
         (Circumstances { is_allowed: false, ..free.clone() }, "hutong.raft.groups.auto is false"),
-        (Circumstances { level: FeatureLevel(2), ..free.clone() }, "is at level 2"),
     ] {
         let (supply, next) = layout.growth(&given, Loads::NONE);
         assert!(next.is_none() && supply.sentence().contains(words), "{supply:?}");

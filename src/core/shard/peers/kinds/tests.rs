@@ -61,8 +61,7 @@ fn about_nodes() -> Vec<Example> {
         (Request::Relay { route, request: &[3] }, "2a 06000000 03000000 0100 01000000 03"),
         (Request::Probe(&[0; 2]), "2b 0000"),
         (Request::Propose { command: b"cmd" }, "03 636d64"),
-        (Request::Refuse(Refusal { speaks: 7, ..refusal.clone() }), "06 0200 6e6f 01"),
-        (Request::Refuse(Refusal { speaks: 8, ..refusal }), "06 0200 6e6f 01 0800"),
+        (Request::Refuse(Refusal { speaks: 11, ..refusal }), "06 0200 6e6f 01 0b00"),
         (Request::Epoch { epoch: 1 << 40 }, "07 0000000000010000"),
         (Request::Layout, "08"),
         (Request::Mark { level: FeatureLevel(2) }, "0e 0200"),
@@ -171,14 +170,8 @@ fn each_request_has_the_bytes_that_other_releases_know() {
 }
 
 #[test]
-fn a_disk_may_be_full_if_release_0_1_0_tells_of_it() {
-    let told = Request::decode(&[13, 6, 0, 0, 0]);
-    assert_eq!(told, Ok(Request::Unfit { group: GROUP, is_full: true }));
-}
-
-#[test]
 fn a_request_goes_only_to_nodes_that_know_it() {
-    let mark = Request::Mark { level: FeatureLevel(2) };
-    assert!(!mark.is_known_in(7) && mark.is_known_in(8));
-    assert!(Request::Layout.is_known_in(7));
+    let quorum = Request::Quorum { group: GROUP };
+    assert!(!quorum.is_known_in(11) && quorum.is_known_in(12));
+    assert!(Request::Layout.is_known_in(11));
 }
