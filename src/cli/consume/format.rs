@@ -2,13 +2,16 @@
 
 use std::io::{self, Write};
 use std::str::{Chars, FromStr};
+use std::time::{Duration, UNIX_EPOCH};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use time::{Duration, OffsetDateTime};
 
 use crate::cli::escapes::{put_harmless, put_unescaped};
 use hutong_client::records::Record;
+
+/// The last millisecond of the year 9999, after which RFC 3339 has no dates.
+const DATE_MS_MAX: u64 = 253_402_300_799_999;
 
 /// A parsed `--format`: the parts of each record to print, and the text between them.
 #[derive(Clone, Debug)]
@@ -153,11 +156,26 @@ impl Style {
 
 /// Appends a time as in RFC 3339. A timestamp that is no date stays a number.
 fn put_time(out: &mut Vec<u8>, ms: i64) -> io::Result<()> {
-    let at = OffsetDateTime::UNIX_EPOCH.checked_add(Duration::milliseconds(ms));
-    let at = match at {
-        Some(at) if ms >= 0 => at,
-        _ => return write!(out, "{ms}"),
-    };
-    let (hour, minute, second, milli) = at.to_hms_milli();
-    write!(out, "{}T{hour:02}:{minute:02}:{second:02}.{milli:03}Z", at.date())
+    let Ok(since_1970 @ ..=DATE_MS_MAX) = u64::try_from(ms) else { return write!(out, "{ms}") };
+    let at = UNIX_EPOCH + Duration::from_millis(since_1970);
+    write!(out, "{}", humantime::format_rfc3339_millis(at))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_timestamp_from_1970_to_9999_is_printed_as_a_date() {
+        for (ms, wanted) in [
+            (-1, "-1"),
+            (0, "1970-01-01T00:00:00.000Z"),
+            (253_402_300_799_999, "9999-12-31T23:59:59.999Z"),
+            (253_402_300_800_000, "253402300800000"),
+        ] {
+            let mut out = Vec::new();
+            put_time(&mut out, ms).unwrap();
+            assert_eq!(out, wanted.as_bytes());
+        }
+    }
 }

@@ -9,11 +9,10 @@ use std::os::fd::AsFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use anyhow::{Context, Result, anyhow};
 use serde::Serialize;
-use time::OffsetDateTime;
 
 use crate::config::security::AuditTarget;
 use crate::os::clock::Clock;
@@ -26,6 +25,8 @@ use hutong_protocol::security::audit::AuditEvent;
 
 /// How long a node that stops waits for its audit log.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
+/// The last millisecond of the year 9999, after which RFC 3339 has no dates.
+const DATE_MS_MAX: i64 = 253_402_300_799_999;
 
 /// The handle of the thread that writes the audit log.
 #[derive(Clone, Debug)]
@@ -231,11 +232,10 @@ fn json(event: &AuditEvent, node: NodeId) -> String {
     text
 }
 
-/// A time as in RFC 3339.
+/// A time as in RFC 3339. It is clamped, since humantime only formats the years 1970 to 9999.
 fn utc(at: Wallclock) -> String {
-    let at = OffsetDateTime::UNIX_EPOCH.saturating_add(time::Duration::milliseconds(at.0));
-    let (hour, minute, second, milli) = at.to_hms_milli();
-    format!("{}T{hour:02}:{minute:02}:{second:02}.{milli:03}Z", at.date())
+    let since_1970 = Duration::from_millis(at.0.clamp(0, DATE_MS_MAX) as u64);
+    humantime::format_rfc3339_millis(UNIX_EPOCH + since_1970).to_string()
 }
 
 #[cfg(test)]
@@ -277,6 +277,12 @@ mod tests {
         assert!(line.chars().all(|letter| letter.is_ascii_graphic()), "{line}");
         assert!(line.starts_with(r#"{"time":"2024-02-29T01:02:03.045Z","audit":"login","node":3"#));
         assert_eq!(serde_json::from_str::<Value>(&line).unwrap()["principal"], name);
+    }
+
+    #[test]
+    fn any_clock_gives_a_date() {
+        assert_eq!(utc(Wallclock(i64::MIN)), "1970-01-01T00:00:00.000Z");
+        assert_eq!(utc(Wallclock(i64::MAX)), "9999-12-31T23:59:59.999Z");
     }
 
     #[test]

@@ -1,15 +1,11 @@
 //! Reads the header `Retry-After`, which has seconds or a date (RFC 9110, section 10.2.3).
 
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
-use time::{Date, Month, OffsetDateTime};
 use ureq::http::HeaderMap;
 
 /// The longest pause for which an endpoint can ask.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
-
-const MONTHS: [&str; 12] =
-    ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
 
 /// The pause for which a response's `Retry-After` header asks. `now` is in seconds since 1970.
 pub fn pause(headers: &HeaderMap, now: i64) -> Option<Duration> {
@@ -20,31 +16,16 @@ pub fn pause(headers: &HeaderMap, now: i64) -> Option<Duration> {
     } else {
         // The date in `Retry-After` comes from the server's clock, so it is compared with the
         // response's `Date` header.
-        let sent = text("date").and_then(|sent| date(sent, now)).unwrap_or(now);
-        u64::try_from(date(asked, now)? - sent).unwrap_or(0)
+        let sent = text("date").and_then(date).unwrap_or(now);
+        u64::try_from(date(asked)? - sent).unwrap_or(0)
     };
     Some(Duration::from_secs(seconds).min(PAUSE_MAX))
 }
 
 /// The seconds since 1970 of a date in one of HTTP's three forms (RFC 9110, section 5.6.7).
-fn date(text: &str, now: i64) -> Option<i64> {
-    let parts = Vec::from_iter(text.split([' ', '-', ':']).filter(|part| !part.is_empty()));
-    let ([_, day, month, year, hour, minute, second, "GMT"]
-    | [_, month, day, hour, minute, second, year]) = parts[..]
-    else {
-        return None;
-    };
-    let month = Month::January.nth_next(MONTHS.iter().position(|name| *name == month)? as u8);
-    let year = match i32::from(year.parse::<u16>().ok()?) {
-        short @ ..100 => {
-            let latest = OffsetDateTime::from_unix_timestamp(now).ok()?.year() + 50;
-            latest - (latest - short) % 100
-        }
-        year => year,
-    };
-    let day = Date::from_calendar_date(year, month, day.parse().ok()?).ok()?;
-    let time = day.with_hms(hour.parse().ok()?, minute.parse().ok()?, second.parse().ok()?).ok()?;
-    Some(time.assume_utc().unix_timestamp())
+fn date(text: &str) -> Option<i64> {
+    let since_1970 = httpdate::parse_http_date(text).ok()?.duration_since(UNIX_EPOCH).ok()?;
+    i64::try_from(since_1970.as_secs()).ok()
 }
 
 #[cfg(test)]
