@@ -79,12 +79,9 @@ fn run(script: &str, dir: &Scratch) -> Ran {
 #[test]
 fn commands_and_metrics_tell_where_records_lie_and_what_is_wrong_with_the_bucket() {
     let script = r#"
-        serve --bucket "$store" --cluster-level 3
+        serve --bucket "$store"
         hutong topic create events "${tiered[@]}"
         hutong produce events <sent
-        await grep -q "bucket waits for cluster level 4: run 'hutong cluster upgrade'" log
-        [[ -z $(ls -A bucket) ]]
-        says 'move their old records there: events;' cluster upgrade
         configure hutong.backup.interval.ms=1s
         await is_freed
         says '^events .* 9[0-9.]* MiB  .* MiB in the bucket, .* on disk$' topic list

@@ -87,15 +87,6 @@ fn balance_across_a_failed_link() {
 }
 
 #[test]
-fn a_balance_below_level_5_says_why_partitions_stay() {
-    let node = Broker::small(2, &["--cluster-level", "4"]);
-    let balance = || changed(&node.address(), &["balance"]);
-    assert!(balance().contains("partitions stay in their groups, since the cluster is at level 4"));
-    crate::upgrade::raise_level(&node.address());
-    assert_eq!(balance(), "nothing to move: the groups are spread as evenly as they can be\n");
-}
-
-#[test]
 fn more_shards_get_no_groups_that_the_disk_or_the_operator_refuses() {
     let mut node = Broker::member(0, &[free_ports(4)]).with_flags(&["--disk-iops", "1500"]);
     node.restart_with(1);

@@ -55,8 +55,8 @@ fn produce(broker: &Broker) -> [i64; 2] {
 
 /// A node with two groups, and two records in each. `old` gets a copy with one, and `whole` with
 /// both.
-fn filled(flags: &[&str], old: &Path, whole: &Path) -> Broker {
-    let mut broker = Broker::small(1, &[&["--groups", "2"], flags].concat());
+fn filled(old: &Path, whole: &Path) -> Broker {
+    let mut broker = Broker::small(1, &["--groups", "2"]);
     create_topic(&broker.address(), "t", 2);
     assert_eq!(produce(&broker), [0, 0]);
     broker.stop_cleanly();
@@ -72,7 +72,7 @@ fn filled(flags: &[&str], old: &Path, whole: &Path) -> Broker {
 fn a_lone_node_has_all_records_or_says_so_whatever_file_is_lost() {
     let scratch = Scratch::new();
     let (old, whole) = (scratch.path.join("old"), scratch.path.join("whole"));
-    let mut broker = filled(&["--cluster-level", "2"], &old, &whole);
+    let mut broker = filled(&old, &whole);
     let (dir, mut refused) = (broker.data_dir(), Vec::new());
     for path in paths_below(&whole) {
         let path = path.strip_prefix(&whole).unwrap();
@@ -112,7 +112,7 @@ fn a_lone_node_has_all_records_or_says_so_whatever_file_is_lost() {
 fn a_lone_node_goes_on_without_a_folder_once_its_records_are_given_up() {
     let scratch = Scratch::new();
     let (old, whole) = (scratch.path.join("old"), scratch.path.join("whole"));
-    let mut broker = filled(&[], &old, &whole);
+    let mut broker = filled(&old, &whole);
     let (dir, recover) = (broker.data_dir(), ["cluster", "recover", "--give-up-lost-records"]);
     remove(&dir.join("group-0"));
     on(&dir, &recover).expect(1, "group 0, which has the catalog, isn't here");
@@ -142,7 +142,7 @@ fn a_lone_node_goes_on_without_a_folder_once_its_records_are_given_up() {
 fn a_backup_of_a_lone_node_hides_no_lost_records() {
     let scratch = Scratch::new();
     let [old, whole, backup] = ["old", "whole", "backup"].map(|name| scratch.path.join(name));
-    let mut broker = filled(&[], &old, &whole);
+    let mut broker = filled(&old, &whole);
     let dir = broker.data_dir();
     let back_up_with = |fault: Fault, path: &str| {
         copy(&whole, &dir);
@@ -178,7 +178,7 @@ fn a_backup_of_a_lone_node_hides_no_lost_records() {
 fn a_recovery_names_the_partition_that_had_moved_into_lost_files() {
     let scratch = Scratch::new();
     let (old, whole) = (scratch.path.join("old"), scratch.path.join("whole"));
-    let mut broker = filled(&[], &old, &whole);
+    let mut broker = filled(&old, &whole);
     broker.restart();
     ask(&broker.address(), "topic move t --to-group 1").ok();
     broker.stop_cleanly();
@@ -208,7 +208,7 @@ fn a_missing_folder_is_noticed_in_a_directory_without_copies_of_votes() {
 fn the_folder_of_an_added_group_is_missed_without_copies_of_votes() {
     let scratch = Scratch::new();
     let [old, whole, backup] = ["old", "whole", "backup"].map(|name| scratch.path.join(name));
-    let mut broker = filled(&[], &old, &whole);
+    let mut broker = filled(&old, &whole);
     broker.restart();
     ask(&broker.address(), "cluster add-groups 1").ok();
     ask(&broker.address(), "topic move t --partition 1 --to-group 2").ok();
@@ -252,7 +252,7 @@ fn the_folder_of_an_added_group_is_missed_without_copies_of_votes() {
 
 #[test]
 fn a_node_of_a_cluster_is_filled_again_without_any_of_its_folders() {
-    let mut nodes = Nodes::start(3, &["--cluster-level", "2"]);
+    let mut nodes = Nodes::start(3, &[]);
     let all = nodes.bootstrap();
     create_topic(&all, "t", 3);
     let lines = Scratch::new();

@@ -40,19 +40,18 @@ pub fn newcomer(nodes: &Nodes) -> Broker {
 }
 
 #[test]
-fn a_balance_waits_for_its_level_and_shows_what_it_moves() {
-    let nodes = Nodes::start(3, &["--cluster-level", "2"]);
+fn a_balance_shows_what_it_moves() {
+    let nodes = Nodes::start(3, &[]);
     let all = nodes.all[0].address();
-    assert!(refused(&all, &["balance"]).contains("raise it with 'hutong cluster upgrade'"));
     changed(&all, &["transfer", "1", "1", "--wait", "0"]);
-    crate::upgrade::raise_level(&all);
     let moves = "GROUP  LEADING NODE  NODES WITH A REPLICA\n\
                  1      1 -> 2        1, 2, 3\n\n1 leader and 0 replicas";
     let shown = changed(&all, &["balance", "--dry-run"]);
     assert_eq!(shown, format!("{moves} would move; nothing was changed\n"));
     let told = changed(&all, &["balance"]);
     assert!(told.ends_with(&format!("{moves} will move\ndone: all shards have their share\n")));
-    assert!(changed(&all, &["balance"]).starts_with("nothing to move"));
+    let even = "nothing to move: the groups are spread as evenly as they can be\n";
+    assert_eq!(changed(&all, &["balance"]), even);
 }
 
 #[test]

@@ -37,11 +37,8 @@ fn partitions_go_to_as_many_journals_as_the_disk_serves_until_a_setting_says_oth
 }
 
 #[test]
-fn a_fast_disk_and_an_upgraded_cluster_use_all_journals() {
+fn a_fast_disk_uses_all_journals() {
     assert_eq!(journals_after(&with_six_journals(&["--disk-iops", "3000"]), "t"), 6);
-    let broker = with_six_journals(&["--disk-iops", "1000", "--cluster-level", "3"]);
-    ask(&broker.address(), "cluster config set hutong.journals.per.node=2").expect(1, "level 4");
-    assert_eq!(journals_after(&broker, "t"), 6);
 }
 
 #[test]

@@ -91,6 +91,16 @@ fn an_idle_broker_stops_at_once() {
 }
 
 #[test]
+fn a_cluster_level_below_5_is_refused_with_the_levels_to_choose_from() {
+    let dir = Scratch::new();
+    let data = dir.path.join("data");
+    let said =
+        refusal(serve(&data, free_ports(1), 1).args(["--no-pin", "--cluster-level", "4"]), 2);
+    assert!(["--cluster-level is 4", "5", "6"].iter().all(|it| said.contains(it)), "{said}");
+    assert!(!data.exists());
+}
+
+#[test]
 fn a_second_process_on_the_same_directory_is_refused_by_name() {
     let broker = Broker::small(1, &[]);
     let mut second = serve(&broker.data_dir(), free_ports(1), 1);

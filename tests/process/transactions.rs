@@ -177,16 +177,11 @@ fn the_first_start_on_a_copy_fences_its_producers() {
 }
 
 #[test]
-fn a_node_of_ff60e78_offers_transactions_after_its_upgrade_and_not_before() {
+fn a_node_of_ff60e78_offers_transactions() {
     let mut broker = lone_node_of_ff60e78(2, &[]);
     let at = &broker.address();
     create_topic(at, TOPIC, 2);
-    let refusal = Writer::try_new(at, "writer").err().expect("it is refused").to_string();
-    assert!(refusal.contains("hutong cluster upgrade"), "{refusal}");
-    assert_refused(at, "transaction describe writer", "hutong cluster upgrade");
     assert_eq!(run(at, "transaction list"), "there are no transactions\n");
-
-    crate::page::browser::hutong(&broker, "cluster upgrade");
     let writer = Writer::new(at, "writer");
     writer.begin("aborted").abort();
     writer.begin("committed").commit();

@@ -7,11 +7,12 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use crate::broker::Broker;
+use crate::broker::{Broker, free_ports};
 use crate::disk::paths_below;
 use crate::nodes::Nodes;
 use crate::program::{ask, hutong};
 use crate::progress::{PERSISTENT, finish_whole, start_load, wait_for_records};
+use crate::released::{check, unpack};
 use crate::waiting::{LONG_PATIENCE, wait_until};
 
 /// How many records must be acknowledged and read between two events in the cluster.
@@ -23,7 +24,7 @@ fn facts(data_dir: &Path) -> Value {
 
 /// Runs `hutong cluster upgrade` on nodes that may have just started. Only the timeout for a slow
 /// disk may make it fail.
-pub fn raise_level(bootstrap: &str) {
+fn raise_level(bootstrap: &str) {
     wait_until("the level rises", LONG_PATIENCE, || {
         let ran = ask(bootstrap, "cluster upgrade");
         let is_late = ran.err.contains("haven't marked their data directories in time");
@@ -36,7 +37,7 @@ pub fn raise_level(bootstrap: &str) {
 
 #[test]
 fn the_level_rises_while_the_leader_of_group_0_is_moved() {
-    let nodes = Nodes::start(3, &["--cluster-level", "3"]);
+    let nodes = Nodes::start(3, &["--cluster-level", "5"]);
     let all = nodes.bootstrap();
     std::thread::scope(|scope| {
         for node in ["2", "3"] {
@@ -53,18 +54,17 @@ fn the_level_rises_while_the_leader_of_group_0_is_moved() {
 
 #[test]
 fn a_cluster_rises_to_the_newest_level_under_load_and_its_nodes_start_again_there() {
-    let mut nodes = Nodes::start(3, &["--cluster-level", "1"]);
+    let mut nodes = Nodes::start(3, &["--cluster-level", "5"]);
     let all = nodes.bootstrap();
     let running = start_load(&all, &format!("--partitions 3 --rate 2000 {PERSISTENT}"));
     wait_for_records(&running, RECORDS);
-    // At this level an earlier release can still open the data directory, so its facts must look as
-    // that release wrote them.
+    // The previous release must still be able to open the data directory.
     for node in &nodes.all {
         let facts = facts(&node.data_dir());
-        assert_eq!((&facts["format_version"], &facts["level"]), (&Value::from(2), &Value::Null));
+        assert_eq!((&facts["format_version"], &facts["level"]), (&Value::from(3), &Value::from(5)));
     }
     let said = ask(&all, "cluster status").said();
-    assert!(said.contains("level 1\n") && said.contains("'hutong cluster upgrade'"), "{said}");
+    assert!(said.contains("level 5\n") && said.contains("'hutong cluster upgrade'"), "{said}");
 
     nodes.all[2].kill();
     ask(&all, "cluster upgrade").expect(1, "node 3 can't be reached");
@@ -82,6 +82,35 @@ fn a_cluster_rises_to_the_newest_level_under_load_and_its_nodes_start_again_ther
     let said = ask(&all, "cluster status").said();
     assert!(said.contains("level 6\n") && !said.contains("hutong cluster upgrade"), "{said}");
     finish_whole(running);
+}
+
+#[test]
+fn old_data_stays_unmarked_and_unserved_until_all_nodes_run() {
+    let ports = [(); 3].map(|()| free_ports(1));
+    let mut nodes = [0, 1, 2].map(|at| Broker::member(at, &ports).with_flags(&["--groups=3"]));
+    for (id, node) in (1..).zip(&nodes) {
+        unpack(&format!("ff60e78/node-{id}.tar.zst"), &node.data_dir());
+    }
+    let stored = |node: &Broker| fs::read_to_string(node.data_dir().join("hutong.json")).unwrap();
+    let before = nodes.each_ref().map(stored);
+
+    nodes[..2].iter_mut().for_each(Broker::spawn);
+    for node in &nodes[..2] {
+        wait_until("the missing node is named", LONG_PATIENCE, || {
+            node.said().lines().any(|line| line.contains("node 3") && line.contains("level 5"))
+        });
+    }
+    for node in &nodes[..2] {
+        assert!(!node.said().contains("hutong ready"), "{}", node.said());
+    }
+    assert_eq!(nodes.each_ref().map(stored), before);
+
+    nodes[2].spawn();
+    for node in &nodes {
+        node.wait_for_line("hutong ready", LONG_PATIENCE);
+        assert_eq!(facts(&node.data_dir())["level"], 5);
+    }
+    check(&nodes[0].address(), "ff60e78/three.json.gz");
 }
 
 #[test]

@@ -24,8 +24,8 @@ const HARMS: [fn(&Path); 3] = [
 ];
 
 /// A node with a small dense file.
-fn node_at(level: &str) -> Nodes {
-    let nodes = Nodes { all: vec![Broker::small(1, &["--groups", "1", "--cluster-level", level])] };
+fn settled_node() -> Nodes {
+    let nodes = Nodes { all: vec![Broker::small(1, &["--groups", "1"])] };
     run(&nodes, "hutong topic create t --config cleanup.policy=compact --config segment.ms=100");
     wait_until("a record is settled", LONG_PATIENCE, || {
         run(&nodes, r#"echo '{"key":"k","value":"v"}' | hutong produce t --json"#);
@@ -57,21 +57,46 @@ fn each_harm(top: &Path, backup: &str, after: impl Fn(&Path)) {
 
 #[test]
 fn each_damaged_file_is_named_and_the_next_backup_is_whole() {
-    for level in ["3", "4"] {
-        let (nodes, dir) = (node_at(level), Scratch::new());
-        let place = dir.path.join("place");
-        super::back_up(&nodes, &place, "").ok();
-        assert_eq!(place.join("000001/checksums").exists(), level == "4");
-        each_harm(&place, "000001", |place| {
-            super::back_up(&nodes, place, "").expect(0, "000001 is damaged");
-            line(format!("cluster verify {}", place.display())).expect(0, "000002 has");
-        });
+    let (nodes, dir) = (settled_node(), Scratch::new());
+    let place = dir.path.join("place");
+    super::back_up(&nodes, &place, "").ok();
+    assert!(place.join("000001/checksums").exists());
+    each_harm(&place, "000001", |place| {
+        super::back_up(&nodes, place, "").expect(0, "000001 is damaged");
+        line(format!("cluster verify {}", place.display())).expect(0, "000002 has");
+    });
+}
+
+#[test]
+fn each_kind_of_damaged_file_is_named_in_an_old_backup_without_checksums() {
+    let dir = Scratch::new();
+    let (place, to) = (dir.path.join("backup"), dir.path.join("restored"));
+    unpack("ad09c57/backup.tar.zst", &place);
+    assert!(!place.join("000001/checksums").exists());
+    for name in [
+        "backup.json",
+        "group-0/checkpoint",
+        "group-0/vote",
+        "group-0/dense-00000000000000000019.records",
+        "group-0/segment-00000000000000000005.journal",
+    ] {
+        let path = place.join("000001").join(name);
+        let whole = fs::read(&path).unwrap();
+        let named = format!("is damaged: {name} ");
+        for harm in HARMS {
+            harm(&path);
+            line(format!("cluster verify {}", place.display())).expect_line(1, &named);
+            line(format!("cluster restore {} {}", place.display(), to.display()))
+                .expect_line(1, &named);
+            assert!(!to.exists());
+            fs::write(&path, &whole).unwrap();
+        }
     }
 }
 
 #[test]
 fn each_damaged_file_of_the_copy_of_a_node_is_named() {
-    let (nodes, dir) = (node_at("4"), Scratch::new());
+    let (nodes, dir) = (settled_node(), Scratch::new());
     let (from, to) = (nodes.all[0].data_dir(), dir.path.join("copy"));
     line(format!("backup {} {}", from.display(), to.display())).ok();
     each_harm(&to, "", |_| ());

@@ -100,9 +100,9 @@ fn a_backup_that_cannot_catch_up_fails_in_time() {
 
 #[test]
 fn a_restore_names_what_has_expired_and_holds_it_until_the_operator_lets_go() {
-    for (command, level) in [("cluster backup", "3"), ("backup DIR", "1")] {
+    for command in ["cluster backup", "backup DIR"] {
         let dir = Scratch::new();
-        let node = Broker::small(1, &["--cluster-level", level]).with_timings("retention=3600000");
+        let node = Broker::small(1, &[]).with_timings("retention=3600000");
         let command = command.replace("DIR", node.data_dir().to_str().unwrap());
         let top = dir.path.display().to_string();
         let script = format!(

@@ -11,6 +11,7 @@ use crate::disk::copy;
 use crate::nodes::Nodes;
 use crate::program::ask;
 use crate::raw::batch_at;
+use crate::released::lone_node_of_ff60e78;
 use crate::waiting::{LONG_PATIENCE, wait_for, wait_until};
 use hutong_testkit::requests::commit;
 
@@ -106,26 +107,6 @@ fn a_group_follows_the_side_on_which_it_has_changed() {
     sites.ask("move-group disputed").expect_line(1, "has changed in both clusters");
     sites.ask("promote t --exclude-groups d.*").ok();
     assert_eq!(groups.map(|it| described(&west, it, "committed").unwrap()), [1, 8, 2, 3, 4, 5]);
-}
-
-#[test]
-fn a_target_at_level_3_names_what_it_cannot_tell_apart_and_the_jobs_that_run_again() {
-    let sites = Sites::with_flags(&["t"], &["--cluster-level", "3"]);
-    let (east, west) = sites.addresses();
-    finish_all_but_a_reminder(&east);
-    ["reset", "moved"].iter().for_each(|group| set(&east, group, 5));
-    sites.copy("");
-    set(&east, "reset", 1);
-    assert_eq!(consume(&west, "t --group moved"), lines(5..10));
-    sites.both_name("may have been reset at the source");
-    run(&west, "group delete reset");
-    sites.ask("promote t").expect(0, "'hutong cluster upgrade'");
-    assert_eq!(["reset", "moved"].map(|it| described(&west, it, "committed").unwrap()), [1, 10]);
-    sites.ask("move-group workers").expect(0, "may run up to 20 finished jobs of topic jobs again");
-
-    run(&west, "cluster upgrade");
-    sites.ask("promote --all").expect(0, "promoted 1 topic");
-    assert_eq!(described(&west, "workers", "lag"), Some(1));
 }
 
 /// The reminder keeps the start offset of the group `workers` at 0.
@@ -230,15 +211,13 @@ fn a_copy_keeps_what_its_source_serves_and_its_offsets_are_young() {
 }
 
 #[test]
-fn producer_ids_of_two_clusters_lie_far_apart_from_level_4_on() {
+fn producer_ids_of_two_clusters_lie_far_apart_also_if_one_has_old_data() {
     let request = InitProducerIdRequest::default().with_transactional_id(None);
     let next = |broker: &Broker| {
         let ask = || Some(*broker.client().call(4, &request).producer_id).filter(|id| *id >= 0);
         wait_for("there is an id", LONG_PATIENCE, ask)
     };
-    let (new, mut old) = (Broker::small(1, &[]), Broker::small(1, &["--cluster-level", "3"]));
-    assert_eq!(next(&old), 0);
-    run(&old.address(), "cluster upgrade");
+    let (new, mut old) = (Broker::small(1, &[]), lone_node_of_ff60e78(1, &[]));
     let ids = [next(&new), next(&old)];
     assert!(ids.iter().all(|id| (1 << 40..1 << 53).contains(id)), "{ids:?}");
     assert!(ids[0].abs_diff(ids[1]) > 1 << 20, "{ids:?}");

@@ -4,7 +4,7 @@ use std::fs;
 
 use super::files::wait_until_trimmed;
 use super::stream::{Client, SEGMENT, Stream};
-use super::{PATIENCE, SMALL_JOURNAL, assert_whole, lone_node_that};
+use super::{PATIENCE, SMALL_JOURNAL, assert_whole, lone_node};
 use crate::broker::{Broker, Scratch};
 use crate::full_disk::SmallDisk;
 use crate::program::ask;
@@ -28,7 +28,7 @@ pub fn files_with(node: &Broker, byte: u8) -> Vec<String> {
 #[test]
 fn a_deadline_takes_a_replaced_value_out_of_segments_that_were_used_again() {
     const SECRET: u8 = 0xA7;
-    let mut node = lone_node_that(true);
+    let mut node = lone_node();
     let mut client = node.with_topic("state", 1, &[("cleanup.policy", "compact")]);
     // Each segment is mostly secret, so it is copied, and its file is used again.
     for _ in 0..4 * 64 {

@@ -33,13 +33,7 @@ const SMALL_JOURNAL: [&str; 6] =
 
 /// Starts a node that is alone.
 fn lone_node() -> Broker {
-    lone_node_that(true)
-}
-
-/// Starts one that keeps the segments of large batches, or one that copies them as at level 2.
-fn lone_node_that(keeps: bool) -> Broker {
-    let more = ["--segment-bytes", "32MiB", "--cluster-level", if keeps { "3" } else { "2" }];
-    Broker::start(1, &[&SMALL_JOURNAL[..], &more].concat())
+    Broker::start(1, &[&SMALL_JOURNAL[..], &["--segment-bytes", "32MiB"]].concat())
 }
 
 /// Runs a command of `hutong journal` on a node that doesn't run.

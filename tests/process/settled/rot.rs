@@ -2,15 +2,15 @@
 
 use super::files::{DenseFile, Harm, dense, wait_until_trimmed};
 use super::stream::{Client, PER_BATCH, SEGMENT, Stream};
-use super::{PATIENCE, SMALL_JOURNAL, assert_whole, journal, leave_alone, lone_node_that};
+use super::{PATIENCE, SMALL_JOURNAL, assert_whole, journal, leave_alone, lone_node};
 use crate::nodes::Nodes;
 use crate::waiting::wait_until;
 
 fn harm_a_lone_node(keeps: bool, harms: &[Harm]) {
-    let mut node = lone_node_that(keeps);
+    let mut node = lone_node();
     let client = &mut Client::new(&node.address());
-    let plain = Stream::plain(client, "plain", &[]);
-    plain.send(client, 2 * SEGMENT);
+    let plain = Stream::to_settle(client, keeps);
+    plain.fill_two_segments(client);
     wait_until_trimmed(&node, 1);
     node.kill();
     assert_eq!(DenseFile::oldest(&node).directory.class.is_kept(), keeps);

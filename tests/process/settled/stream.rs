@@ -19,6 +19,10 @@ use hutong_protocol::kafka::record_batch::{self, NewRecord, Producer, build_time
 pub const PER_BATCH: i64 = 50;
 /// The batches of a plain topic that are a little more than a segment.
 pub const SEGMENT: i64 = 170;
+/// The words of a value in a batch of 7.5 kB, which takes 8 KiB of the journal.
+const SMALL_WORDS: usize = 7;
+/// So many of those batches are a little more than a segment.
+const SMALL_SEGMENT: i64 = 4200;
 /// The settings with which a topic is compacted as soon and as wholly as can be.
 pub const COMPACTED: [(&str, &str); 4] = [
     ("cleanup.policy", "compact"),
@@ -73,6 +77,8 @@ impl Client {
 pub struct Stream {
     topic: &'static str,
     is_keyed: bool,
+    /// How often a value repeats its word of 20 bytes.
+    words: usize,
     began_ms: i64,
     end: AtomicI64,
 }
@@ -84,12 +90,30 @@ impl Stream {
         let made = client.call(5, &request, |it| it.topics[0].error_code).topics.remove(0);
         assert!([0, ErrorCode::TOPIC_ALREADY_EXISTS.0].contains(&made.error_code), "{made:?}");
         // Each record is a millisecond later than the one before, and none lies in the future.
-        Stream { topic, is_keyed: false, began_ms: now_ms() - 86_400_000, end: AtomicI64::new(0) }
+        Stream {
+            topic,
+            is_keyed: false,
+            words: 200,
+            began_ms: now_ms() - 86_400_000,
+            end: AtomicI64::new(0),
+        }
     }
 
     /// Makes a topic for batches of 20 kB, with keys that come again and with tombstones.
     pub fn keyed(client: &mut Client, topic: &'static str, settings: &[(&str, &str)]) -> Stream {
-        Stream { is_keyed: true, ..Stream::plain(client, topic, settings) }
+        Stream { is_keyed: true, words: 20, ..Stream::plain(client, topic, settings) }
+    }
+
+    /// Makes the topic `plain`. A node keeps segments of large batches as its dense files, and
+    /// copies batches below 8 KiB. `keeps` chooses between them.
+    pub fn to_settle(client: &mut Client, keeps: bool) -> Stream {
+        let plain = Stream::plain(client, "plain", &[]);
+        if keeps { plain } else { Stream { words: SMALL_WORDS, ..plain } }
+    }
+
+    /// Appends a little more than two segments to a topic of `to_settle`.
+    pub fn fill_two_segments(&self, client: &mut Client) {
+        self.send(client, 2 * if self.words == SMALL_WORDS { SMALL_SEGMENT } else { SEGMENT });
     }
 
     /// The offset after the last acknowledged record.
@@ -109,10 +133,8 @@ impl Stream {
 
     fn value(&self, offset: i64) -> Option<Vec<u8>> {
         let word = format!("{:>9.9} {offset:010}", self.topic);
-        match self.is_keyed {
-            true => (offset % 7 != 3).then(|| word.repeat(20).into_bytes()),
-            false => Some(word.repeat(200).into_bytes()),
-        }
+        let is_tombstone = self.is_keyed && offset % 7 == 3;
+        (!is_tombstone).then(|| word.repeat(self.words).into_bytes())
     }
 
     fn batch(&self, base: i64) -> Vec<u8> {

@@ -7,8 +7,8 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::files::{DenseFile, Harm, dense, first_segment, wait_until_trimmed};
-use super::stream::{Client, PER_BATCH, SEGMENT, Stream, under_load};
-use super::{PATIENCE, SMALL_JOURNAL, journal, journal_json, lone_node_that};
+use super::stream::{Client, PER_BATCH, Stream, under_load};
+use super::{PATIENCE, SMALL_JOURNAL, journal, journal_json, lone_node};
 use crate::broker::{Broker, Scratch};
 use crate::nodes::Nodes;
 use crate::program::{Ran, hutong};
@@ -25,13 +25,13 @@ fn so_are_kept_segments() {
 }
 
 fn list_count_and_harm(keeps: bool) {
-    let mut node = lone_node_that(keeps);
+    let mut node = lone_node();
     let client = &mut Client::new(&node.address());
-    let plain = Stream::plain(client, "plain", &[]);
+    let plain = Stream::to_settle(client, keeps);
     plain.send(client, 1);
     let earlier = Scratch::new();
     back_up(&node.data_dir(), &earlier).ok();
-    plain.send(client, 2 * SEGMENT);
+    plain.fill_two_segments(client);
     wait_until_trimmed(&node, 1);
     node.stop_cleanly();
     let file = DenseFile::oldest(&node);

@@ -1,16 +1,14 @@
-//! Tests that directories of ff60e78 settle and compact once their cluster's level has risen. Until
-//! then that release must be able to start on them again.
+//! Tests that directories of ff60e78, which had no dense files, settle and compact.
 
-use super::files::{dense, first_segment, wait_until_trimmed};
+use super::assert_whole;
+use super::files::wait_until_trimmed;
 use super::stream::{COMPACTED, Client, SEGMENT, Stream};
-use super::{PATIENCE, assert_whole};
 use crate::broker::Broker;
 use crate::nodes::bootstrap_of;
 use crate::program::hutong;
 use crate::released::{check, lone_node_of_ff60e78, three_nodes_of_ff60e78};
-use crate::waiting::wait_until;
 
-fn upgrade(nodes: &mut [Broker], groups: usize, expected: &str) {
+fn settle_and_compact(nodes: &mut [Broker], groups: usize, expected: &str) {
     let all = bootstrap_of(nodes);
     let client = &mut Client::new(&all);
     let keyed = Stream::keyed(client, "keyed", &[]);
@@ -22,14 +20,7 @@ fn upgrade(nodes: &mut [Broker], groups: usize, expected: &str) {
     let settings = COMPACTED.map(|(name, value)| format!("--config={name}={value}"));
     let mut alter = vec!["topic", "alter", "keyed", "--bootstrap", &all];
     alter.extend(settings.iter().map(String::as_str));
-    hutong(&alter).expect(1, "hutong cluster upgrade");
-    check(&all, expected);
-    for node in nodes.iter() {
-        assert_eq!((dense(node), first_segment(node)), (vec![], 0));
-    }
-
-    crate::upgrade::raise_level(&all);
-    wait_until("the policy changes", PATIENCE, || hutong(&alter).is_ok());
+    hutong(&alter).ok();
     nodes.iter().for_each(|node| wait_until_trimmed(node, 1));
     keyed.wait_until_compacted(client);
     for node in nodes {
@@ -42,14 +33,14 @@ fn upgrade(nodes: &mut [Broker], groups: usize, expected: &str) {
 }
 
 #[test]
-fn a_lone_node_of_ff60e78_settles_and_compacts_after_its_upgrade_and_not_before() {
+fn a_lone_node_of_ff60e78_settles_and_compacts() {
     let node = lone_node_of_ff60e78(1, &["--journal-bytes", "32MiB"]);
-    upgrade(&mut [node], 2, "ff60e78/lone.json.gz");
+    settle_and_compact(&mut [node], 2, "ff60e78/lone.json.gz");
 }
 
 #[test]
 #[ignore = "it fills nine journals"]
-fn three_nodes_of_ff60e78_settle_and_compact_after_their_upgrade_and_not_before() {
+fn three_nodes_of_ff60e78_settle_and_compact() {
     let mut nodes = three_nodes_of_ff60e78(&["--journal-bytes", "32MiB"]);
-    upgrade(&mut nodes.all, 3, "ff60e78/three.json.gz");
+    settle_and_compact(&mut nodes.all, 3, "ff60e78/three.json.gz");
 }

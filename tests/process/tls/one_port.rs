@@ -106,7 +106,7 @@ fn connections_to_a_shard_that_hangs_do_not_pile_up() {
 }
 
 #[test]
-fn one_port_needs_tls_another_listener_and_its_level() {
+fn one_port_needs_tls_and_another_listener() {
     let dir = Scratch::new();
     let own = Ca::new(&dir.path, "ca").issue("node");
     let files = ["--ssl-certificate", &own.certificate, "--ssl-key", &own.key];
@@ -123,11 +123,6 @@ fn one_port_needs_tls_another_listener_and_its_level() {
         both,
         &[NAMES, "--listener-security-protocol-map=SSL:PLAINTEXT"],
         "only TLS tells which shard",
-    );
-    with(
-        both,
-        &[&[NAMES, "--cluster-level=2"], &files[..]].concat(),
-        "'hutong cluster upgrade' first",
     );
 }
 
