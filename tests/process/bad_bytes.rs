@@ -83,6 +83,7 @@ fn frames_cut_off_or_begun_or_in_single_bytes_cost_the_others_nothing() {
     // 3 is UNKNOWN_TOPIC_OR_PARTITION: there is no partition 7.
     assert_eq!(client.produced(1).error_code, 3);
     arena.check_memory();
+    arena.check_served();
     let mut large = arena.client();
     let began = Instant::now();
     let answer = large.produce("bystander", 7, one_record(100_000));

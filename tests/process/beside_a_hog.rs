@@ -13,9 +13,10 @@ use nix::unistd::Pid;
 
 use crate::broker::Broker;
 use crate::raw::{PRODUCE, RawClient, one_record, produce};
-use crate::waiting::{Background, assert_quick, is_quiet};
+use crate::waiting::Background;
 
-const ANSWER_MAX: Duration = Duration::from_secs(1);
+/// The `acks` of a record that is acknowledged before it is on disk.
+const RECEIVED: i16 = 2;
 /// The pause between two measurements of what the machine does to other processes.
 const PROBE_PAUSE: Duration = Duration::from_millis(10);
 
@@ -26,61 +27,80 @@ fn pin(cpu: usize) {
     sched_setaffinity(Pid::from_raw(0), &set).unwrap();
 }
 
-#[test]
-fn no_answer_takes_a_second_beside_a_busy_loop() {
-    let cpus = hutong_node::config::allowed_cpus().unwrap();
-    let (shared, free) = (cpus[0], *cpus.last().unwrap());
-    let flags = ["--cpus", &shared.to_string(), "--segment-bytes", "32MiB"];
-    let broker = Broker::start_placed(1, &flags);
-    let mut client = broker.with_topic("hog", 1, &[]);
-    let disk = File::create(broker.data_dir().join("probe")).unwrap();
-    let _hog = Background::start(move |goes_on| {
-        pin(shared);
-        while goes_on() {
-            std::hint::spin_loop();
-        }
-    });
-    let wakeups = measure(shared, || std::thread::sleep(PROBE_PAUSE));
-    let writes = measure(free, move || {
-        disk.write_all_at(&[1; 4096], 0).unwrap();
-        disk.sync_data().unwrap();
-    });
-    let asked = std::thread::spawn(move || {
-        pin(free);
-        keep_asking(&mut client)
-    });
-    let (durable, received) = asked.join().unwrap();
-    let (wakeups, writes) = (wakeups.stop(), writes.stop());
-    println!("beside a hog: durable answers {}", shown(&durable));
-    println!("  answers that wait for no disk {}", shown(&received));
-    println!("  a thread that sleeps for {PROBE_PAUSE:?} {}", shown(&wakeups));
-    println!("  a file that is written and synced {}", shown(&writes));
-    // Delays that the machine causes are measured on their own, and aren't the broker's fault. They
-    // can hit the broker as well as the client.
-    let machine = worst(&wakeups) - PROBE_PAUSE;
-    assert_quick(worst(&received), ANSWER_MAX + machine);
-    let machine = machine + worst(&writes);
-    assert_quick(worst(&durable), ANSWER_MAX + machine);
+/// A broker with the topic `hog`, and a busy loop on the CPU of its shard.
+struct Hogged {
+    broker: Broker,
+    client: RawClient,
+    shared_cpu: usize,
+    free_cpu: usize,
+    _hog: Background,
 }
 
-/// Sends one request at a time. Every other one is acknowledged before the record is on disk.
-fn keep_asking(client: &mut RawClient) -> (Histogram<u64>, Histogram<u64>) {
-    const RECEIVED: i16 = 2;
-    let mut answers = [histogram(), histogram()];
-    let began = Instant::now();
-    while began.elapsed() < Duration::from_secs(if is_quiet() { 60 } else { 3 }) {
-        for (acks, answers) in [-1, RECEIVED].into_iter().zip(&mut answers) {
-            let asked = Instant::now();
-            let response = client.call(PRODUCE, &produce("hog", 0, acks, one_record(100)));
-            assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
-            let took = asked.elapsed();
-            if took > ANSWER_MAX / 2 {
-                println!("{:?}: acks {acks} took {took:?}", began.elapsed());
+impl Hogged {
+    /// Also pins the calling thread to another CPU, if there is one.
+    fn start() -> Hogged {
+        let cpus = hutong_node::config::allowed_cpus().unwrap();
+        let shared_cpu = cpus[0];
+        let free_cpu = *cpus.last().unwrap();
+        let flags = ["--cpus", &shared_cpu.to_string(), "--segment-bytes", "32MiB"];
+        let broker = Broker::start_placed(1, &flags);
+        let client = broker.with_topic("hog", 1, &[]);
+        let hog = Background::start(move |goes_on| {
+            pin(shared_cpu);
+            while goes_on() {
+                std::hint::spin_loop();
             }
-            answers.record(took.as_micros() as u64).unwrap();
-        }
+        });
+        pin(free_cpu);
+        Hogged { broker, client, shared_cpu, free_cpu, _hog: hog }
     }
-    answers.into()
+
+    fn produce(&mut self, acks: i16) {
+        let response = self.client.call(PRODUCE, &produce("hog", 0, acks, one_record(100)));
+        assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+    }
+}
+
+/// Runs a test on a thread of its own, so that the harness's thread is never pinned.
+fn with_hog(test: impl FnOnce(Hogged) + Send + 'static) {
+    std::thread::spawn(|| test(Hogged::start())).join().unwrap();
+}
+
+#[test]
+fn each_request_is_answered_beside_a_busy_loop() {
+    with_hog(|mut hogged| {
+        for _ in 0..300 {
+            hogged.produce(-1);
+            hogged.produce(RECEIVED);
+        }
+    });
+}
+
+#[test]
+#[ignore = "a measurement"]
+fn measure_answers_beside_a_busy_loop() {
+    with_hog(|mut hogged| {
+        // Delays that the machine causes are measured on their own, and aren't the broker's fault.
+        let wakeups = measure(hogged.shared_cpu, || std::thread::sleep(PROBE_PAUSE));
+        let disk = File::create(hogged.broker.data_dir().join("probe")).unwrap();
+        let writes = measure(hogged.free_cpu, move || {
+            disk.write_all_at(&[1; 4096], 0).unwrap();
+            disk.sync_data().unwrap();
+        });
+        let (mut durable, mut received) = (histogram(), histogram());
+        let began = Instant::now();
+        while began.elapsed() < Duration::from_secs(60) {
+            for (acks, took) in [(-1, &mut durable), (RECEIVED, &mut received)] {
+                let asked = Instant::now();
+                hogged.produce(acks);
+                took.record(asked.elapsed().as_micros() as u64).unwrap();
+            }
+        }
+        println!("beside a hog: durable answers {}", shown(&durable));
+        println!("  answers that wait for no disk {}", shown(&received));
+        println!("  a thread that sleeps for {PROBE_PAUSE:?} {}", shown(&wakeups.stop()));
+        println!("  a file that is written and synced {}", shown(&writes.stop()));
+    });
 }
 
 /// Measures again and again how long something takes on a CPU, until it is stopped.
@@ -102,16 +122,12 @@ fn histogram() -> Histogram<u64> {
     Histogram::new(3).unwrap()
 }
 
-fn worst(took: &Histogram<u64>) -> Duration {
-    Duration::from_micros(took.max())
-}
-
 fn shown(took: &Histogram<u64>) -> String {
     format!(
         "({}): half within {} us, 99% within {} us, the slowest in {:?}",
         took.len(),
         took.value_at_quantile(0.5),
         took.value_at_quantile(0.99),
-        worst(took),
+        Duration::from_micros(took.max()),
     )
 }

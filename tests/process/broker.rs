@@ -20,7 +20,7 @@ use nix::unistd::Pid;
 use crate::network::Namespace;
 use crate::program::HUTONG;
 use crate::raw::RawClient;
-use crate::waiting::{is_quiet, wait_until};
+use crate::waiting::wait_until;
 use hutong_testkit::server::{self, Log, Server};
 
 /// Another program may take a free port first. Then other ports are tried.
@@ -239,9 +239,7 @@ impl Broker {
             other.args(command.get_args());
             command = other;
         }
-        if !is_quiet() {
-            command.env("HUTONG_TEST_TIMINGS", self.timings);
-        }
+        command.env("HUTONG_TEST_TIMINGS", self.timings);
         // Brokers of different tests would compete for the page's default port.
         let decides_page =
             |it: &String| matches!(it.split('=').next(), Some("--page" | "--no-page"));

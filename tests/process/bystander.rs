@@ -7,10 +7,8 @@ use std::time::{Duration, Instant};
 
 use crate::broker::Broker;
 use crate::raw::{RawClient, one_record};
-use crate::waiting::{Background, PATIENCE, assert_quick, wait_until};
+use crate::waiting::{Background, PATIENCE, wait_until};
 
-/// The longest that one of its requests may take.
-const LATENCY_MAX: Duration = Duration::from_secs(2);
 /// The most resident memory that a broker may use, whatever clients do to it.
 const RSS_MAX: u64 = 400 << 20;
 
@@ -54,10 +52,7 @@ impl Arena {
         wait_until("the clients' descriptors are closed", PATIENCE, || {
             self.broker.open_files() <= open_files_max
         });
-        let before = self.rounds.load(Ordering::Relaxed);
-        wait_until("the bystander goes on", PATIENCE, || {
-            self.rounds.load(Ordering::Relaxed) > before + 10
-        });
+        self.check_served();
         let worst = self.bystander.stop();
         println!(
             "{what}: the bystander made {} requests, the slowest took {:?}; {} MB resident, {} \
@@ -67,7 +62,15 @@ impl Arena {
             rss >> 20,
             self.broker.open_files()
         );
-        assert_quick(worst, LATENCY_MAX);
+    }
+
+    /// Checks that the bystander is answered now. Call this while the other clients have their
+    /// requests open.
+    pub fn check_served(&self) {
+        let before = self.rounds.load(Ordering::Relaxed);
+        wait_until("the bystander goes on", PATIENCE, || {
+            self.rounds.load(Ordering::Relaxed) > before + 10
+        });
     }
 
     /// Checks that memory is bounded now. Returns how much the broker uses.

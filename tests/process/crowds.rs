@@ -54,6 +54,7 @@ fn ten_thousand_connections_that_say_nothing_are_noticed_by_nobody() {
         began.elapsed(),
         arena.check_memory().saturating_sub(rss) / count as u64
     );
+    arena.check_served();
     // One more client is served like the first.
     assert_eq!(arena.client().fetch("bystander", 0, 0).0, 0);
     drop(crowd);
@@ -71,6 +72,7 @@ fn three_thousand_long_polls_on_one_partition_are_answered_by_one_record() {
     }
     // Some clients leave in the middle of their poll.
     drop(pollers.split_off(POLLERS - POLLERS / 10));
+    arena.check_served();
     let began = Instant::now();
     assert_eq!(client.produce("polled", 0, one_record(100)), (0, 0));
     for poller in &mut pollers {
@@ -151,6 +153,7 @@ fn readers_that_never_read_are_owed_no_more_than_a_bounded_amount() {
         arena.check_memory();
     }
     println!("60 readers that never read: {} MB resident", arena.check_memory() >> 20);
+    arena.check_served();
     drop(readers);
     arena.finish("readers that never read");
 }

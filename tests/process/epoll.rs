@@ -85,7 +85,7 @@ fn a_node_that_must_use_io_uring_says_what_to_allow_and_makes_no_directory() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "glommio"), ignore = "takes six seconds of the disk: tests/full runs it")]
+#[cfg_attr(not(feature = "glommio"), ignore = "takes six seconds of the disk")]
 #[cfg_attr(feature = "glommio", ignore = "glommio doesn't run without io_uring")]
 fn without_io_uring_the_doctor_warns_and_still_measures() {
     under_filter(SYS_io_uring_setup, EPERM, || {

@@ -1,6 +1,6 @@
 //! Tests kill -9 under load, again and again, and restarts with other numbers of shards.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rdkafka::producer::Producer;
 
@@ -118,12 +118,10 @@ fn partitions_are_served_by_two_shards_and_one_and_two_again() {
         }
         let (_, each) = short_load(&bootstrap, round);
         expected.extend((0..each).map(|number| format!("{round}/{number}")));
-        let began = Instant::now();
         for partition in 0..PARTITIONS {
             let read = read_partition(&bootstrap, TOPIC, partition);
             assert!(read.iter().map(|(_, value)| value).eq(&expected), "partition {partition}");
         }
-        assert!(began.elapsed() < PATIENCE);
     }
 }
 

@@ -2,8 +2,8 @@
 //! garbage and filled up.
 //!
 //! Each test starts a broker of its own, with free ports on the loopback interface and a directory
-//! of its own, and leaves nothing behind. Several run at once, so a bound on time goes through
-//! `waiting::assert_quick`.
+//! of its own, and leaves nothing behind. Several run at once, so no test has a bound on wall
+//! time. Timeouts only catch a hang. The ignored tests named `measure_*` print times.
 
 mod blocked_log;
 mod broker;

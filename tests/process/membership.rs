@@ -1,14 +1,12 @@
 //! Tests nodes that are added and removed while records are produced and read.
 
-use std::time::Duration;
-
 use crate::broker::{Broker, Scratch, free_ports};
 use crate::nodes::Nodes;
 use crate::program::{Ran, ask, hutong};
 use crate::progress::{PERSISTENT, finish_whole, start_load, wait_for_records};
 use crate::raw::{RawClient, batch_of};
 use crate::records::read_partition;
-use crate::waiting::{LONG_PATIENCE, assert_quick, wait_for, wait_until};
+use crate::waiting::{LONG_PATIENCE, wait_for, wait_until};
 
 fn cluster(bootstrap: &str, arguments: &[&str]) -> Ran {
     hutong(&[&["cluster"], arguments, &["--bootstrap", bootstrap]].concat())
@@ -66,8 +64,7 @@ fn nodes_come_and_go_under_load_and_no_record_is_lost() {
     node.spawn();
     node.wait_for_line("node 4 is not of this cluster yet", LONG_PATIENCE);
     // A node that waits to be added can be stopped like any other.
-    let (_, took) = node.stop();
-    assert_quick(took, Duration::from_secs(30));
+    node.stop();
     node.spawn();
     let named = format!("4@{}", node.address());
     let told = changed(&all, &["add", &named]);

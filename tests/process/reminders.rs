@@ -55,7 +55,7 @@ fn after_work(delays: bool) -> Broker {
 }
 
 #[test]
-#[ignore = "it writes twenty million records; tests/full runs it"]
+#[ignore = "it writes twenty million records"]
 fn ten_million_reminders_between_short_delays_hold_up_no_job_and_take_little_memory() {
     let most = after_work(false).rss_of_data() + (32 << 20);
     let broker = after_work(true);

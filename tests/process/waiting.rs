@@ -10,18 +10,6 @@ pub const PATIENCE: Duration = Duration::from_secs(60);
 /// Enough for several of them, and for catching up.
 pub const LONG_PATIENCE: Duration = Duration::from_secs(120);
 
-/// Whether this test has the machine to itself, as in the steps `quiet-…` of `tests/full`. Only
-/// then bounds on time are checked, and brokers have their real timeouts and intervals.
-pub fn is_quiet() -> bool {
-    std::env::var_os("HUTONG_QUIET").is_some_and(|value| !value.is_empty())
-}
-
-/// Checks a bound on time on a quiet machine. On a busy one it is enough that the work has ended.
-#[track_caller]
-pub fn assert_quick(took: Duration, max: Duration) {
-    assert!(took < max || !is_quiet(), "it took {took:?}, and may take {max:?}");
-}
-
 /// Waits for something to become true.
 pub fn wait_until(what: &str, timeout: Duration, mut is_true: impl FnMut() -> bool) {
     wait_for(what, timeout, || is_true().then_some(()));

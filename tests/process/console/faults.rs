@@ -62,7 +62,7 @@ fn a_lost_acknowledgement_writes_no_record_twice() {
 }
 
 #[test]
-#[ignore = "it waits for many elections: tests/full runs it"]
+#[ignore = "it waits for many elections"]
 fn each_record_arrives_once_and_in_order_while_each_node_dies() {
     const STEP: usize = 20_000;
     let mut nodes = Nodes::start(3, &[]);

@@ -85,7 +85,7 @@ fn an_offset_of_a_deleted_topic_is_not_committed_for_the_new_one() {
 }
 
 #[test]
-#[ignore = "it waits for many rebalances: tests/full runs it"]
+#[ignore = "it waits for many rebalances"]
 fn a_group_is_shared_with_librdkafka() {
     for protocol in [Protocol::Classic, Protocol::Consumer] {
         let broker = Broker::start(2, &[]);

@@ -51,7 +51,7 @@ fn a_deadline_takes_a_replaced_value_out_of_segments_that_were_used_again() {
 }
 
 #[test]
-#[ignore = "takes long; tests/full runs it"]
+#[ignore = "takes long"]
 fn a_partition_is_compacted_on_a_disk_without_room_for_a_second_copy() {
     // The last values take 70 MiB of 300, and the journal and its reserve 170.
     const KEYS: usize = 140;

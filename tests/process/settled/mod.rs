@@ -1,7 +1,6 @@
 //! Tests records that have left the journal for dense files, and their compaction.
 //!
-//! All nodes have one group, whose journal is as small as it can be. `tests/full` runs the tests
-//! that are ignored here.
+//! All nodes have one group, whose journal is as small as it can be.
 
 mod files;
 mod stream;
