@@ -123,23 +123,21 @@ impl Rig {
         }
     }
 
-    /// Waits for all answers. Returns how many requests there were in all.
+    /// Waits for all answers.
     ///
     /// # Panics
     /// If one has not got the answer of a record that is durable.
-    pub fn finish(&mut self) -> u64 {
+    pub fn finish(&mut self) {
         self.turns(20);
         let expected = self.requests * frames::PRODUCE_RESPONSE_BYTES as u64;
         assert_eq!(self.response_bytes, expected, "every request is answered");
         assert_eq!(self.shard.released(), self.requests, "no request is refused");
-        self.requests
     }
 
     /// One read of the first client, and turns until responses come. Returns these.
     ///
     /// # Panics
     /// If none come.
-    #[allow(dead_code, reason = "not every bench reads responses")]
     pub fn ask(&mut self, frames: Bytes) -> Vec<ResponseSlice> {
         self.shard.handle(at(self.time), Input::Frames { connection: ConnectionId(1), frames });
         let mut heard = Vec::new();

@@ -1,9 +1,8 @@
 //! The results as they are saved: one line of JSON for each run and for each row.
 
-mod older;
-
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::ErrorKind;
 use std::path::Path;
 
 use anyhow::Context;
@@ -169,10 +168,13 @@ impl Results {
     /// # Errors
     /// A sentence with the name of a file that holds something else.
     pub fn read(folder: &Path) -> anyhow::Result<Results> {
-        match read_json(&folder.join(FILE))? {
-            Some(results) => Ok(results),
-            None => older::read(folder),
-        }
+        let file = folder.join(FILE);
+        let text = match fs::read(&file) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Results::default()),
+            text => text.with_context(|| format!("can't read {}", file.display()))?,
+        };
+        serde_json::from_slice(&text)
+            .with_context(|| format!("{} doesn't hold results", file.display()))
     }
 
     /// The text of the file.
@@ -208,16 +210,6 @@ impl Results {
     pub fn row(&self, load: &str, system: System) -> Option<&Row> {
         self.rows.iter().find(|row| row.load == load && row.system == system)
     }
-}
-
-/// `None` if there is no such file.
-fn read_json<T: serde::de::DeserializeOwned>(file: &Path) -> anyhow::Result<Option<T>> {
-    let text = match fs::read(file) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-        text => text.with_context(|| format!("can't read {}", file.display()))?,
-    };
-    serde_json::from_slice(&text)
-        .with_context(|| format!("{} doesn't hold results", file.display()))
 }
 
 #[cfg(test)]

@@ -28,9 +28,9 @@ impl Tools {
             return Ok(Tools { folder });
         }
         let me = std::env::current_exe().context("can't tell where this program is")?;
-        let folder = me.parent().context("a program lies in a folder")?.with_file_name("dist");
+        let folder = me.parent().context("a program lies in a folder")?.with_file_name("release");
         let status = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
-            .args(["build", "--profile", "dist", "--quiet"])
+            .args(["build", "--release", "--quiet"])
             .args(["-p", "hutong", "-p", "hutong-load"])
             .current_dir(env!("CARGO_MANIFEST_DIR"))
             .status()

@@ -1,7 +1,7 @@
 //! Instructions of the shard loop for one request: a cost that doesn't depend on the machine's
 //! mood, so that a slower path shows in the change that brings it.
 //!
-//! `cargo run --profile dist -p hutong-instructions` has valgrind count them and compares with
+//! `cargo run --release -p hutong-instructions` has valgrind count them and compares with
 //! `benches/instructions.toml`: more than 5 % up or down fails. Down as well, so that what was
 //! gained is kept. Behind `--`:
 //!
@@ -15,11 +15,9 @@
 //!
 //! Valgrind emulates a CPU without AVX-512, so crc-fast takes another way there than on a CPU that
 //! has it: the share of the checksum is not that of the real machine, all other code is the same.
-//! Waiting for memory is not counted at all. For time see `benches/parts.rs` and
-//! `benches/shard_loop.rs`.
+//! Waiting for memory is not counted at all. `hutong-bench` measures time.
 
 use std::collections::BTreeMap;
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -192,7 +190,7 @@ impl Kept {
     }
 }
 
-const UPDATE: &str = "`cargo run --profile dist -p hutong-instructions -- --update` writes it anew";
+const UPDATE: &str = "`cargo run --release -p hutong-instructions -- --update` writes it anew";
 
 fn file() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(FILE)
@@ -267,7 +265,7 @@ fn update() -> Result<(), String> {
     let counts = count(&all, |_| PathBuf::from("/dev/null"))?;
     let mut text = format!(
         "# Instructions of the shard loop for one request, on x86_64, by case. Checked by\n\
-         # `cargo run --profile dist -p hutong-instructions`, see benches/instructions/.\n\
+         # `cargo run --release -p hutong-instructions`, see benches/instructions/.\n\
          compiler = \"{}\"\n\n[instructions]\n",
         compiler()
     );
@@ -296,20 +294,6 @@ fn profile(text: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// The counts are those of the profile that packages are built with.
-fn is_dist() -> bool {
-    std::env::current_exe().is_ok_and(|me| me.parent().is_some_and(|dir| dir.ends_with("dist")))
-}
-
-/// Replaces this process by a build with that profile. Returns only why that has failed.
-fn become_dist(arguments: &[&str]) -> String {
-    let error = std::process::Command::new(env!("CARGO"))
-        .args(["run", "--profile", "dist", "-p", "hutong-instructions", "--"])
-        .args(arguments)
-        .exec();
-    format!("can't run `cargo run --profile dist -p hutong-instructions`: {error}")
-}
-
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
@@ -319,7 +303,10 @@ fn main() -> ExitCode {
             let case = number.parse().ok().and_then(|number: usize| CASES.get(number));
             case.map(|case| run(case, case.rounds)).ok_or(format!("there is no case {number}"))
         }
-        [] | ["--update"] | ["--profile", _] if !is_dist() => Err(become_dist(&arguments)),
+        [] | ["--update"] | ["--profile", _] if cfg!(debug_assertions) => {
+            Err("this build isn't optimized: use `cargo run --release -p hutong-instructions`"
+                .into())
+        }
         [] | ["--update"] | ["--profile", _] if cfg!(not(target_arch = "x86_64")) => {
             Err(format!("{FILE} was counted on x86_64, and says nothing of other CPUs"))
         }

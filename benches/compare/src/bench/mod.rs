@@ -1,7 +1,7 @@
 //! `hutong-bench`: measurements of Hutong, one for each subcommand.
 //!
 //! `rig` runs nodes and loads, `disks` makes and limits disks, and `table` shows the figures. The
-//! benches are in `rates`, `runtimes`, `costs`, `cluster`, `tls`, `turns`, `settling`, `bucket`,
+//! benches are in `rates`, `pairs`, `costs`, `cluster`, `tls`, `turns`, `settling`, `bucket`,
 //! `moves` and `queues`. The last one also starts Kafka and `rabbitmq`, and has more parts in
 //! `jobs`.
 
@@ -11,11 +11,11 @@ mod costs;
 mod disks;
 mod jobs;
 mod moves;
+mod pairs;
 mod queues;
 mod rabbitmq;
 mod rates;
 mod rig;
-mod runtimes;
 mod settling;
 mod table;
 mod tls;
@@ -39,10 +39,7 @@ use crate::child::go_on;
 #[command(name = "hutong-bench")]
 enum Bench {
     Reach(rates::Reach),
-    Beside(rates::Beside),
-    /// Shows the loads of `beside` on io_uring and on epoll. A pair takes a minute
-    Epoll(rates::Pairs),
-    Runtimes(runtimes::Runtimes),
+    Pairs(pairs::Pairs),
     Quotas(rates::Quotas),
     Tail(rates::Tail),
     /// Shows how soon a node is ready, and how much disk and memory it takes. Takes 15 seconds
@@ -66,9 +63,7 @@ enum Bench {
 pub fn main() -> ExitCode {
     let result = match Bench::parse() {
         Bench::Reach(it) => rig::within(|| it.run()),
-        Bench::Beside(it) => rig::within(|| it.run()),
-        Bench::Epoll(it) => rig::within(|| it.epoll()),
-        Bench::Runtimes(bench) => rig::within(|| bench.run()),
+        Bench::Pairs(it) => rig::within(|| it.run()),
         Bench::Quotas(it) => rig::within(|| it.run()),
         Bench::Tail(it) => rig::within(|| it.run()),
         Bench::Footprint => rig::within(costs::footprint),

@@ -1,8 +1,7 @@
-//! The rates and latencies of one node: `reach`, `beside`, `epoll`, `quotas` and `tail`.
+//! The rates and latencies of one node: `reach`, `quotas` and `tail`.
 
 use std::fs;
 use std::num::NonZeroU32;
-use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::Args;
@@ -40,15 +39,6 @@ const REACH: &str = "\
     tail consumers of large batches, as fast as it goes: e2e --topic tail-batches --partitions 2 \
         --connections 2 --consumers 2 --in-flight 16 --batch-records 64 --record-bytes 1024
     16 tail consumers of one topic: mixed fan-out.toml";
-const BESIDE: &str = "\
-    one request at a time: produce --in-flight 1
-    4 connections: produce --connections 4
-    10 partitions: produce --topic p10 --partitions 10 --connections 8 --in-flight 2048
-    10,000 partitions: produce --topic p10000 --partitions 10000 --connections 8 --in-flight 2048
-    10 connections, 1,600 in flight: produce --connections 10 --in-flight 1600
-    1,000 connections, 16 in flight: produce --connections 1000 --in-flight 16
-    batches of 64 KiB: produce --connections 4 --in-flight 16 --batch-records 64 \
-        --record-bytes 1024";
 const QUOTAS: &str = "\
     1 producer, 1 partition: produce --topic one --batch-records 16 --record-bytes 1024 \
         --in-flight 32
@@ -56,7 +46,7 @@ const QUOTAS: &str = "\
         --connections 64 --in-flight 5
     4 consumers, 4 partitions: consume --topic many --connections 4";
 
-fn loads(list: &str) -> impl Iterator<Item = (&str, &str)> {
+pub fn loads(list: &str) -> impl Iterator<Item = (&str, &str)> {
     list.lines().filter_map(|line| line.trim().split_once(": "))
 }
 
@@ -86,61 +76,6 @@ impl Reach {
         say("## the disk and the loopback, as the broker uses them")?;
         let (_, speeds) = crate::host::examine(command("./hutong"), ".".as_ref())?;
         speeds.iter().try_for_each(|(name, speed)| say(&format!("{name}: {speed}")))
-    }
-}
-
-/// Shows the rates of this build beside another one, such as the last release. A pair takes a
-/// minute
-#[derive(Args)]
-pub struct Beside {
-    /// The other build's program `hutong`
-    #[arg(value_parser = |path: &str| fs::canonicalize(path))]
-    other: PathBuf,
-    #[command(flatten)]
-    pairs: Pairs,
-}
-
-impl Beside {
-    pub fn run(&self) -> Result<()> {
-        link(&self.other, "other")?;
-        self.pairs.compare([("other", "./other"), ("this", "./hutong")])
-    }
-}
-
-#[derive(Args)]
-pub struct Pairs {
-    /// How often both take their turn
-    #[arg(long, default_value = "5")]
-    pairs: NonZeroU32,
-    /// Seconds of each load
-    #[arg(long, default_value = "2", value_parser = seconds)]
-    seconds: f64,
-}
-
-impl Pairs {
-    pub fn epoll(&self) -> Result<()> {
-        let on_ring = ("io_uring", "env HUTONG_IO=io-uring ./hutong");
-        self.compare([on_ring, ("epoll", "env HUTONG_IO=epoll ./hutong")])
-    }
-
-    fn compare(&self, sides @ [(a, _), (b, _)]: [(&str, &str); 2]) -> Result<()> {
-        let mut table =
-            Table::new(&format!("requests/s, unless said otherwise|{a}|{b}|{b} to {a}"));
-        let time = lasting(1.0, self.seconds);
-        let seconds = self.seconds + self.seconds.min(1.0);
-        for (side, program) in (0..self.pairs.get()).flat_map(|_| sides) {
-            let node = Node::fresh("data", &format!("{program} serve {ONE_SHARD}"))?;
-            let rate = |words| node.load(&format!("{words} --cpus 1 {time}"))?.get(RATE);
-            pause(1.0)?;
-            rate("produce --connections 8 --rate 20000")?;
-            let (writes, bytes) = node.journal_writes()?;
-            table.column(side, &[("disk writes/s at 20,000 requests/s", writes / seconds)]);
-            table.column(side, &[("disk bytes/s at 20,000 requests/s", bytes / seconds)]);
-            for (title, words) in loads(BESIDE) {
-                table.column(side, &[(title, rate(words)?)]);
-            }
-        }
-        table.show()
     }
 }
 

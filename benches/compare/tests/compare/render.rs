@@ -121,15 +121,6 @@ fn a_consumer_that_is_not_back_gets_no_number_and_a_plot_with_a_gap() {
 }
 
 #[test]
-fn the_results_of_the_last_release_can_be_rendered() {
-    let folder = Folder::new("older");
-    folder.write("out/benchmarks/results.json", include_str!("older/results.json"));
-    assert!(folder.render(&["--out", "out"]).status.success());
-    let page = folder.read("out/performance.md");
-    assert!(page.contains("| `one` | Hutong | 4,351 (") && !page.contains("`half`"), "{page}");
-}
-
-#[test]
 fn results_that_are_missing_or_damaged_leave_the_page_alone() {
     let folder = Folder::new("damaged");
     folder.write(PAGE, &published(PAGE));
