@@ -35,20 +35,17 @@ fn start(flags: &[&str]) -> (Broker, String) {
 struct Writer(FutureProducer);
 
 impl Writer {
-    fn try_new(at: &str, id: &str) -> Result<Writer, KafkaError> {
+    fn new(at: &str, id: &str) -> Writer {
         let producer: FutureProducer = config(at)
             .set("transactional.id", id)
             .set("transaction.timeout.ms", "900000")
             .set("message.timeout.ms", PATIENCE.as_millis().to_string())
-            .create()?;
+            .create()
+            .unwrap();
         // Left alone, librdkafka waits a second before it asks for the topic.
-        producer.client().fetch_metadata(Some(TOPIC), PATIENCE)?;
-        producer.init_transactions(PATIENCE)?;
-        Ok(Writer(producer))
-    }
-
-    fn new(at: &str, id: &str) -> Writer {
-        Writer::try_new(at, id).unwrap()
+        producer.client().fetch_metadata(Some(TOPIC), PATIENCE).unwrap();
+        producer.init_transactions(PATIENCE).unwrap();
+        Writer(producer)
     }
 
     fn begin(&self, value: &str) -> &Writer {
