@@ -1,12 +1,7 @@
 //! Makes and deletes the groups of this shard, as the cluster's layout demands.
 //!
 //! The leader of a group changes its members, one at a time, until they match the layout.
-//!
-//! A node can't tell by itself that it no longer belongs to a group. The members that removed it no
-//! longer talk to it. If it was down then, its catalog doesn't say so either. So it goes by the
-//! newest layout that any node has. It asks the leader about groups that it should not hold, or
-//! whose leader it doesn't hear. It deletes a group only after the leader has confirmed that it is
-//! no member.
+//! `members` finds out which groups this node no longer belongs to.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -20,8 +15,6 @@ use crate::replica::members::Step;
 use crate::shard::Shard;
 use crate::shard::boundary::config::{NodeAddress, ShardConfig};
 use crate::shard::boundary::input::IoFailure;
-use crate::shard::boundary::message::ShardMessage;
-use crate::shard::boundary::news::MembersTold;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::cluster::Cluster;
@@ -39,17 +32,13 @@ use crate::shard::start::open;
 use crate::shard::turn::leaders::Leadership;
 use crate::shard::turn::nodes::groups_of_shard;
 use hutong_protocol::model::ids::{CATALOG_GROUP, CATALOG_SHARD, NodeId, RaftGroupId};
-use hutong_protocol::model::position::{Position, Term};
+use hutong_protocol::model::position::Position;
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::{Now, Time};
 
 /// How often a node asks leaders about groups that it may no longer belong to, and notes what it
 /// has seen of other nodes.
 const ASK_INTERVAL: Duration = Duration::from_millis(300);
-
-/// The first version of the peer protocol in which a node that doesn't lead a group tells what it
-/// remembers of the members.
-const REMEMBERED_MEMBERS_FROM: u16 = 12;
 
 /// How long to wait before making a group again that couldn't be made, perhaps for lack of space.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
@@ -63,9 +52,9 @@ pub(crate) struct Holdings {
     creating: BTreeSet<RaftGroupId>,
     /// Groups that couldn't be made. They are tried again at `retry_at`.
     failed: BTreeSet<RaftGroupId>,
-    retry_at: Option<Time>,
+    pub(super) retry_at: Option<Time>,
     /// Groups that this node no longer belongs to. They are deleted once nothing is under way.
-    leaving: BTreeSet<RaftGroupId>,
+    pub(super) leaving: BTreeSet<RaftGroupId>,
     next_ask: Time,
     /// The memory for the recent entries of all journals of this shard.
     pub recent_cache_bytes: usize,
@@ -220,7 +209,7 @@ impl Holding<'_> {
         }
     }
 
-    fn create_if_missing(&mut self, layout: &Layout, group: RaftGroupId) {
+    pub(super) fn create_if_missing(&mut self, layout: &Layout, group: RaftGroupId) {
         let node = self.config.node;
         let is_holder = layout.holders(group).contains(&node);
         let is_wanted = match group {
@@ -338,72 +327,6 @@ impl Holding<'_> {
         }
     }
 
-    /// Notes the members of the groups that are led here.
-    pub(super) fn note_members(&mut self) {
-        for index in self.groups.indexes() {
-            let log = &self.groups.at(index).log;
-            let (group, members) = (log.id, log.replica.group_members());
-            if self.cluster.current_members(group) != Some(members)
-                && let Some(told) = self.members_to_tell(group)
-            {
-                self.spread_members(group, &told);
-            }
-        }
-    }
-
-    fn spread_members(&mut self, group: RaftGroupId, told: &MembersTold) {
-        if self.cluster.learn_members(group, told) {
-            let message = ShardMessage::Members { group, told: told.clone() };
-            self.cluster.tell_shards(&message, self.outputs);
-        }
-    }
-
-    /// Asks the leaders about the groups that aren't known to be in place, and about those that
-    /// this node may no longer belong to.
-    fn ask_for_members(&mut self) {
-        let node = self.config.node;
-        let layout = self.control.layout();
-        let shall_hold = |group| layout.is_some_and(|layout| layout.holders(group).contains(&node));
-        let held = self.groups.iter().filter(|held| !self.holdings.leaving.contains(&held.log.id));
-        let doubted = held.filter(|held| !shall_hold(held.log.id) || !held.hears_leader());
-        let mut groups = BTreeSet::from_iter(doubted.map(|held| held.log.id));
-        if let Some(layout) = layout {
-            // Group 0 may take a node that is being removed in again without a new layout.
-            let may_return = |group| {
-                group == CATALOG_GROUP && layout.nodes.contains_key(&node) && !shall_hold(group)
-            };
-            let own = groups_of_shard(layout, self.cluster.shard(), self.config.shards);
-            let own = own.into_iter().filter(|group| !layout.is_given_up(*group));
-            groups.extend(own.filter(|id| !self.cluster.is_in_place(*id) || may_return(*id)));
-        }
-        for group in groups {
-            if let Some(leader) = self.cluster.leading(group).filter(|leader| leader.node != node) {
-                self.peers.ask_members(leader.node, group);
-            }
-            if self.cluster.lacks_members(group) {
-                self.collect_remembered_members(group);
-            }
-        }
-    }
-
-    /// Finds out what this node and all others remember of the members of a group without a leader.
-    fn collect_remembered_members(&mut self, group: RaftGroupId) {
-        if let Some(told) = self.remembered_members(group) {
-            self.spread_members(group, &told);
-        }
-        for node in self.peers.nodes_up().collect::<Vec<_>>() {
-            self.peers.ask_members(node, group);
-        }
-    }
-
-    /// The latest members of a group that this shard has applied, or was told.
-    fn remembered_members(&self, group: RaftGroupId) -> Option<MembersTold> {
-        let applied = self.groups.get(group).map(|held| held.log.replica.group_members());
-        let known = applied.into_iter().chain(self.cluster.last_known_members(group));
-        let known = known.filter(|members| !members.voters.is_empty());
-        known.max_by_key(|members| members.version).map(MembersTold::remembered)
-    }
-
     /// Leaves the groups that were given up. Such a group has no leader that could say that this
     /// node is no member. It holds nothing, and nobody will ever ask for it.
     fn leave_given_up(&mut self) {
@@ -432,107 +355,9 @@ impl Holding<'_> {
         *self.again = true;
     }
 
-    /// A node asks for the members of a group.
-    pub(super) fn tell_members(&mut self, group: RaftGroupId, reply: ReplyTo) {
-        let takes_remembered = self.peers.speaks(reply.connection, REMEMBERED_MEMBERS_FROM);
-        let remembered = || self.remembered_members(group).filter(|_| takes_remembered);
-        let told = self.members_to_tell(group).or_else(remembered);
-        self.peers.answer(reply, |out| wire::put_members(told.as_ref(), out));
-    }
-
-    /// The members of a group, if it is led here.
-    fn members_to_tell(&self, group: RaftGroupId) -> Option<MembersTold> {
-        let led = self.groups.get(group).filter(|group| group.log.is_serving())?;
-        Some(MembersTold {
-            epoch: self.control.layout()?.epoch,
-            term: led.log.replica.term(),
-            members: led.log.replica.group_members().clone(),
-        })
-    }
-
-    /// Another node says who the members of a group are.
-    pub(super) fn on_members(&mut self, group: RaftGroupId, told: &MembersTold) {
-        let node = self.config.node;
-        self.spread_members(group, told);
-        if !told.is_from_leader() {
-            return;
-        }
-        if group == CATALOG_GROUP
-            && self.groups.get(group).is_none()
-            && self.holdings.retry_at.is_none()
-            && let Some(layout) = self.control.layout().cloned()
-        {
-            self.create_if_missing(&layout, group);
-        }
-        let Some(layout) = self.control.layout() else { return };
-        let Some(held) = self.groups.get_mut(group) else { return };
-        let version = held.log.replica.group_members().version;
-        let term = held.reach().last.term;
-        if is_out(node, group, told, version, term, layout) && self.holdings.leaving.insert(group) {
-            held.following.close();
-        }
-    }
-
     pub(super) fn propose_layout(&mut self, layout: Layout, waiter: CommandWaiter) {
         let command = Command::SetLayout { layout: Box::new(layout) };
         let (cluster, groups) = (&*self.cluster, &mut *self.groups);
         self.control.propose(command, waiter, cluster, groups, self.outputs);
-    }
-}
-
-/// Whether this node no longer belongs to a group, judged by what the group's leader has `told`.
-/// `version` is that of the members applied here, `term` that of the last entry, and `layout` this
-/// node's.
-fn is_out(
-    node: NodeId,
-    group: RaftGroupId,
-    told: &MembersTold,
-    version: u64,
-    term: Term,
-    layout: &Layout,
-) -> bool {
-    // A leader that was replaced without knowing it can't tell whether its successor has added this
-    // node again. If the successor has sent anything, that is of a later term.
-    let is_current = told.members.version >= version && told.term >= term;
-    // A leader with a newer layout may be about to add this node. Then this node asks it for that
-    // layout, and later asks about the members again.
-    let shall_not = told.epoch <= layout.epoch && !layout.holders(group).contains(&node);
-    is_current && shall_not && !told.members.has(node)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const GROUP: RaftGroupId = RaftGroupId(1);
-
-    /// A layout that puts group 1 on nodes 0 and 1 of three.
-    fn layout(epoch: u64) -> Layout {
-        let mut layout = Layout::formed(2, &[NodeId(0), NodeId(1), NodeId(2)]);
-        layout.groups[1].nodes = vec![NodeId(0), NodeId(1)];
-        Layout { epoch, ..layout }
-    }
-
-    fn told(epoch: u64, term: u64) -> MembersTold {
-        let members = Members { version: 7, ..Members::formed(vec![NodeId(0), NodeId(1)]) };
-        MembersTold { epoch, term: Term(term), members }
-    }
-
-    #[test]
-    fn who_is_no_member_and_shall_be_none_is_out() {
-        assert!(is_out(NodeId(2), GROUP, &told(5, 4), 7, Term(4), &layout(5)));
-        assert!(is_out(NodeId(2), GROUP, &told(5, 9), 3, Term(4), &layout(6)));
-        assert!(!is_out(NodeId(1), GROUP, &told(5, 4), 7, Term(4), &layout(5)), "it is a member");
-    }
-
-    #[test]
-    fn nobody_is_out_who_may_have_been_taken_in_again() {
-        let node = NodeId(2);
-        assert!(!is_out(node, GROUP, &told(5, 4), 8, Term(4), &layout(5)), "knows of a change");
-        assert!(!is_out(node, GROUP, &told(5, 4), 7, Term(5), &layout(5)), "of another leader");
-        assert!(!is_out(node, GROUP, &told(6, 4), 7, Term(4), &layout(5)), "of an older layout");
-        let mut again = layout(6);
-        again.groups[1].nodes.push(node);
-        assert!(!is_out(node, GROUP, &told(5, 4), 7, Term(4), &again), "shall hold it");
     }
 }

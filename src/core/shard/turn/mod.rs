@@ -25,7 +25,7 @@
 //! - `lost_segments`: notices that the first segments of a journal are missing
 //! - `changes`: decides on an operator's change of the layout
 //! - `layout`: creates the groups that this node should hold, and deletes the others
-//! - `changes`: decides on an operator's change of the layout
+//! - `members`: asks other nodes for the members of groups, and answers their questions
 //! - `node_facts`: records each node's data directory and number of shards in the layout
 //! - `growth`: adds groups when the cluster has more shards than groups
 //! - `balancer`: moves leaders and partitions when a shard stays overloaded
@@ -57,6 +57,7 @@ pub mod layout;
 pub mod leaders;
 pub mod level;
 mod lost_segments;
+mod members;
 mod moves;
 mod news;
 mod node_facts;
