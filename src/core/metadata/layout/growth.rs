@@ -163,7 +163,8 @@ impl Layout {
             // Only `--groups 1` leaves the partitions of several nodes in group 0.
             None if self.count_members() > 1 && !self.spares_catalog(FeatureLevel::FLOOR) => {
                 Err(format!(
-                    "the cluster was formed with --groups 1: run 'hutong cluster add-groups {lacking}'"
+                    "the cluster was formed with --groups 1: run 'hutong cluster add-groups \
+                     {lacking}'"
                 ))
             }
             None => self.grown(lacking, given, loads),

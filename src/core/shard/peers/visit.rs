@@ -56,7 +56,7 @@ const LOST_TOPICS: u8 = 20;
 /// with pins and disks in loads. Its nodes refuse to forget a node that a group still has.
 pub const REMOVALS_FROM: u16 = 12;
 
-/// Why `node` neither changes nor backs up its cluster, if the catalog's `level` is below the floor.
+/// Why `node` neither changes nor backs up its cluster, if its `level` is below the floor.
 pub(crate) fn below_floor(node: NodeId, level: FeatureLevel) -> Option<String> {
     let floor = FeatureLevel::FLOOR;
     (level < floor).then(|| {
