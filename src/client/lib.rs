@@ -10,6 +10,7 @@
 //! - `group/`: questions about consumer groups, and a member of one
 //! - `queue/`: questions about share groups, and a consumer of one
 //! - `transaction/`: questions about transactions, and their abort
+//! - `quorum`: the leaders and replicas of a Hutong cluster's Raft groups
 //! - `access`: users, ACLs and quotas
 //! - `rights`: asks for a right before a change of several parts
 //! - `mirror/`: copies topics from another cluster, with their offsets
@@ -26,6 +27,7 @@ pub mod login;
 pub mod mirror;
 pub mod produce;
 pub mod queue;
+pub mod quorum;
 pub mod records;
 pub mod rights;
 pub mod settings;

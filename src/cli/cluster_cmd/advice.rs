@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::change::Cluster;
 use super::config;
-use super::found::{Found, Led, list};
+use super::found::{Found, list};
+use hutong_client::quorum::Led;
 use hutong_client::topic::moves::{list_at_seed, places_at};
 use hutong_core::metadata::layout::Layout;
 use hutong_core::metadata::layout::growth::Supply;

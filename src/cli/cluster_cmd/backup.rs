@@ -7,13 +7,14 @@ use clap::Args;
 use kafka_protocol::messages::DescribeClusterRequest;
 
 use super::change::Cluster;
-use super::found::{Found, Led};
+use super::found::Found;
 use crate::cli::backup::{LimitArgs, NEEDS_BUCKET};
 use crate::cli::bucket::{StoreArgs, newest_backup};
 use crate::cli::complain;
 use crate::cli::output::{human_age, human_bytes, plural, print};
 use crate::cli::progress::Progress;
 use hutong_client::connection::Connection;
+use hutong_client::quorum::Led;
 use hutong_node::backup::Committed;
 use hutong_node::backup::cluster::{Contents, Order, back_up, objects};
 use hutong_node::backup::in_bucket::InBucket;

@@ -9,12 +9,13 @@ use std::time::{Duration, Instant};
 use anyhow::{anyhow, bail};
 use clap::Args;
 
-use super::found::{Found, Led};
+use super::found::Found;
 use super::query;
 use crate::cli::output::{plural, print};
 use crate::cli::progress::Progress;
 use hutong_client::connection::{ClientError, Endpoint};
 use hutong_client::login::Login;
+use hutong_client::quorum::Led;
 use hutong_core::metadata::layout::OVERTAKEN;
 use hutong_core::metadata::layout::balance::SHARDS_UNKNOWN;
 use hutong_core::shard::peers::visit::{Change, LEFT, NO_MAJORITY, Visit};

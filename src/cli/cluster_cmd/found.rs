@@ -3,10 +3,11 @@
 use crate::cli::output::plural;
 use crate::cli::progress::part_of;
 use hutong_client::connection::Endpoint;
+use hutong_client::quorum::{self, Group, Led, Replica};
 use hutong_core::metadata::layout::{Layout, NodeState};
 use hutong_protocol::kafka::bucket_fields::BucketHealth;
 use hutong_protocol::kafka::node_health::NodeHealth;
-use hutong_protocol::kafka::replica_lag::{NodeLag, ReplicaLag};
+use hutong_protocol::kafka::replica_lag::NodeLag;
 use hutong_protocol::kafka::snapshot_progress::SnapshotProgress;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::release::{FeatureLevel, Release};
@@ -75,71 +76,11 @@ impl Node {
     }
 }
 
-/// The state of one Raft group.
-#[derive(Debug)]
-pub struct Group {
-    pub group: i32,
-    /// The group's state according to its leader. `None` if no leader answers.
-    pub led: Option<Led>,
-}
-
-/// The state of a group according to its leader.
-#[derive(Debug)]
-pub struct Led {
-    /// The id of the broker that leads the group.
-    pub leader: i32,
-    /// The id of the node that the leading broker belongs to.
-    pub node: i32,
-    pub epoch: i32,
-    /// The index of the last entry that a majority of the replicas has on disk.
-    pub committed: i64,
-    /// The index of the last entry in the leader's journal.
-    pub last: i64,
-    /// The group's replicas, in the order of their nodes.
-    pub replicas: Vec<Replica>,
-}
-
-/// One replica of a Raft group, as the group's leader sees it.
-#[derive(Debug)]
-pub struct Replica {
-    pub node: i32,
-    pub broker: i32,
-    /// Whether the replica is a voter, and not a learner.
-    pub votes: bool,
-    /// The index of the last entry on the replica's disk, if the leader knows it.
-    pub end: Option<i64>,
-    /// Whether the leader has recently heard from the replica. It is also true for the leader
-    /// itself.
-    pub heard: bool,
-    /// How much of a snapshot the replica has received, if it needs one.
-    pub snapshot: Option<SnapshotProgress>,
-    /// The replica's lag in bytes, if the leader tells it.
-    pub behind: Option<ReplicaLag>,
-}
-
 /// A replica that lacks entries which its leader has.
 struct LaggingReplica {
     lag: i64,
     node: i32,
     group: i32,
-}
-
-impl Led {
-    /// How many entries a replica lacks compared to the leader, if that is known.
-    pub fn lag(&self, replica: &Replica) -> Option<i64> {
-        // A replica that needs a snapshot may have lost entries that it once had.
-        let end = replica.end.filter(|end| replica.snapshot.is_none() || *end < self.last);
-        end.map(|end| (self.last - end).max(0))
-    }
-
-    /// Whether the leader hears from more than half of the voters, including itself. A voter that
-    /// needs a snapshot acknowledges nothing, and doesn't count.
-    pub fn has_majority(&self) -> bool {
-        let voters = self.replicas.iter().filter(|replica| replica.votes);
-        let heard =
-            voters.clone().filter(|replica| replica.heard && replica.snapshot.is_none()).count();
-        2 * heard > voters.count()
-    }
 }
 
 impl Found {
@@ -177,11 +118,9 @@ impl Found {
     /// A few words for the progress line on how many replicas are still being filled, and how far
     /// their snapshots are.
     pub fn catching_up(&self) -> String {
-        let replicas = || self.leaders().flat_map(|(_, led)| &led.replicas);
-        let snapshots = || replicas().filter_map(|replica| replica.snapshot);
-        let bytes = snapshots().map(|snapshot| snapshot.bytes).sum();
-        let all = snapshots().map(|snapshot| snapshot.bytes_max).sum();
-        match replicas().filter(|replica| !replica.votes || replica.snapshot.is_some()).count() {
+        let filling = || quorum::replicas(&self.groups).filter(|replica| replica.is_filling());
+        let SnapshotProgress { bytes, bytes_max: all } = quorum::snapshots_of(filling());
+        match filling().count() {
             0 => "waiting for the nodes".to_owned(),
             count if all == 0 => format!("filling {}", plural(count, "replica")),
             count => format!("filling {}: {}", plural(count, "replica"), part_of(bytes, all)),
@@ -207,15 +146,12 @@ impl Found {
 
     /// A node's replicas in the groups that have a leader.
     pub fn replicas_on(&self, node: i32) -> impl Iterator<Item = &Replica> {
-        let replicas = self.leaders().flat_map(|(_, led)| &led.replicas);
-        replicas.filter(move |replica| replica.node == node)
+        quorum::replicas(&self.groups).filter(move |replica| replica.node == node)
     }
 
     /// The lags of a node's replicas together. `None` if no leader tells one.
     pub fn lag_of(&self, node: i32) -> Option<NodeLag> {
-        let mut lags = self.replicas_on(node).filter_map(|replica| replica.behind).peekable();
-        lags.peek()?;
-        Some(lags.collect())
+        quorum::lag_of(&self.groups, node)
     }
 
     /// The groups that a node leads.
@@ -340,6 +276,7 @@ pub fn list(numbers: &[impl ToString]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use hutong_protocol::kafka::replica_lag::ReplicaLag;
 
     fn group(group: i32, ends: [(Option<i64>, bool); 3]) -> Group {
         let replicas = (1..).zip(ends).map(|(node, (end, heard))| Replica {

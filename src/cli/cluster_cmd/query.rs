@@ -1,36 +1,28 @@
 //! Asks a cluster for its state. One node names the others, and each node reports on the Raft
-//! groups that it leads. The report is the answer to Kafka's request DescribeQuorum, in which
-//! partition g of `__cluster_metadata` stands for group g.
+//! groups that it leads.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
 use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
-use kafka_protocol::messages::describe_quorum_request::TopicData;
-use kafka_protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
 use kafka_protocol::messages::{
-    DescribeClusterRequest, DescribeClusterResponse, DescribeLogDirsRequest, DescribeQuorumRequest,
+    DescribeClusterRequest, DescribeClusterResponse, DescribeLogDirsRequest, DescribeQuorumResponse,
 };
 
-use super::found::{Found, Group, Led, Node, Replica};
-use hutong_client::cluster::topic;
+use super::found::{Found, Node};
 use hutong_client::connection::{ClientError, Connection, Endpoint, explained};
 use hutong_client::login::Login;
+use hutong_client::quorum::{self, Quorums, node_of};
 use hutong_core::metadata::layout::{Layout, NodeState};
 use hutong_node::net::journal_client::JournalClient;
 use hutong_protocol::kafka::bucket_fields::BucketHealth;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::node_health::NodeHealth;
 use hutong_protocol::kafka::replica_fields::real_rack;
-use hutong_protocol::kafka::replica_lag::ReplicaLag;
-use hutong_protocol::kafka::snapshot_progress::SnapshotProgress;
 use hutong_protocol::model::ids::{BROKERS_PER_NODE, NodeId};
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::text::printable;
-
-/// The name of the topic whose partitions represent the groups.
-const GROUPS_TOPIC: &str = "__cluster_metadata";
 
 /// The first version of DescribeCluster that includes unreachable brokers.
 const FENCED_FROM: i16 = 2;
@@ -40,10 +32,6 @@ const FENCED_FROM: i16 = 2;
 /// next one.
 const ROUNDS: u32 = 10;
 const PAUSE: Duration = Duration::from_millis(300);
-
-/// A replica that its leader hasn't heard from for this many milliseconds is down or hangs. A
-/// working replica is heard from several times a second.
-const HEARD_MS: i64 = 2000;
 
 /// Asks for the state of a cluster. `bootstrap` has some of its nodes.
 ///
@@ -89,7 +77,7 @@ pub fn query_state(
             node.health.add(NodeHealth::of(directory).unwrap_or_default());
         }
     }
-    let groups = search.groups();
+    let groups = search.known.groups();
     let bucket = bucket.collect();
     let controller = groups.first().and_then(|first| Some(first.led.as_ref()?.node));
     let (level, layout) = ask_for_releases_and_layout(&mut nodes, controller, login);
@@ -157,10 +145,6 @@ fn ask_for_releases_and_layout(
     (level, layout)
 }
 
-fn node_of(broker: i32) -> i32 {
-    broker / BROKERS_PER_NODE
-}
-
 /// The broker id of a node's shard 0.
 fn first_broker(node: i32) -> i32 {
     node * BROKERS_PER_NODE
@@ -176,8 +160,7 @@ struct Search {
     connections: BTreeMap<i32, Connection>,
     /// Why a broker couldn't be asked at the last attempt.
     problems: BTreeMap<i32, String>,
-    /// The latest answer for each group, by epoch.
-    known: BTreeMap<i32, PartitionData>,
+    known: Quorums,
 }
 
 impl Search {
@@ -199,32 +182,23 @@ impl Search {
                 let (broker, why) = self.problems.iter().next().expect("a cluster has a node");
                 bail!("no node can be asked about its groups; node {}: {why}", node_of(*broker));
             }
-            for leader in self.leaders_to_ask() {
-                self.ask(leader);
+            for leader in self.known.leaders_to_ask() {
+                if !self.problems.contains_key(&leader) {
+                    self.ask(leader);
+                }
             }
-            if self.known.values().all(|group| group.error_code == 0) {
+            if self.known.is_complete() {
                 break;
             }
         }
         Ok(())
     }
 
-    /// The brokers that others have named as leaders of groups, and that haven't answered for these
-    /// groups yet.
-    fn leaders_to_ask(&self) -> Vec<i32> {
-        let silent = self.known.values().filter(|group| group.error_code != 0);
-        let leaders: BTreeSet<i32> = silent.map(|group| *group.leader_id).collect();
-        leaders
-            .into_iter()
-            .filter(|leader| *leader >= 0 && !self.problems.contains_key(leader))
-            .collect()
-    }
-
     /// Asks a broker about all groups. A broker only has the full state of the groups that it
     /// leads.
     fn ask(&mut self, broker: i32) {
         match self.try_ask(broker) {
-            Ok(groups) => groups.into_iter().for_each(|group| self.learn(group)),
+            Ok(answer) => self.known.learn(answer),
             Err(why) => {
                 self.connections.remove(&broker);
                 self.problems.insert(broker, why);
@@ -232,7 +206,7 @@ impl Search {
         }
     }
 
-    fn try_ask(&mut self, broker: i32) -> Result<Vec<PartitionData>, String> {
+    fn try_ask(&mut self, broker: i32) -> Result<DescribeQuorumResponse, String> {
         let connection = match self.connections.remove(&broker) {
             Some(connection) => connection,
             None => {
@@ -241,14 +215,10 @@ impl Search {
             }
         };
         let connection = self.connections.entry(broker).or_insert(connection);
-        // A request without partitions asks for all of them.
-        let topics = vec![TopicData::default().with_topic_name(topic(GROUPS_TOPIC))];
-        let request = DescribeQuorumRequest::default().with_topics(topics);
-        let answer = connection.send(&request).map_err(|why| reason(&why))?;
+        let answer = connection.send(&quorum::request()).map_err(|why| reason(&why))?;
         if answer.error_code != 0 {
             return Err(format!("it can't tell its groups: {}", explained(answer.error_code)));
         }
-        let groups = Vec::from_iter(answer.topics.into_iter().flat_map(|topic| topic.partitions));
         // A machine that was reinstalled may run a cluster of its own at the same address, so the
         // broker's cluster is checked.
         let fenced_too = connection
@@ -257,15 +227,16 @@ impl Search {
         let request = DescribeClusterRequest::default().with_include_fenced_brokers(fenced_too);
         if let Some(own) = connection.send(&request).ok().filter(|own| own.error_code == 0) {
             let is_here = |id: &i32| node_of(*id) == node_of(broker);
+            let mut groups = answer.topics.iter().flat_map(|topic| &topic.partitions);
             let is_alone = own.brokers.iter().all(|known| is_here(&known.broker_id))
-                && groups.iter().any(|group| group.partition_index == 0 && group.error_code == 0);
+                && groups.any(|group| group.partition_index == 0 && group.error_code == 0);
             if own.cluster_id.as_str() != self.cluster_id
                 || (is_alone && !self.addresses.keys().all(is_here))
             {
                 return Err("a node of another cluster is there".into());
             }
         }
-        Ok(groups)
+        Ok(answer)
     }
 
     /// The states of the data directories, by node. It only asks brokers that are already
@@ -280,23 +251,6 @@ impl Search {
         });
         told.collect()
     }
-
-    /// Stores a broker's answer about a Raft group, unless a better one is known. An answer with a
-    /// later leader epoch is better, and within an epoch the leader's own answer is.
-    fn learn(&mut self, told: PartitionData) {
-        let rank = |group: &PartitionData| (group.leader_epoch, group.error_code == 0);
-        let known = self.known.get(&told.partition_index);
-        if known.is_none_or(|known| rank(known) <= rank(&told)) {
-            self.known.insert(told.partition_index, told);
-        }
-    }
-
-    /// The groups that were found, with the answers of their leaders.
-    fn groups(&self) -> Vec<Group> {
-        let led = |told: &PartitionData| (told.error_code == 0).then(|| led(told));
-        let group = |told: &PartitionData| Group { group: told.partition_index, led: led(told) };
-        self.known.values().map(group).collect()
-    }
 }
 
 /// The reason why a node can't be asked, without the node's address, which the status shows in
@@ -305,99 +259,5 @@ fn reason(error: &ClientError) -> String {
     match error {
         ClientError::Unreachable { cause, .. } => cause.to_string(),
         error => error.to_string(),
-    }
-}
-
-fn led(told: &PartitionData) -> Led {
-    let leader = *told.leader_id;
-    let voters = told.current_voters.iter().map(|state| (state, true));
-    let states = voters.chain(told.observers.iter().map(|state| (state, false)));
-    let own = states.clone().find(|(state, _)| *state.replica_id == leader).map(|(own, _)| own);
-    // The current time, according to the leader.
-    let now = own.map_or(0, |own| own.last_caught_up_timestamp);
-    let heard = |state: &ReplicaState| {
-        *state.replica_id == leader || state.last_fetch_timestamp >= (now - HEARD_MS).max(0)
-    };
-    let replica = |(state, votes): (&ReplicaState, bool)| Replica {
-        node: node_of(*state.replica_id),
-        broker: *state.replica_id,
-        votes,
-        end: (state.log_end_offset >= 0).then_some(state.log_end_offset),
-        heard: heard(state),
-        snapshot: SnapshotProgress::of(state),
-        behind: ReplicaLag::of(state),
-    };
-    let mut replicas: Vec<Replica> = states.map(replica).collect();
-    replicas.sort_by_key(|replica| replica.broker);
-    Led {
-        leader,
-        node: node_of(leader),
-        epoch: told.leader_epoch,
-        committed: told.high_watermark,
-        last: own.map_or(told.high_watermark, |own| own.log_end_offset),
-        replicas,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn told(epoch: i32, error: i16, leader: i32) -> PartitionData {
-        PartitionData::default()
-            .with_leader_epoch(epoch)
-            .with_error_code(error)
-            .with_leader_id(leader.into())
-    }
-
-    #[test]
-    fn the_latest_epoch_counts_and_in_it_the_leader_itself() {
-        let mut search = Search::default();
-        let leader = |search: &Search| search.groups()[0].led.as_ref().map(|led| led.leader);
-        search.learn(told(-1, 6, -1));
-        assert_eq!((leader(&search), search.leaders_to_ask()), (None, vec![]));
-        search.learn(told(4, 6, 1000));
-        assert_eq!((leader(&search), search.leaders_to_ask()), (None, vec![1000]));
-        search.learn(told(4, 0, 1000));
-        search.learn(told(4, 6, 1000));
-        assert_eq!((leader(&search), search.leaders_to_ask()), (Some(1000), vec![]));
-        // A former leader that doesn't know yet that it was replaced doesn't count.
-        search.learn(told(5, 6, 2000));
-        search.learn(told(4, 0, 1000));
-        assert_eq!((leader(&search), search.leaders_to_ask()), (None, vec![2000]));
-        search.problems.insert(2000, "gone".into());
-        assert_eq!(search.leaders_to_ask(), Vec::<i32>::new());
-    }
-
-    #[test]
-    fn who_was_not_heard_lately_is_told_apart() {
-        let state = |id: i32, end, fetched, caught_up| {
-            ReplicaState::default()
-                .with_replica_id(id.into())
-                .with_log_end_offset(end)
-                .with_last_fetch_timestamp(fetched)
-                .with_last_caught_up_timestamp(caught_up)
-        };
-        let group = told(4, 0, 2001).with_high_watermark(7).with_current_voters(vec![
-            state(3001, -1, -1, -1),
-            state(2001, 9, -1, 10_000),
-            state(1001, 8, 9_990, -1),
-        ]);
-        let led = led(&group.with_observers(vec![state(4001, 2, 7_000, -1)]));
-        assert_eq!((led.node, led.epoch, led.committed, led.last), (2, 4, 7, 9));
-        let seen = led
-            .replicas
-            .iter()
-            .map(|replica| (replica.node, led.lag(replica), replica.heard, replica.votes));
-        assert_eq!(
-            Vec::from_iter(seen),
-            [
-                (1, Some(1), true, true),
-                (2, Some(0), true, true),
-                (3, None, false, true),
-                (4, Some(7), false, false)
-            ]
-        );
-        assert!(led.has_majority());
     }
 }

@@ -3,8 +3,9 @@
 use serde_json::{Value, json};
 
 use super::bucket;
-use super::found::{Found, Group, Led, Node, Replica, list};
+use super::found::{Found, Node, list};
 use crate::cli::output::{human_age, human_bytes, plural, table};
+use hutong_client::quorum::{Group, Led, Replica};
 use hutong_core::metadata::layout::NodeState;
 use hutong_protocol::kafka::replica_lag::{NodeLag, ReplicaLag};
 use hutong_protocol::model::text::printable;

@@ -1,22 +1,13 @@
 //! The problems of the cluster's nodes, for the web UI's warnings.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use kafka_protocol::messages::DescribeQuorumRequest;
-use kafka_protocol::messages::describe_quorum_request::TopicData;
-use kafka_protocol::messages::describe_quorum_response::PartitionData;
 use serde_json::{Value, json};
 
 use super::{Form, Result, Visitor};
-use hutong_client::cluster::topic;
 use hutong_client::connection::Connection;
+use hutong_client::quorum::{self, Group, Quorums, node_of};
 use hutong_node::metrics::pulses::Pulse;
-use hutong_protocol::kafka::replica_lag::{NodeLag, ReplicaLag};
-use hutong_protocol::kafka::snapshot_progress::SnapshotProgress;
-use hutong_protocol::model::ids::BROKERS_PER_NODE;
-
-/// For DescribeQuorum, the partitions of this topic are the Raft groups.
-const GROUPS_TOPIC: &str = "__cluster_metadata";
 
 /// Reports the nodes that are down, have a full disk or have problems with tiered storage, the
 /// journals without a leader, and the replicas that are being filled or are catching up. All but
@@ -33,99 +24,93 @@ pub fn of_nodes(visitor: &mut Visitor<'_>, _: &Form) -> Result<Value> {
         found.map(|(node, _)| *node).collect::<Value>()
     };
     // An error of DescribeQuorum is ignored, so that the answer still shows which nodes are down.
-    let groups = if visitor.may_describe_cluster() && nodes > 1 {
+    let (groups, leaderless) = if visitor.may_describe_cluster() && nodes > 1 {
         groups(visitor, &down).unwrap_or_default()
     } else {
-        BTreeMap::new()
+        Default::default()
     };
-    let mut filling = BTreeMap::<i32, [u64; 2]>::new();
-    for led in groups.values() {
-        let snapshots =
-            led.current_voters.iter().filter(|voter| SnapshotProgress::of(voter).is_some());
-        for replica in snapshots.chain(&led.observers) {
-            let [bytes, all] = filling.entry(*replica.replica_id / BROKERS_PER_NODE).or_default();
-            if let Some(progress) = SnapshotProgress::of(replica) {
-                *bytes = bytes.saturating_add(progress.bytes);
-                *all = all.saturating_add(progress.bytes_max);
-            }
-        }
-    }
     Ok(json!({
         "nodes": nodes,
         "down": down,
         "full": with(|pulse| pulse.groups_full),
         "bucket": with(|pulse| pulse.bucket_problems),
         "journals": groups.len(),
-        "leaderless": groups.values().filter(|group| *group.leader_id < 0).count(),
-        "filling": filling,
+        "leaderless": leaderless,
+        "filling": filling(&groups),
         "behind": behind(&groups),
         "racks": pulses.values().flatten().find_map(|node| node.rack_warning.as_ref()),
     }))
 }
 
-/// Each node that is catching up, with the lag of all its replicas together.
-fn behind(groups: &BTreeMap<i32, PartitionData>) -> Vec<Value> {
-    let mut lags = BTreeMap::<i32, Vec<ReplicaLag>>::new();
-    for replica in groups.values().flat_map(|led| led.current_voters.iter().chain(&led.observers)) {
-        let node = *replica.replica_id / BROKERS_PER_NODE;
-        lags.entry(node).or_default().extend(ReplicaLag::of(replica));
-    }
-    let nodes = lags.into_iter().map(|(node, lags)| (node, NodeLag::from_iter(lags)));
-    let row = |(node, lag): (i32, NodeLag)| {
-        let seconds = lag.time_left.map(|left| left.as_secs());
-        json!({ "node": node, "bytes": lag.bytes, "seconds": seconds, "loses": lag.loses_ground })
+/// For each node with replicas that are being filled: the bytes of snapshots that it has, and the
+/// bytes that it needs at most.
+fn filling(groups: &[Group]) -> BTreeMap<i32, [u64; 2]> {
+    let replicas = || quorum::replicas(groups).filter(|replica| replica.is_filling());
+    let nodes = BTreeSet::from_iter(replicas().map(|replica| replica.node));
+    let row = |node| {
+        let progress = quorum::snapshots_of(replicas().filter(|replica| replica.node == node));
+        (node, [progress.bytes, progress.bytes_max])
     };
-    nodes.filter(|(_, lag)| lag.is_catching_up).map(row).collect()
+    nodes.into_iter().map(row).collect()
 }
 
-/// Describes each Raft group, by asking its leader where possible. A leader whose node is down is
-/// replaced by -1, but one that is up and doesn't answer is kept.
-fn groups(visitor: &mut Visitor<'_>, down: &[i32]) -> Result<BTreeMap<i32, PartitionData>> {
-    let all = vec![TopicData::default().with_topic_name(topic(GROUPS_TOPIC))];
-    let request = DescribeQuorumRequest::default().with_topics(all);
-    let ask = |broker: &mut Connection| -> anyhow::Result<BTreeMap<_, _>> {
-        let told = broker.send(&request)?.topics.into_iter().flat_map(|topic| topic.partitions);
-        Ok(told.map(|group| (group.partition_index, group)).collect())
+/// Each node that is catching up, with the lag of all its replicas together.
+fn behind(groups: &[Group]) -> Vec<Value> {
+    let nodes = BTreeSet::from_iter(quorum::replicas(groups).map(|replica| replica.node));
+    let row = |node| {
+        let lag = quorum::lag_of(groups, node).filter(|lag| lag.is_catching_up)?;
+        let seconds = lag.time_left.map(|left| left.as_secs());
+        let loses = lag.loses_ground;
+        Some(json!({ "node": node, "bytes": lag.bytes, "seconds": seconds, "loses": loses }))
     };
-    let mut groups = ask(visitor.cluster.any())?;
+    nodes.into_iter().filter_map(row).collect()
+}
+
+/// Describes each Raft group by asking its leader, and counts the groups without one. A leader
+/// whose node is up still counts as one if it doesn't answer.
+fn groups(visitor: &mut Visitor<'_>, down: &[i32]) -> Result<(Vec<Group>, usize)> {
+    let ask = |broker: &mut Connection| anyhow::Ok(broker.send(&quorum::request())?);
+    let mut known = Quorums::default();
+    known.learn(ask(visitor.cluster.any())?);
     // The metadata gives the brokers' addresses. It is requested second, because a broker without a
     // majority closes the connection after a Metadata request.
     visitor.cluster.metadata(Some(&[]))?;
-    let is_up = |broker: i32| broker >= 0 && !down.contains(&(broker / BROKERS_PER_NODE));
-    let mut answers = BTreeMap::new();
-    for (number, group) in groups.iter_mut().filter(|(_, group)| group.error_code != 0) {
-        let leader = *group.leader_id;
-        let ask = || visitor.cluster.broker(leader).and_then(ask).unwrap_or_default();
-        if is_up(leader)
-            && let Some(told) = answers.entry(leader).or_insert_with(ask).remove(number)
-        {
-            *group = told;
-        }
-        if !is_up(*group.leader_id) {
-            group.leader_id.0 = -1;
+    let is_up = |broker: &i32| !down.contains(&node_of(*broker));
+    for leader in known.leaders_to_ask().into_iter().filter(is_up) {
+        if let Ok(answer) = visitor.cluster.broker(leader).and_then(ask) {
+            known.learn(answer);
         }
     }
-    Ok(groups)
+    let leaderless = known.unanswered().filter(|leader| !leader.as_ref().is_some_and(is_up));
+    Ok((known.groups(), leaderless.count()))
 }
 
 #[cfg(test)]
 mod tests {
-    use kafka_protocol::messages::describe_quorum_response::ReplicaState;
-
     use super::*;
+    use hutong_client::quorum::{Led, Replica};
+    use hutong_protocol::kafka::replica_lag::ReplicaLag;
 
     #[test]
     fn only_nodes_that_are_catching_up_are_listed_as_behind() {
-        let replica = |broker: i32, bytes, gain_per_second| {
-            let mut state = ReplicaState::default().with_replica_id(broker.into());
-            ReplicaLag { bytes, gain_per_second }.add_to(&mut state);
-            state
+        let replica = |broker, votes, bytes, gain_per_second| Replica {
+            node: node_of(broker),
+            broker,
+            votes,
+            end: None,
+            heard: true,
+            snapshot: None,
+            behind: Some(ReplicaLag { bytes, gain_per_second }),
         };
-        let voters = vec![replica(2000, 4096, None), replica(3000, 900, Some(100))];
-        let groups = BTreeMap::from([
-            (0, PartitionData::default().with_current_voters(voters)),
-            (1, PartitionData::default().with_observers(vec![replica(3001, 100, Some(50))])),
-        ]);
+        let group = |group, replicas| {
+            let led = Led { leader: 1000, node: 1, epoch: 1, committed: 0, last: 0, replicas };
+            Group { group, led: Some(led) }
+        };
+        let groups = [
+            group(0, vec![replica(2000, true, 4096, None), replica(3000, true, 900, Some(100))]),
+            group(1, vec![replica(3001, false, 100, Some(50))]),
+        ];
+        assert_eq!(filling(&groups), BTreeMap::from([(3, [0, 0])]));
         let expected = json!({ "node": 3, "bytes": 1000, "seconds": 9, "loses": false });
         assert_eq!(behind(&groups), [expected]);
     }
