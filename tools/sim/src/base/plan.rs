@@ -151,7 +151,7 @@ pub struct Settling {
     pub damage_every: u64,
     /// Whether the run goes on until compaction has nothing more to do, which takes long.
     pub awaits_compaction: bool,
-    /// Whether the run has little other load. Without transactions, it begins at the newest level.
+    /// Whether the run has little other load.
     pub dwells: bool,
     /// Whether producers send runs that are large enough for their segments to be kept.
     pub has_large_runs: bool,

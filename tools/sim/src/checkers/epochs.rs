@@ -1,5 +1,5 @@
 //! Checks that the leader epoch of a partition never falls when a deleted topic's name is used
-//! again, at the feature levels that promise this.
+//! again.
 
 use std::collections::BTreeMap;
 
@@ -43,9 +43,7 @@ impl Epochs {
                     id.1, told.lowest
                 ));
             }
-            if placement.deleted_with_floor.contains(&id.0) {
-                floor = told.highest;
-            }
+            floor = told.highest;
         }
         Ok(())
     }

@@ -10,7 +10,6 @@ use crate::kafka::{Record, wire};
 use crate::machine::{Replica, replicas};
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::model::position::Offset;
-use hutong_protocol::model::release::FeatureLevel;
 
 /// The position of the magic byte in a record batch, which has the version of its format.
 const MAGIC_AT: usize = 16;
@@ -22,7 +21,7 @@ impl Checker<'_> {
     pub fn unerased(&self) -> Option<String> {
         // Waiting for erasure takes long, so only the runs that keep journal segments as dense
         // files are checked.
-        if !self.plan.settling.has_large_runs || self.checks.consensus.level() < FeatureLevel(3) {
+        if !self.plan.settling.has_large_runs {
             return None;
         }
         replicas(self.hosts).find_map(|(node, group)| {

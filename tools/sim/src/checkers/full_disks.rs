@@ -17,7 +17,8 @@ const MARGIN_BYTES: u64 = 256 << 10;
 impl Checker<'_> {
     /// Keeps the full disks full for longer than the check waits. Returns whether there are any.
     pub fn keep_disks_full(&mut self) -> bool {
-        if !self.plan.settling.is_on() || self.checks.consensus.level() == FeatureLevel::FIRST {
+        // Below the floor nothing settles, and a full disk may hold the rise up.
+        if !self.plan.settling.is_on() || self.checks.consensus.level() < FeatureLevel::FLOOR {
             return false;
         }
         let until = self.now + PATIENCE + 10 * SECOND;

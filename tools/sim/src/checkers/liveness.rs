@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use crate::base::SECOND;
 use crate::kafka::Connection;
 use crate::machine::{Host, replicas};
+use hutong_protocol::model::release::FeatureLevel;
 
 /// How long after the last fault everything must have finished.
 pub const CALM: u64 = 40 * SECOND;
@@ -101,8 +102,10 @@ pub fn patience(what: &str, since: u64, now: u64) -> Result<(), String> {
 pub fn starts_and_stops(hosts: &[Host], now: u64) -> Result<(), String> {
     for host in hosts {
         let excuse = host.stalled_until.max(host.slow_until).max(host.failing_until);
-        // On a full disk, a start can still write if the group already has a segment.
-        let room = if host.disk.lacks_segments() { host.full_until } else { 0 };
+        // On a full disk, a start can still write if the group already has a segment, unless it
+        // must mark its directory for the floor.
+        let needs_room = host.disk.lacks_segments() || host.disk.marked() < FeatureLevel::FLOOR;
+        let room = if needs_room { host.full_until } else { 0 };
         let (stops, starts) = (host.stopping_since, host.starting_since);
         for (what, since, excuse) in
             [("a stop", stops, excuse.max(host.full_until)), ("a start", starts, excuse.max(room))]

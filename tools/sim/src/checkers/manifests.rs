@@ -18,7 +18,6 @@ use hutong_core::partition::Partition;
 use hutong_core::shard::log::settled::Waits;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::Offset;
-use hutong_protocol::model::release::FeatureLevel;
 
 impl Checker<'_> {
     /// Checks those groups of a shard whose files have changed.
@@ -204,9 +203,7 @@ impl Checker<'_> {
 
     /// The faults have stopped. Returns what the work on dense files hasn't achieved yet.
     pub fn manifests_unfinished(&self) -> Option<String> {
-        let is_on =
-            self.plan.settling.is_on() && self.checks.consensus.level() > FeatureLevel::FIRST;
-        if !is_on {
+        if !self.plan.settling.is_on() {
             return None;
         }
         if !self.plan.is_cluster() && self.hosts[0].is_damaged() {
@@ -221,14 +218,6 @@ impl Checker<'_> {
                 Some(format!("node {node}, group {}: {why}", group.log.id))
             })
             .or_else(|| self.unerased())
-    }
-
-    /// Whether any node still has data that it only deletes once it knows that the nodes' clocks
-    /// agree.
-    pub fn lacks_deletions(&self) -> bool {
-        let lacks =
-            |(_, group)| self.expired_file(group).is_some() || self.uncompacted(group).is_some();
-        replicas(self.hosts).any(lacks) || self.unerased().is_some()
     }
 
     fn unfinished(&self, node: usize, group: &Replica) -> Option<String> {

@@ -31,9 +31,6 @@ pub struct Placement {
     /// earlier keys, and those of their copies.
     pub keys: BTreeMap<PartitionId, PartitionKey>,
     pub ids: BTreeMap<PartitionKey, PartitionId>,
-    /// The topics that were deleted at a feature level which promises higher leader epochs for a
-    /// later topic of the same name.
-    pub deleted_with_floor: BTreeSet<[u8; 16]>,
     /// The key of the partition from which each copy was made.
     pub sources: BTreeMap<PartitionKey, PartitionKey>,
     /// The keys that partitions have left.
@@ -142,11 +139,6 @@ impl Placement {
                     }
                     let reopens = matches!(command, Command::Move(MoveChange::Reopen { .. }));
                     self.reopened += u64::from(reopens);
-                }
-                if let Ok(Applied::TopicDeleted { id, .. }) = applied
-                    && catalog.level() >= FeatureLevel::EPOCH_BASES
-                {
-                    self.deleted_with_floor.insert(id.0);
                 }
                 if self.layouts.last().is_none_or(|last| last.epoch != catalog.layout().epoch) {
                     self.layouts.push(catalog.layout().clone());

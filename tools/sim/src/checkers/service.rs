@@ -6,16 +6,13 @@
 //!   reaches a node that knows of that.
 //!
 //! Both deadlines count from when the faults last changed, since each change may cost an election.
-//! They don't apply while a link is down and a node runs a release without the peer protocol's
-//! `News` request, since the manual promises neither then.
 
 use std::collections::BTreeSet;
 
 use crate::base::{PartitionId, SECOND};
 use crate::checkers::{Checker, liveness};
 use crate::kafka::Topic;
-use crate::machine::{Host, Replica, Running};
-use hutong_core::shard::peers::kinds::RequestKind;
+use crate::machine::{Host, Replica};
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId};
 
 /// How long a node may act on a catalog that is out of date.
@@ -38,12 +35,6 @@ pub struct Taken {
 impl Checker<'_> {
     /// The time since which no brief fault has happened, and the lasting faults haven't changed.
     fn steady_since(&self) -> u64 {
-        let mut shards = self.hosts.iter().flat_map(Host::running);
-        let sends_no_news =
-            |running: &Running| running.shard.config().release.protocol < RequestKind::News.since();
-        if self.hosts.iter().any(|host| !host.unheard.is_empty()) && shards.any(sends_no_news) {
-            return self.now;
-        }
         self.hosts.iter().map(Host::troubled_until).fold(self.checks.upset_until, u64::max)
     }
 
@@ -76,7 +67,12 @@ impl Checker<'_> {
     /// voters with intact replicas. A node without group 0 must get it if it needs the catalog.
     fn reaches_majority(&self, node: usize, group: RaftGroupId) -> bool {
         let connected = self.connected(node);
-        let Some(members) = self.checks.majority.members_of(group) else { return false };
+        let layout = self.checks.consensus.layouts().last().expect("a cluster begins with one");
+        // A group that has never had a leader still has the members that it was made with.
+        let voters = match self.checks.majority.members_of(group) {
+            Some(members) => &members.voters[..],
+            None => layout.holders(group),
+        };
         let is_usable = |other: usize| {
             let host = &self.hosts[other];
             connected.contains(&other)
@@ -84,9 +80,9 @@ impl Checker<'_> {
                 && !host.is_damaged()
                 && host.held(group).is_some_and(|replica| !replica.is_filling())
         };
-        let reached = members.voters.iter().filter(|voter| is_usable(voter.0 as usize));
+        let reached = voters.iter().filter(|voter| is_usable(voter.0 as usize));
         let lacks_catalog = group == CATALOG_GROUP && self.hosts[node].held(group).is_none();
-        (is_usable(node) || lacks_catalog) && 2 * reached.count() > members.voters.len()
+        (is_usable(node) || lacks_catalog) && 2 * reached.count() > voters.len()
     }
 
     /// Whether a partition must accept records now. With more than three nodes, a majority of its

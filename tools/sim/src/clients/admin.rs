@@ -32,7 +32,7 @@ impl Admin {
     }
 
     /// Sets the session timeout of consumer groups. A second group of the new protocol gets
-    /// heartbeats of its own, unless the level of the cluster refuses that.
+    /// heartbeats of its own.
     /// In a run with a bucket, the intervals of tiered storage are shortened too.
     fn configure(&mut self, world: &mut World, id: u64) {
         let session = world.plan.modern_session / MS;

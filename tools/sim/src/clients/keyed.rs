@@ -10,7 +10,6 @@ use crate::kafka::shares::headers;
 use crate::kafka::{Batch, Keyed, Policies, Policy, RecordId, Reply, SentBatch, Topic};
 use crate::world::{Phase, World};
 use hutong_protocol::kafka::record_batch::{NewRecord, Producer, build_full_batch};
-use hutong_protocol::model::release::FeatureLevel;
 
 /// How long a writer waits for its topic before it creates another one.
 const CREATION: u64 = 5 * SECOND;
@@ -52,7 +51,7 @@ impl Writer {
     fn create(&mut self, world: &mut World, id: u64) {
         let name = format!("keyed-{}", world.topics.by_name.len());
         let random = &mut world.random;
-        self.compacts = !world.releases.may_rise() && !self.changes_policy;
+        self.compacts = !self.changes_policy;
         let (partitions, retained) = (random.between(1, 3) as i32, random.chance(20));
         let mut keyed = Keyed {
             delete_retention_ms: random.pick(&[0, 500, 3000, 15_000]),
@@ -156,10 +155,7 @@ impl Behaviour for Writer {
         let Some(id) = link.follow_leader(world, &partition) else { return again };
         let percent = if self.compacts { u64::from(self.changes_policy) } else { 5 };
         // In a run with lasting faults, only the `steward` client changes the policies of topics.
-        if !world.plan.lasting.is_on()
-            && world.checks.consensus.level() > FeatureLevel::FIRST
-            && world.random.chance(percent)
-        {
+        if !world.plan.lasting.is_on() && world.random.chance(percent) {
             self.change_policy(world, id, name);
         } else {
             self.write(world, id, partition);

@@ -20,7 +20,6 @@ use hutong_protocol::kafka::record_batch::{
     NewRecord, Producer, build_full_batch, build_timed_batch, set_base_offset_and_epoch,
 };
 use hutong_protocol::model::MIRROR_SOURCE;
-use hutong_protocol::model::release::FeatureLevel;
 
 const TIMEOUT: u64 = 3 * SECOND;
 
@@ -42,10 +41,6 @@ pub struct Owner {
 impl Owner {
     fn create(&mut self, world: &mut World, link: &mut Link) {
         let Some(id) = link.roam(world, 50) else { return };
-        let shard = link.place(world).and_then(|address| world.running(address));
-        if shard.is_none_or(|running| running.shard.catalog().level() < FeatureLevel::QUEUES) {
-            return;
-        }
         let name = format!("mirror-{}", world.topics.by_name.len());
         let may_compact = !world.plan.settling.has_large_runs && world.random.chance(60);
         let settings = [

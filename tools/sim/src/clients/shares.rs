@@ -15,7 +15,6 @@ use crate::kafka::{Reply, What, response, text, wire};
 use crate::world::{Phase, World};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::share::{ACKNOWLEDGE_KEY, FLAGS_FROM, Flags, Verdict, add_flags};
-use hutong_protocol::model::release::FeatureLevel;
 
 /// After these errors, a request to alter offsets can have no effect any more.
 const UNALTERED: [ErrorCode; 3] = [
@@ -69,11 +68,6 @@ impl Subscriber {
             Stage::Subscribe(_, Some(place)) => link.follow(world, place),
             _ => link.roam(world, 30),
         };
-        // Below this level, a shard drops the setting that allows dead letters.
-        let level = link
-            .place(world)
-            .and_then(|address| Some(world.running(address)?.shard.catalog().level()));
-        let id = id.filter(|_| level >= Some(FeatureLevel::QUEUES));
         match (&mut self.stage, id) {
             (Stage::Subscribe(_, coordinator), None) => *coordinator = None,
             (_, None) | (Stage::ChooseTopic, _) => {}

@@ -191,7 +191,7 @@ impl Node {
             config.release = release.clone();
             config.formed_level = formed_level;
             config.marked_level = disk.marked();
-            if plan.moves_leaders && formed_level >= FeatureLevel::BALANCE_BY_LOAD {
+            if plan.moves_leaders && formed_level >= FeatureLevel::FLOOR {
                 config.first_settings =
                     EAGER_BALANCER.map(|(name, value)| (name.into(), value.into())).into();
                 let all = ("hutong.balance".to_owned(), "all".to_owned());

@@ -9,10 +9,6 @@ use crate::kafka::What;
 use crate::run::Run;
 use crate::world::{Phase, World};
 
-/// How long deletions may wait for nodes of an older release before the simulated operator upgrades
-/// those nodes.
-const UPGRADE_AFTER: u64 = 20 * SECOND;
-
 impl Run {
     /// Stops the faults.
     pub fn heal(&mut self) {
@@ -51,30 +47,8 @@ impl Run {
         world.events.push(world.now + rest, Event::Check);
     }
 
-    /// Upgrades the nodes whose release doesn't report its clock, because compaction and deletion
-    /// by age wait for them, as the manual says. Returns whether any node is upgraded, which
-    /// restarts the wait for the run's end.
-    fn upgrade_for_deletions(&mut self) -> Result<bool, String> {
-        let world = &mut self.world;
-        let waits_for_them = matches!(world.phase, Phase::Emptying | Phase::Tidying)
-            && world.now >= world.healed_at + UPGRADE_AFTER
-            && world.is_cluster()
-            && world.checker().lacks_deletions();
-        let nodes = if waits_for_them { world.upgrade_clockless_nodes() } else { Vec::new() };
-        if nodes.is_empty() {
-            return Ok(false);
-        }
-        world.healed_at = world.now;
-        world.checker().keep_disks_full();
-        world.events.push(world.now + liveness::CALM, Event::Check);
-        nodes.into_iter().try_for_each(|node| self.crash(node)).map(|()| true)
-    }
-
     /// Checks whether the present phase is over.
     pub fn check(&mut self) -> Result<(), String> {
-        if self.upgrade_for_deletions()? {
-            return Ok(());
-        }
         let (healed_at, world) = (self.world.healed_at, &mut self.world);
         match world.phase {
             Phase::Emptying => match world.checker().waste_on_full_disks() {

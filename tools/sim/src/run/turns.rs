@@ -144,7 +144,10 @@ impl Run {
             }
             Output::Bucket(request) => world.ask_bucket(place, *request)?,
             Output::Admit { .. } | Output::Audit(_) => {}
-            Output::Ready => world.ready(place)?,
+            Output::Ready => {
+                world.check_floor(place)?;
+                world.ready(place)?;
+            }
             Output::Stopped => world.running(place).expect("it takes a turn").stopped = true,
             Output::Fatal { reason } => self.gives_up(place, &reason)?,
             output => {

@@ -30,16 +30,10 @@ impl World {
         if host.work.values().any(|work| work.is_job_of(group) && is_alike(work)) {
             return Err(format!("group {group} has two jobs in the lane {lane:?}"));
         }
-        if self.checks.consensus.level() == FeatureLevel::FIRST {
+        if self.checks.consensus.level() < FeatureLevel::FLOOR {
             return Err(format!("group {group} has a job before the level has risen"));
         }
-        if self.checks.consensus.level() < FeatureLevel(3) && matches!(job.task, Task::Keep(_)) {
-            return Err(format!("group {group} keeps a segment below level 3"));
-        }
         match &job.task {
-            Task::Erase(_) if self.checks.consensus.level() < FeatureLevel(4) => {
-                return Err(format!("group {group} erases below level 4"));
-            }
             // An erasure is short, so the ordinary crashes would seldom interrupt one.
             Task::Erase(_) if self.random.chance(5 * self.plan.settling.crash_percent) => {
                 let at = self.now + self.random.around(self.plan.write);

@@ -25,7 +25,7 @@ const GROUPS_MAX: usize = 8;
 /// If a request to remove a node got no response, it can't take effect any more after this time.
 const FORGOTTEN: u64 = 10 * SECOND;
 /// Parts of refusals that depend on the current situation and not on the layout.
-const PASSING: [&str; 13] = [
+const PASSING: [&str; 12] = [
     STILL_NEEDED,
     visit::LEFT,
     "can't be reached, so it can't stay",
@@ -33,7 +33,6 @@ const PASSING: [&str; 13] = [
     visit::NO_MAJORITY,
     "can't be reached, so it can't lead",
     "can't be reached, and a balance needs all nodes",
-    "a balance needs cluster level",
     "doesn't know its cluster yet",
     "has no controller at the moment",
     OVERTAKEN,
@@ -181,12 +180,10 @@ impl World {
             // that it needs a balance.
             let warning = layout.rack_warning(|| self.pinned_groups());
             let is_told = warning.is_some_and(|warning| warning.contains("cluster balance"));
-            let is_due = is_told || self.releases.may_rise() && self.replicas_apart().is_err();
+            let is_old = self.releases.formed < FeatureLevel::FLOOR;
+            let is_due = is_told || is_old && self.replicas_apart().is_err();
             let loads = Loads { pinned: self.pinned_groups(), ..Loads::default() };
-            return is_due.then_some(match loads.pinned.is_empty() {
-                true => Change::Balance { epoch: layout.epoch },
-                false => Change::BalanceLoads { epoch: layout.epoch, loads },
-            });
+            return self.balance(loads).filter(|_| is_due);
         }
         let is_patient = self.lie == Lie::TakesCatalogFromLeaver;
         if !leaving.is_empty() && !is_patient && self.random.chance(40) {
@@ -212,7 +209,7 @@ impl World {
             9 if layout.groups.len() < GROUPS_MAX => {
                 Some(Change::AddGroups { count: 1, copies: 0 })
             }
-            10 => Some(Change::Balance { epoch: layout.epoch }),
+            10 => self.balance(Loads::default()),
             11 => self.balance_by_loads(),
             _ => None,
         }
@@ -266,14 +263,21 @@ impl World {
         Ok(())
     }
 
-    /// A balance by the loads that the leader of group 0 knows, once no older release can run.
+    /// A balance by the loads that the leader of group 0 knows. The older release knows nothing of
+    /// pins and disks.
     fn balance_by_loads(&self) -> Option<Change> {
-        let (layout, leader) = (self.layout(), self.serving(CATALOG_GROUP)?.log.replica.node());
+        let leader = self.serving(CATALOG_GROUP)?.log.replica.node();
         let shard = &self.hosts[leader.0 as usize].running().next()?.shard;
-        Some(match shard.catalog().level() == FeatureLevel::NEWEST {
-            true => Change::BalanceLoads { epoch: layout.epoch, loads: shard.loads_for_replicas() },
-            false => Change::Balance { epoch: layout.epoch },
+        self.balance(match shard.catalog().level() == FeatureLevel::NEWEST {
+            true => shard.loads_for_replicas(),
+            false => shard.loads(),
         })
+    }
+
+    /// A balance by these loads. The command begins as a client, so it needs the floor.
+    fn balance(&self, loads: Loads) -> Option<Change> {
+        let change = Change::BalanceLoads { epoch: self.layout().epoch, loads };
+        (self.checks.consensus.level() >= FeatureLevel::FLOOR).then_some(change)
     }
 
     fn remove(&mut self, node: NodeId) -> Change {

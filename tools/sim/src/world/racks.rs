@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use crate::base::{PartitionId, RACKS, ShardAddress};
 use crate::world::World;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, shard_of_group};
-use hutong_protocol::model::release::FeatureLevel;
 
 impl World {
     /// The nodes of a rack.
@@ -23,9 +22,6 @@ impl World {
     /// # Errors
     /// The first group for which that isn't so.
     pub fn replicas_apart(&self) -> Result<(), String> {
-        if self.checks.consensus.level() < FeatureLevel::ZONES {
-            return Ok(());
-        }
         let layout = self.layout();
         let racks = self.count_racks(layout.nodes.keys());
         let mut groups = layout.groups.iter().map(|place| &place.nodes).enumerate();

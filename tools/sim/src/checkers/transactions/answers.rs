@@ -11,7 +11,6 @@ use crate::base::MS;
 use crate::checkers::Checker;
 use crate::checkers::transactions::Transactions;
 use crate::kafka::{Answer, Epoch, Gain, Question, Reaction, Sender, Step};
-use hutong_protocol::model::release::FeatureLevel;
 
 /// What is known about a transactional id.
 #[derive(Debug, Default)]
@@ -122,9 +121,6 @@ impl Checker<'_> {
     fn granted(&mut self, asked_at: u64, question: &Question, epoch: Epoch) -> Result<(), String> {
         let Question { step, by, .. } = question;
         let wrong = |why| Err(format!("transactions: {why}"));
-        if self.checks.consensus.level() == FeatureLevel::FIRST {
-            return wrong("they are offered at the first level");
-        }
         if let (Step::End { commit }, Some(number)) = (step, by.transaction) {
             self.ended(number, *commit, "an answer")?;
         }

@@ -48,13 +48,10 @@ impl Backup {
         let counts = &mut world.report.transactions;
         counts.restores += 1;
         counts.restored_aborts += written.len() as u64;
-        // The catalog may be from before the rise of the level.
-        if copy.shard.catalog().offers_transactions() {
-            for id in 0..world.plan.transactions.map_or(0, |load| load.ids) {
-                let mut writer = Writer::start(&mut copy, id, random.chance(50))?;
-                for _ in 0..random.between(2, 6) {
-                    written.extend(writer.transact(&mut copy, &mut random)?);
-                }
+        for id in 0..world.plan.transactions.map_or(0, |load| load.ids) {
+            let mut writer = Writer::start(&mut copy, id, random.chance(50))?;
+            for _ in 0..random.between(2, 6) {
+                written.extend(writer.transact(&mut copy, &mut random)?);
             }
         }
         let ended = copy.until("the end of all transactions", |copy| copy.unended().is_none());

@@ -110,6 +110,7 @@ impl Restored {
                 | Output::GrowSegment { .. }
                 | Output::ShrinkSegment { .. }
                 | Output::RemoveSegment { .. }
+                | Output::MarkDirectory { .. }
                 | Output::WriteCheckpoint { .. } => {
                     let operation = self.disk.begin(output)?;
                     self.inputs.extend(self.disk.complete(operation, false));

@@ -152,10 +152,8 @@ impl World {
         if matches!(asked.what, What::Configure) {
             self.configured |= self.is_made(asked, code, &[])?;
         } else {
-            // The shard's catalog may not have the topic yet, or the newest level.
-            let mut allowed = vec![ErrorCode::UNKNOWN_TOPIC_OR_PARTITION];
-            allowed.extend(self.releases.may_rise().then_some(ErrorCode::INVALID_CONFIG));
-            if self.is_made(asked, code, &allowed)?
+            // The shard's catalog may not have the topic yet.
+            if self.is_made(asked, code, &[ErrorCode::UNKNOWN_TOPIC_OR_PARTITION])?
                 && let What::ChangePolicy { name, number } = &asked.what
             {
                 self.topics.named(name).policies.confirm(*number, asked.sent_at, self.now);

@@ -6,7 +6,6 @@ use crate::base::{Lie, ShardAddress};
 use crate::checkers::replicas::Answer;
 use crate::kafka::Asked;
 use crate::world::World;
-use hutong_core::shard::peers::kinds::RequestKind;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 
 impl World {
@@ -18,12 +17,6 @@ impl World {
     ) -> Result<(), String> {
         // These planted bugs must show in the checks of removals.
         if self.lie.takes_plan_for_members() {
-            return Ok(());
-        }
-        // Releases without news don't tell which replicas are in sync.
-        let mut shards = self.hosts.iter().flat_map(|host| host.running());
-        if shards.any(|running| running.shard.config().release.protocol < RequestKind::News.since())
-        {
             return Ok(());
         }
         let is_calm = self.is_calm_since(asked.sent_at);

@@ -14,7 +14,7 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::share::without_lock_duration;
 use hutong_protocol::model::time::Wallclock;
 
-/// Errors after which a consumer begins anew. A node's catalog may lack the topic or the level.
+/// Errors after which a consumer begins anew. A node's catalog may lack the topic.
 const FAULTS: &[ErrorCode] = &[
     ErrorCode::NOT_LEADER_OR_FOLLOWER,
     ErrorCode::UNKNOWN_TOPIC_ID,

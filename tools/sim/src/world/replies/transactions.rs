@@ -91,11 +91,7 @@ impl World {
             | ErrorCode::INVALID_PRODUCER_ID_MAPPING
             | ErrorCode::INVALID_TXN_STATE
             | ErrorCode::TRANSACTION_ABORTABLE => (true, Reaction::Refused),
-            // A node that doesn't know of the newest level offers no transactions.
-            _ => {
-                let begins = matches!(step, Step::Find(_) | Step::Init);
-                (begins && self.releases.may_rise(), Reaction::Retry)
-            }
+            _ => (false, Reaction::Wrong),
         };
         if is_possible { verdict } else { Reaction::Wrong }
     }
