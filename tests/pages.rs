@@ -214,15 +214,14 @@ fn a_checkpoint_is_as_drawn() {
     (applied.index, applied.term) = (LogIndex(41), Term(42));
     (applied.crc, applied.end) = (43, Position(44));
     checkpoint.partitions.insert(Partition::new(PartitionKey(45)));
-    let bytes = checkpoint.encode(FeatureLevel(3));
+    let bytes = checkpoint.encode(FeatureLevel::FLOOR);
     let drawing = Drawing::find("\"HTCP\"");
     let values = [("crc", 43), ("index", 41), ("term", 42), ("end", 44)];
     drawing.compare(&bytes, &values);
-    let (body, untagged) = (drawing.end() as usize, checkpoint.encode(FeatureLevel(2)));
-    assert!(decode(&bytes).is_ok() && decode(&untagged).is_ok());
+    let body = drawing.end() as usize;
+    assert!(decode(&bytes).is_ok());
     let first = [bytes[body], bytes[body + 12], bytes[body + 20]];
     assert_eq!(first, [1, 1, 45], "the tag and length of partitions, their count, and a key");
-    assert_eq!([untagged[8], untagged[body], untagged[body + 8]], [3, 1, 45], "below level 3");
     let mut marker = marker(GROUP, Some(LogIndex(46)));
     add_term(&mut marker, Term(7));
     let drawing = Drawing::find("\"HTFM\"");

@@ -309,6 +309,28 @@ fn the_core_is_plain_rust() {
 }
 
 #[test]
+fn only_readers_of_old_data_name_a_level_below_the_floor() {
+    let mut old = Vec::from_iter((0..5).map(|level| format!("FeatureLevel({level})")));
+    old.push("FeatureLevel::FIRST".into());
+    let mut broken = Vec::new();
+    for file in sources().iter().filter(|file| file.path != "src/protocol/model/release.rs") {
+        let is_exempt =
+            |name: &str| ["legacy", "tests"].contains(&name) || name.ends_with("_tests");
+        if file.path.trim_end_matches(".rs").split('/').any(is_exempt) {
+            continue;
+        }
+        // A module of tests is the last item of its file.
+        let is_tests = |line: &str| line.ends_with("mod tests {");
+        for (number, line) in file.code().take_while(|(_, line)| !is_tests(line)) {
+            for level in old.iter().filter(|level| line.contains(*level)) {
+                broken.push(format!("{}:{number}: `{level}`", file.path));
+            }
+        }
+    }
+    report("only files and folders named `legacy` name a level at which no node serves", &broken);
+}
+
+#[test]
 fn nothing_is_left_half_done() {
     let mut broken = Vec::new();
     for file in all_rust() {

@@ -9,7 +9,6 @@ use uuid::Uuid;
 
 use hutong_protocol::kafka::api::APIS;
 use hutong_protocol::kafka::share::Flags;
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::admin::On::{Broker, Group, Topic};
 use hutong_testkit::admin::{replace, set, settings, update_features};
 use hutong_testkit::node::PLAINTEXT;
@@ -253,8 +252,6 @@ fn offset_fetch(version: i16) -> OffsetFetchRequest {
 
 #[test]
 fn every_version_of_every_api_is_answered() {
-    // At the first level, some APIs are only refused.
-    ask_everything(Node::plain_at(FeatureLevel(1)));
     ask_everything(Node::plain());
 }
 

@@ -1,16 +1,15 @@
-//! Users, ACLs and quotas on disk: after a crash, in a checkpoint, and at the first level.
+//! Users, ACLs and quotas on disk: after a crash, and in a checkpoint.
 
 use kafka_protocol::messages::DescribeClientQuotasRequest;
 
 use crate::access::code::*;
 use hutong_core::shard::boundary::access::TlsPeer;
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::admin::On::{Cluster, Topic};
 use hutong_testkit::admin::*;
 use hutong_testkit::node::*;
 use hutong_testkit::requests::*;
 use hutong_testkit::sasl::*;
-use hutong_testkit::{Errors, decode, errors, frame};
+use hutong_testkit::{decode, errors, frame};
 
 #[test]
 fn everything_holds_on_every_shard_after_a_crash_and_after_a_checkpoint() {
@@ -73,38 +72,9 @@ fn a_checkpoint_has_the_salt_but_nothing_to_log_in_with() {
     assert!(has(&sent.salt) && !has(&sent.salted_password));
 }
 
-/// The release before couldn't read these commands.
 #[test]
-fn nothing_is_written_until_the_cluster_has_left_the_first_level() {
-    let mut node = Node::start_with(|config| {
-        (config.formed_level, config.marked_level) = (FeatureLevel::FIRST, FeatureLevel::FIRST);
-    });
-    let try_all = |node: &mut Node| -> [Box<dyn Errors>; 4] {
-        [
-            Box::new(node.ask_as("root", &put_user("ann", SHA_256, PASSWORD))),
-            Box::new(node.ask_as("root", &quota("user", "producer_byte_rate", 1e6))),
-            Box::new(node.ask_as("root", &set(Cluster, "super.users", "User:ann"))),
-            Box::new(node.ask_as("root", &set(Cluster, AUTHORIZER, "true"))),
-        ]
-    };
-    let writes = node.cluster.journal_writes;
-    for refusal in try_all(&mut node) {
-        assert!(
-            errors(&refusal).len() == 1 && format!("{refusal:?}").contains("level"),
-            "{refusal:?}"
-        );
-    }
-    assert_eq!(node.cluster.journal_writes, writes);
-    node.must(&raise_to(2));
-    assert_eq!(try_all(&mut node).map(|answer| errors(&answer)), [FINE; 4]);
-}
-
-/// A node of level 2 would refuse the command, and its ACLs would differ from the others'.
-#[test]
-fn an_acl_with_a_host_name_is_stored_from_level_3_and_matches_no_client() {
-    let mut node = Node::start_with(|config| {
-        (config.formed_level, config.marked_level) = (FeatureLevel(2), FeatureLevel(2));
-    });
+fn an_acl_with_a_host_name_is_stored_and_matches_no_client() {
+    let mut node = Node::start();
     node.enable_acls();
     node.must(&create_topics(&["orders"], 1));
     let acls = [
@@ -112,11 +82,6 @@ fn an_acl_with_a_host_name_is_stored_from_level_3_and_matches_no_client() {
         deny("ann", WRITE, Topic("orders")).with_host(text("localhost")),
         allow("bob", WRITE, Topic("orders")).with_host(text("localhost")),
     ];
-    let refusal = format!("{:?}", node.ask_as("root", &create_acls(&acls)));
-    assert!(refusal.contains("hutong cluster upgrade"), "{refusal}");
-    assert_eq!(node.count_acls(&all_acls()), 1);
-
-    node.must(&raise_to(3));
     node.grant(&acls);
     let named = all_acls().with_host_filter(Some(text("localhost")));
     for is_clean in [false, true] {

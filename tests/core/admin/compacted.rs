@@ -106,19 +106,6 @@ fn a_topic_changes_its_policy_at_any_time() {
 }
 
 #[test]
-fn the_first_level_names_the_command_that_brings_compaction() {
-    let broker = &mut Node::plain_at(FeatureLevel::FIRST);
-    let refused = create_with(broker, &[(POLICY, "compact")]);
-    assert_eq!(refused.error_code, ErrorCode::INVALID_CONFIG.code());
-    assert!(refused.error_message.unwrap().contains("hutong cluster upgrade"));
-    assert_eq!(create_with(broker, &[(MIN_LAG, "9"), (MAX_LAG, "5")]).error_code, 0);
-    assert_eq!(change(broker, T, APPEND, POLICY, "compact"), ErrorCode::INVALID_CONFIG);
-    let mut set_for_all = |name, value| change(broker, ALL, SET, name, value);
-    assert_eq!(set_for_all("log.cleanup.policy", "compact"), ErrorCode::INVALID_CONFIG);
-    assert_eq!(set_for_all("log.cleaner.delete.retention.ms", "5"), ErrorCode::NONE);
-}
-
-#[test]
 fn the_shortest_lag_must_not_be_above_the_longest() {
     let broker = &mut Node::plain();
     let (none, invalid) = (ErrorCode::NONE, ErrorCode::INVALID_CONFIG);

@@ -70,20 +70,6 @@ fn members_are_told_the_interval_of_their_group_after_a_kill_and_after_a_stop() 
 }
 
 #[test]
-fn below_level_3_all_groups_have_the_same_settings() {
-    let broker = &mut Node::plain_at(FeatureLevel(2));
-    assert!(describe(broker, Group("g")).configs.iter().all(|setting| setting.read_only));
-    let refused = broker.call(1, &set(Group("g"), SESSION, "50000")).responses.remove(0);
-    assert_eq!(refused.error_code, ErrorCode::INVALID_CONFIG.code());
-    assert!(refused.error_message.unwrap().contains("hutong cluster upgrade"));
-    assert_eq!(change(broker, Group("g"), DELETE, SESSION, ""), ErrorCode::NONE);
-
-    assert_eq!(broker.call(2, &raise_to(3)).error_code, 0);
-    assert_eq!(change(broker, Group("g"), SET, SESSION, "50000"), ErrorCode::NONE);
-    assert!(describe(broker, Group("g")).configs.iter().all(|setting| !setting.read_only));
-}
-
-#[test]
 fn what_has_settings_is_listed_by_kind() {
     let broker = &mut Node::plain().with_topic("t");
     assert_eq!(change(broker, Group("g"), SET, SESSION, "50000"), ErrorCode::NONE);

@@ -19,7 +19,7 @@ use hutong_testkit::admin::{raise_to, replace, set, settings, update_features};
 use hutong_testkit::node::{DISK, PLAINTEXT};
 use hutong_testkit::requests::{
     api_versions, create_partitions, create_topic, delete_before, delete_groups, delete_topics,
-    find_coordinator, metadata, text,
+    metadata, text,
 };
 use hutong_testkit::{Node, frame};
 
@@ -120,36 +120,29 @@ fn a_topic_may_have_as_many_copies_as_metadata_names_brokers() {
 
 #[test]
 fn settings_that_mean_nothing_here_are_in_nobodys_way() {
-    for level in [FeatureLevel::FIRST, FeatureLevel::NEWEST] {
-        let broker = &mut Node::plain_at(level);
-        let configs =
-            [("compression.type", "lz4"), ("local.retention.ms", "5"), ("retention.ms", "6")];
-        let created = broker.call(7, &create_topic("t", 1, 1, &configs)).topics;
-        assert_eq!(created[0].error_code, 0, "{:?}", created[0].error_message);
-        let t = Topic("t");
-        assert_eq!(change(broker, t, SET, "compression.gzip.level", "9"), ErrorCode::NONE);
-        assert_eq!(change(broker, t, DELETE, "no.such.setting", ""), ErrorCode::NONE);
-        assert_eq!(change(broker, t, SET, "no.such.setting", "1"), ErrorCode::INVALID_CONFIG);
+    let broker = &mut Node::plain();
+    let configs = [("compression.type", "lz4"), ("local.retention.ms", "5"), ("retention.ms", "6")];
+    let created = broker.call(7, &create_topic("t", 1, 1, &configs)).topics;
+    assert_eq!(created[0].error_code, 0, "{:?}", created[0].error_message);
+    let t = Topic("t");
+    assert_eq!(change(broker, t, SET, "compression.gzip.level", "9"), ErrorCode::NONE);
+    assert_eq!(change(broker, t, DELETE, "no.such.setting", ""), ErrorCode::NONE);
+    assert_eq!(change(broker, t, SET, "no.such.setting", "1"), ErrorCode::INVALID_CONFIG);
 
-        let described = describe(broker, Topic("t"));
-        let (set, default) = (1, 5);
-        let week = "604800000".to_owned();
-        assert_eq!(synonyms(&described, "retention.ms"), [(set, "6".to_owned()), (default, week)]);
-        // An earlier release would refuse a catalog with these settings.
-        let kept = |value: &str| (level > FeatureLevel::FIRST).then(|| (set, value.to_owned()));
-        for (name, value, by_default) in
-            [("compression.type", "lz4", "producer"), ("compression.gzip.level", "9", "-1")]
-        {
-            let expected: Vec<_> =
-                kept(value).into_iter().chain([(default, by_default.to_owned())]).collect();
-            assert_eq!(synonyms(&described, name), expected, "level {level}");
-        }
+    let described = describe(broker, Topic("t"));
+    let (set, default) = (1, 5);
+    let week = "604800000".to_owned();
+    assert_eq!(synonyms(&described, "retention.ms"), [(set, "6".to_owned()), (default, week)]);
+    for (name, value, by_default) in
+        [("compression.type", "lz4", "producer"), ("compression.gzip.level", "9", "-1")]
+    {
+        let expected = [(set, value.to_owned()), (default, by_default.to_owned())];
+        assert_eq!(synonyms(&described, name), expected);
     }
 }
 
-/// A node that only supports level 2 would refuse a command with one of these settings.
 #[test]
-fn settings_without_effect_are_checked_at_every_level_and_shown_from_the_third_on() {
+fn settings_without_effect_are_checked_and_shown() {
     let settings = [
         (Topic("t"), "max.decompressed.message.bytes", "1048576", "0"),
         (Topic("t"), "remote.copy.lag.ms", "-1", "-2"),
@@ -160,36 +153,31 @@ fn settings_without_effect_are_checked_at_every_level_and_shown_from_the_third_o
         (Broker(""), "compression.type", "zstd", "lzma"),
         (Broker("0"), "leader.replication.throttled.rate", "1000", "fast"),
     ];
-    for level in [FeatureLevel::FIRST, FeatureLevel(2), FeatureLevel(3)] {
-        let broker = &mut Node::plain_at(level);
-        create(broker, vec![new_topic("t", 1)]);
-        for (of, name, value, wrong) in settings {
-            let before = describe(broker, of);
-            assert_eq!(
-                before.configs.iter().any(|it| it.name == *name),
-                matches!(of, Topic(_))
-                    || ["min.insync.replicas", "compression.type"].contains(&name),
-                "{name}"
-            );
-            assert_eq!(change(broker, of, SET, name, wrong), ErrorCode::INVALID_CONFIG, "{name}");
-            assert_eq!(change(broker, of, SET, name, value), ErrorCode::NONE, "{name}");
-            let after = describe(broker, of);
-            if level < FeatureLevel(3) {
-                assert_eq!(after, before);
-            } else if matches!(of, Topic(_)) {
-                assert_eq!(synonyms(&after, name)[0], (1, value.to_owned()));
-            } else {
-                assert_eq!(synonyms(&after, name), [(3, value.to_owned())]);
-            }
-            assert_eq!(change(broker, of, DELETE, name, ""), ErrorCode::NONE, "{name}");
-            assert_eq!(describe(broker, of), before);
+    let broker = &mut Node::plain();
+    create(broker, vec![new_topic("t", 1)]);
+    for (of, name, value, wrong) in settings {
+        let before = describe(broker, of);
+        assert_eq!(
+            before.configs.iter().any(|it| it.name == *name),
+            matches!(of, Topic(_)) || ["min.insync.replicas", "compression.type"].contains(&name),
+            "{name}"
+        );
+        assert_eq!(change(broker, of, SET, name, wrong), ErrorCode::INVALID_CONFIG, "{name}");
+        assert_eq!(change(broker, of, SET, name, value), ErrorCode::NONE, "{name}");
+        let after = describe(broker, of);
+        if matches!(of, Topic(_)) {
+            assert_eq!(synonyms(&after, name)[0], (1, value.to_owned()));
+        } else {
+            assert_eq!(synonyms(&after, name), [(3, value.to_owned())]);
         }
-        // This one has an effect from level 2 on, and a row without effect for level 1.
-        assert_eq!(change(broker, Broker(""), SET, "log.roll.ms", "7"), ErrorCode::NONE);
-        let told = describe(broker, Broker("")).configs;
-        let rolls = told.iter().filter(|it| it.name == *"log.roll.ms").count();
-        assert_eq!(rolls, usize::from(level > FeatureLevel::FIRST));
+        assert_eq!(change(broker, of, DELETE, name, ""), ErrorCode::NONE, "{name}");
+        assert_eq!(describe(broker, of), before);
     }
+    // This one has an effect, and is told once.
+    assert_eq!(change(broker, Broker(""), SET, "log.roll.ms", "7"), ErrorCode::NONE);
+    let told = describe(broker, Broker("")).configs;
+    let rolls = told.iter().filter(|it| it.name == *"log.roll.ms").count();
+    assert_eq!(rolls, 1);
 }
 
 #[test]
@@ -229,9 +217,6 @@ fn no_client_creates_a_topic_with_the_name_of_an_internal_one() {
 
 #[test]
 fn what_is_set_for_all_topics_counts_for_those_that_set_nothing() {
-    let mut broker = Node::plain_at(FeatureLevel::FIRST);
-    let refused = change(&mut broker, Broker(""), SET, "log.retention.ms", "5");
-    assert_eq!(refused, ErrorCode::INVALID_CONFIG, "an earlier release knows no such command");
     let broker = &mut Node::plain();
     create(broker, vec![new_topic("t", 1), new_topic("own", 1)]);
     assert_eq!(change(broker, Topic("own"), SET, "retention.ms", "6"), ErrorCode::NONE);
@@ -279,15 +264,8 @@ fn a_missing_topic_is_unknown_whatever_others_are_called() {
 }
 
 #[test]
-fn transactions_and_acls_are_refused_for_good_at_the_first_level() {
-    let mut broker = Node::plain_at(FeatureLevel::FIRST);
-    for version in [2, 6] {
-        let response = broker.call(version, &find_coordinator(version, "id").with_key_type(1));
-        let of_one = response.coordinators.first().map(|found| found.error_code);
-        let code = of_one.unwrap_or(response.error_code);
-        assert_eq!(code, ErrorCode::CLUSTER_AUTHORIZATION_FAILED.code());
-    }
-    let acls = broker.call(3, &DescribeAclsRequest::default());
+fn acls_are_refused_without_the_authorizer() {
+    let acls = Node::plain().call(3, &DescribeAclsRequest::default());
     assert_eq!(acls.error_code, ErrorCode::SECURITY_DISABLED.code());
 }
 
@@ -311,7 +289,7 @@ fn features_are_told_only_to_who_can_skip_them() {
 /// Sends the same requests as `kafka-features.sh upgrade`.
 #[test]
 fn the_cluster_s_level_rises_as_a_feature_and_never_falls() {
-    let mut broker = Node::plain_at(FeatureLevel::FIRST);
+    let mut broker = Node::plain_at(FeatureLevel::FLOOR);
     let mut update = |version, feature, level, is_try| {
         let mut request = update_features(&[(feature, level)]).with_timeout_ms(1000);
         request.validate_only = is_try;
@@ -322,13 +300,12 @@ fn the_cluster_s_level_rises_as_a_feature_and_never_falls() {
         (code, message.unwrap_or_default().to_string())
     };
     let refused = ErrorCode::INVALID_UPDATE_VERSION.code();
-    assert_eq!(update(1, "hutong.level", 2, true), (0, String::new()));
-    assert_eq!(update(0, "hutong.level", 1, false), (0, String::new()), "nothing has changed");
+    assert_eq!(update(1, "hutong.level", 6, true), (0, String::new()));
+    assert_eq!(update(0, "hutong.level", 5, false), (0, String::new()), "nothing has changed");
     let (code, why) = update(2, "hutong.level", 7, false);
     assert!(code == refused && why.contains("can be 6 at most"), "{why}");
-    assert_eq!(update(2, "hutong.level", 2, false), (0, String::new()));
-    assert_eq!(update(2, "hutong.level", 3, false), (0, String::new()));
-    let (code, why) = update(1, "hutong.level", 2, false);
+    assert_eq!(update(2, "hutong.level", 6, false), (0, String::new()));
+    let (code, why) = update(1, "hutong.level", 5, false);
     assert!(code == refused && why.contains("never falls"), "{why}");
     let (code, why) = update(1, "metadata.version", 20, false);
     assert!(code == refused && why.contains("no feature 'metadata.version'"), "{why}");
@@ -337,14 +314,14 @@ fn the_cluster_s_level_rises_as_a_feature_and_never_falls() {
 
 #[test]
 fn a_level_does_not_rise_if_another_update_of_the_request_is_refused() {
-    let mut broker = Node::plain_at(FeatureLevel::FIRST);
+    let mut broker = Node::plain_at(FeatureLevel::FLOOR);
     let request =
-        update_features(&[("hutong.level", 2), ("group.version", 2)]).with_timeout_ms(1000);
+        update_features(&[("hutong.level", 6), ("group.version", 2)]).with_timeout_ms(1000);
     let response = broker.call(1, &request);
     let codes: Vec<i16> = response.results.iter().map(|result| result.error_code).collect();
     assert_eq!(codes, [ErrorCode::INVALID_UPDATE_VERSION.code(); 2]);
-    let request = raise_to(1).with_timeout_ms(1000);
-    assert_eq!(broker.call(1, &request).results[0].error_code, 0, "it is at level 1 still");
+    let request = raise_to(5).with_timeout_ms(1000);
+    assert_eq!(broker.call(1, &request).results[0].error_code, 0, "it is at level 5 still");
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Tests that a leader epoch never falls under one topic name, and that all requests agree on it.
 
-use super::{LEVEL_4, create, described, raise, three_nodes};
+use super::{create, described, raise, three_nodes};
 use hutong_core::shard::peers::visit::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::{self, batches};
@@ -40,15 +40,13 @@ fn replace(cluster: &mut Cluster, filler: &str) -> (i32, i32) {
 }
 
 #[test]
-fn a_topic_that_takes_a_deleted_name_has_higher_epochs_once_the_level_has_risen() {
-    let cluster = &mut three_nodes(LEVEL_4);
+fn a_topic_that_takes_a_deleted_name_has_higher_epochs() {
+    let cluster = &mut three_nodes(FeatureLevel::FLOOR);
     create(cluster, "t", 1, -1);
     let (before, after) = replace(cluster, "first");
-    assert!(after < before, "at level 4 the epochs are the terms, as on older nodes");
+    assert_eq!(after, before + 100);
     raise(cluster);
     assert_eq!(epoch(cluster), after, "the rise changes no epoch");
-    let (before, after) = replace(cluster, "second");
-    assert_eq!(after, before + 100);
 
     // The base must come back from the journal, and from a checkpoint.
     cluster.restart_all();

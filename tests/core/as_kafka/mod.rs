@@ -15,9 +15,6 @@ use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::Cluster;
 use hutong_testkit::requests::{create_topic, metadata};
 
-/// The level of release 0.4.0.
-const LEVEL_4: FeatureLevel = FeatureLevel(4);
-
 /// Three nodes with the catalog's group and three for partitions.
 fn three_nodes(level: FeatureLevel) -> Cluster {
     Cluster::start_with(3, |_, config| {

@@ -3,8 +3,7 @@
 use kafka_protocol::messages::BrokerId;
 use kafka_protocol::messages::create_topics_request::CreatableReplicaAssignment;
 
-use super::{LEVEL_4, create, described, raise, three_nodes};
-use hutong_protocol::kafka::error_code::ErrorCode;
+use super::{create, described, three_nodes};
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::admin::{On, replace};
 use hutong_testkit::requests::create_topic;
@@ -37,10 +36,7 @@ fn in_a_new_cluster_of_three_nodes_it_outlasts_each_of_them() {
 
 #[test]
 fn an_upgraded_cluster_gives_two_until_its_operator_says_otherwise() {
-    let cluster = &mut three_nodes(LEVEL_4);
-    assert_eq!(replicas_for_two(cluster, "before"), 2);
-    assert_eq!(cluster.set(None, EXACT, "false"), Err(ErrorCode::INVALID_CONFIG));
-    raise(cluster);
+    let cluster = &mut three_nodes(FeatureLevel(4));
     let reset = cluster.call(0, 2, &replace(On::Cluster, "num.partitions", "2"));
     assert_eq!(reset.responses[0].error_code, 0);
     assert_eq!(super::settings::of_broker(cluster, 0)[EXACT], "true");

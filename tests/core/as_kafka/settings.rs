@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{LEVEL_4, three_nodes};
+use super::three_nodes;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::RECORD_BATCH_BYTES_MAX;
 use hutong_protocol::model::release::FeatureLevel;
@@ -36,7 +36,7 @@ fn a_broker_tells_the_true_numbers_of_replicas() {
     for (mut cluster, numbers) in [
         (Cluster::start(1), ["1", "1", "1", "1", "1", "1"]),
         (Cluster::start(2), ["2", "2", "2", "1", "2", "2"]),
-        (three_nodes(LEVEL_4), ["3", "2", "3", "4", "3", "2"]),
+        (three_nodes(FeatureLevel::NEWEST), ["3", "2", "3", "4", "3", "2"]),
     ] {
         let told = of_broker(&mut cluster, 0);
         assert_eq!(NAMES.map(|name| told[name].as_str()), numbers);
@@ -65,24 +65,18 @@ fn described_facts_follow_the_cluster_and_cannot_be_set() {
 #[test]
 fn any_size_that_kafka_takes_is_taken_and_only_a_batch_above_the_limit_is_refused() {
     let asked = [("max.message.bytes", "2147483647"), ("retention.bytes", "-5")];
-    for (level, stored) in
-        [(LEVEL_4, ["16777216", "-1"]), (FeatureLevel::NEWEST, ["2147483647", "-5"])]
-    {
-        let cluster = &mut Cluster::start_with(1, |_, config| {
-            (config.formed_level, config.marked_level) = (level, level);
-        });
-        assert_eq!(cluster.call(0, 7, &create_topic("t", 1, 1, &asked)).topics[0].error_code, 0);
-        assert_eq!(cluster.set(None, "message.max.bytes", asked[0].1), Ok(()));
-        let too_large = cluster.set(Some("t"), asked[0].0, "2147483648");
-        assert_eq!(too_large, Err(ErrorCode::INVALID_CONFIG));
-        cluster.stop(0);
-        cluster.restart(0);
-        cluster.run_ms(1000);
-        let told = values(cluster, 0, On::Topic("t"));
-        assert_eq!(asked.map(|(name, _)| told[name].as_str()), stored);
-        assert_eq!(of_broker(cluster, 0)["message.max.bytes"], stored[0]);
-        let refused = cluster.produce_value(0, "t", -1, &vec![0; RECORD_BATCH_BYTES_MAX]);
-        assert_eq!(refused, Outcome::Error(ErrorCode::MESSAGE_TOO_LARGE));
-        assert_eq!(cluster.produce_value(0, "t", -1, &vec![0; 2 << 20]), Outcome::At(0));
-    }
+    let cluster = &mut Cluster::start(1);
+    assert_eq!(cluster.call(0, 7, &create_topic("t", 1, 1, &asked)).topics[0].error_code, 0);
+    assert_eq!(cluster.set(None, "message.max.bytes", asked[0].1), Ok(()));
+    let too_large = cluster.set(Some("t"), asked[0].0, "2147483648");
+    assert_eq!(too_large, Err(ErrorCode::INVALID_CONFIG));
+    cluster.stop(0);
+    cluster.restart(0);
+    cluster.run_ms(1000);
+    let told = values(cluster, 0, On::Topic("t"));
+    assert_eq!(asked.map(|(name, _)| told[name].as_str()), asked.map(|(_, value)| value));
+    assert_eq!(of_broker(cluster, 0)["message.max.bytes"], asked[0].1);
+    let refused = cluster.produce_value(0, "t", -1, &vec![0; RECORD_BATCH_BYTES_MAX]);
+    assert_eq!(refused, Outcome::Error(ErrorCode::MESSAGE_TOO_LARGE));
+    assert_eq!(cluster.produce_value(0, "t", -1, &vec![0; 2 << 20]), Outcome::At(0));
 }

@@ -44,8 +44,7 @@ fn start(nodes: usize, change: impl Fn(&mut ShardConfig)) -> Cluster {
         change(config);
     });
     cluster.claim_bucket(OWNER);
-    // Lower levels refuse it.
-    let _ = cluster.set(None, "hutong.bucket.pack.ms", "100");
+    cluster.set(None, "hutong.bucket.pack.ms", "100").expect("it is set");
     cluster
 }
 

@@ -124,7 +124,7 @@ fn assert_has_moved(cluster: &mut Cluster) {
 #[test]
 fn a_history_that_is_larger_than_the_disks_passes_through_them() {
     for (layout, level) in
-        [(Layout::OneShard, FeatureLevel::PARTITION_MOVES), (Layout::Nodes, FeatureLevel::NEWEST)]
+        [(Layout::OneShard, FeatureLevel::FLOOR), (Layout::Nodes, FeatureLevel::NEWEST)]
     {
         let cluster = &mut with_history(layout, level);
         begin(cluster, T, TARGET);

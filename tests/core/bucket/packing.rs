@@ -5,7 +5,6 @@ use hutong_core::shard::boundary::bucket::BucketState;
 use hutong_core::shard::peers::visit::Visit;
 use hutong_protocol::limits::PACKS_IN_FLIGHT_MAX;
 use hutong_protocol::model::ids::RaftGroupId;
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::transactions::{Producer as Transactional, Protocol};
 
 #[test]
@@ -29,10 +28,8 @@ fn trap_a_restored_node_reads_the_old_packs_and_writes_under_no_name_of_the_orig
 }
 
 #[test]
-fn trap_the_setting_of_level_3_only_moves_records_at_level_4_and_none_of_a_compacted_topic() {
-    let level = FeatureLevel(3);
-    let cluster = &mut start(1, |it| (it.formed_level, it.marked_level) = (level, level));
-    cluster.set_bucket(0, BucketState::Unproven);
+fn trap_the_setting_moves_no_records_of_a_compacted_topic() {
+    let cluster = &mut start(1, |_| {});
     create(cluster, "t", 1, &[TIERED, BRIEF]);
     create(cluster, "table", 1, &[TIERED, BRIEF, ("cleanup.policy", "compact")]);
     for offset in 0..100 {
@@ -40,10 +37,6 @@ fn trap_the_setting_of_level_3_only_moves_records_at_level_4_and_none_of_a_compa
         fill(cluster, T, offset..offset + 1);
     }
     rest(cluster);
-    assert_eq!(cluster.bucket.puts, []);
-    cluster.visit(0, &Visit::Raise { to: FeatureLevel::BUCKETS }).unwrap();
-    cluster.claim_bucket(OWNER);
-    cluster.configure(None, "hutong.bucket.pack.ms", "100");
     cluster.configure(Some("table"), "delete.retention.ms", "1000");
     rest(cluster);
     assert!(local_start(cluster) > 70);

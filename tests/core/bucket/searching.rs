@@ -4,7 +4,6 @@
 use super::*;
 use hutong_protocol::kafka::record_batch::{NewRecord, batches, build_timed_batch};
 use hutong_protocol::model::ids::RaftGroupId;
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::requests::fetch_from;
 
 const LARGEST: i64 = -3;
@@ -94,15 +93,13 @@ fn records_are_found_after_a_move_has_put_many_batches_into_a_run() {
 
 #[test]
 fn records_are_found_in_dense_files_and_kept_segments_after_a_trim() {
-    for level in [FeatureLevel::DENSE_FILES, FeatureLevel::NEWEST] {
-        let lone = start(1, |config| {
-            (config.formed_level, config.marked_level) = (level, level);
-            config.segment_bytes = 1 << 20;
-        });
+    for lacks_links in [true, false] {
+        let mut lone = start(1, |config| config.segment_bytes = 1 << 20);
+        lone.disk(0).lacks_links = lacks_links;
         let (mut cluster, timestamps) = filled(lone, &[]);
         let is_kept = |file: &Vec<u8>| file.starts_with(b"HTJS");
         assert!(!cluster.dense_files(0).is_empty());
-        assert_eq!(cluster.dense_files(0).values().any(is_kept), level == FeatureLevel::NEWEST);
+        assert_eq!(cluster.dense_files(0).values().any(is_kept), !lacks_links);
         trim_and_search(&mut cluster, &timestamps, true);
     }
 }

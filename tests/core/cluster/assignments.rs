@@ -69,9 +69,9 @@ fn a_single_node_puts_new_partitions_on_the_named_shards() {
 
 #[test]
 fn an_assignment_that_cannot_be_followed_is_accepted_and_logged_if_it_makes_partitions() {
-    for (level, list) in [(4, [2000, 1000]), (5, [1000, 1001]), (5, [7000, 0])] {
+    for list in [[1000, 1001], [7000, 0]] {
         let cluster = &mut Cluster::start_with(3, |_, config| {
-            (config.formed_level, config.marked_level) = (FeatureLevel(level), FeatureLevel(level));
+            (config.formed_level, config.marked_level) = (FeatureLevel::FLOOR, FeatureLevel::FLOOR);
         });
         // The last request is refused, because the topic exists.
         for (validate_only, works, lines) in [(true, true, 0), (false, true, 1), (false, false, 1)]

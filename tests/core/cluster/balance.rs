@@ -1,14 +1,15 @@
 //! Tests how the layout learns the nodes' numbers of shards, and when a balance is made.
 
 use hutong_core::metadata::Layout;
+use hutong_core::metadata::layout::loads::Loads;
 use hutong_core::shard::output::Output;
-use hutong_core::shard::peers::visit::{BALANCE_FROM, Change, Visit};
+use hutong_core::shard::peers::visit::Change;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::Cluster;
 
 fn layout(cluster: &mut Cluster) -> Layout {
-    cluster.layout_told(0, BALANCE_FROM)
+    cluster.layout_told(0)
 }
 
 fn shards(layout: &Layout) -> Vec<u16> {
@@ -17,7 +18,7 @@ fn shards(layout: &Layout) -> Vec<u16> {
 
 fn balance(cluster: &mut Cluster) -> Result<(), String> {
     let epoch = layout(cluster).epoch;
-    cluster.change(1, Change::Balance { epoch })
+    cluster.change(1, Change::BalanceLoads { epoch, loads: Loads::default() })
 }
 
 fn leads(cluster: &Cluster) -> [usize; 3] {
@@ -26,23 +27,24 @@ fn leads(cluster: &Cluster) -> [usize; 3] {
 
 #[test]
 fn an_older_cluster_is_balanced_after_its_upgrade_and_only_when_asked() {
-    let mut cluster = Cluster::start_with(3, |_, config| {
+    let mut cluster = Cluster::boot(3, |_, config| {
         (config.groups, config.formed_level, config.marked_level) =
             (3, FeatureLevel(2), FeatureLevel(2));
     });
+    // The rise waits until one node leads all groups.
+    cluster.hang(2, |output| matches!(output, Output::MarkDirectory { .. }));
+    cluster.run_ms(5000);
     for group in [1, 2].map(RaftGroupId) {
         cluster.change(0, Change::Transfer { group, to: NodeId(0) }).expect("it may lead");
     }
     cluster.run_ms(4000);
-    assert_eq!(shards(&layout(&mut cluster)), [0; 3], "release 0.2.0 couldn't read them");
-    let refused = balance(&mut cluster).unwrap_err();
-    assert!(refused.contains("'hutong cluster upgrade'"), "{refused}");
-
-    cluster.visit(0, &Visit::Raise { to: FeatureLevel(3) }).expect("it rises");
+    cluster.hang(2, |_| false);
+    cluster.run_until(|cluster| cluster.ready == 3);
     cluster.run_ms(4000);
     assert_eq!((shards(&layout(&mut cluster)), leads(&cluster)), (vec![1; 3], [3, 0, 0]));
     assert_eq!(cluster.said(0, "'hutong cluster balance' spreads them"), 1);
-    let refused = cluster.change(1, Change::Balance { epoch: 0 }).unwrap_err();
+    let refused =
+        cluster.change(1, Change::BalanceLoads { epoch: 0, loads: Loads::default() }).unwrap_err();
     assert!(refused.contains("changed by somebody else"), "{refused}");
     balance(&mut cluster).expect("it is made");
     cluster.run_ms(4000);
@@ -55,7 +57,7 @@ fn an_older_cluster_is_balanced_after_its_upgrade_and_only_when_asked() {
 }
 
 #[test]
-fn a_restart_with_other_shards_is_noted_and_hidden_from_older_tools() {
+fn a_restart_with_other_shards_is_noted() {
     let mut cluster = Cluster::start(3);
     assert_eq!(shards(&layout(&mut cluster)), [1; 3]);
     cluster.kill(2);
@@ -65,5 +67,4 @@ fn a_restart_with_other_shards_is_noted_and_hidden_from_older_tools() {
     cluster.restart(2);
     cluster.run_ms(3000);
     assert_eq!(shards(&layout(&mut cluster)), [1, 1, 2]);
-    assert_eq!(shards(&cluster.layout_told(0, BALANCE_FROM - 1)), [0; 3]);
 }

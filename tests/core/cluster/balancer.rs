@@ -1,6 +1,6 @@
 //! Tests when the cluster moves leaders by their load, and when it leaves them alone.
 
-use hutong_core::shard::peers::visit::{Change, Visit};
+use hutong_core::shard::peers::visit::Change;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::{Cluster, Outcome};
@@ -142,13 +142,7 @@ fn a_drained_node_gets_no_leader() {
 
 #[test]
 fn an_upgraded_cluster_is_balanced_only_while_its_operator_wants_that() {
-    let mut cluster = formed(4);
-    for (name, value) in [(BALANCE, "leaders"), (BUSY, "1")] {
-        assert!(cluster.set(None, name, value).is_err(), "release 0.4.0 doesn't know {name}");
-    }
-    let raise = Visit::Raise { to: FeatureLevel(5) };
-    cluster.visit(controller(&cluster), &raise).expect("it rises");
-    let cluster = &mut crowd(cluster);
+    let cluster = &mut crowd(formed(4));
     load(cluster, 90, |_| [MUCH; 3]);
     cluster.set(None, BALANCE, "leaders").expect("it is set");
     load(cluster, 40, |_| [MUCH; 3]);

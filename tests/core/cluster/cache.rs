@@ -3,12 +3,11 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::cluster::kept::{cluster_at, read};
+use crate::cluster::kept::{self, read};
 use crate::cluster::settled::{offsets, put};
 use crate::cluster::with_roles;
 use hutong_core::dense::jobs::Task;
 use hutong_core::shard::output::Output;
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::{Cluster, Outcome};
 
 const PLENTY: usize = 1 << 30;
@@ -19,7 +18,7 @@ const TOPICS: &[&str] = &["a", "b"];
 
 /// Nodes whose journals keep one segment of 1 MiB, and whose caches keep everything.
 fn cluster(nodes: usize) -> Cluster {
-    let mut cluster = cluster_at(FeatureLevel::NEWEST, nodes);
+    let mut cluster = kept::cluster(nodes);
     cluster.limit_caches(PLENTY, None);
     cluster
 }

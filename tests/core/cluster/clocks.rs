@@ -3,7 +3,6 @@
 use hutong_core::shard::peers::visit::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
-use hutong_protocol::model::release::PEER_PROTOCOL;
 use hutong_testkit::{Cluster, Outcome};
 
 #[test]
@@ -57,13 +56,13 @@ fn a_leader_that_has_never_followed_notices_its_wrong_clock() {
     assert_eq!(cluster.fetch(leader, "t", 0), Outcome::At(1));
 }
 
-/// A cluster in which node 0 hears no clock, because the others don't tell their time.
+/// A cluster in which no node hears another one's clock.
 fn beside_silent_clocks() -> Cluster {
-    Cluster::with_topic_and(3, |node, config| {
-        if node > 0 {
-            config.release.protocol = 9;
-        }
-    })
+    let mut cluster = Cluster::boot(3, |_, _| {});
+    cluster.hides_clocks = true;
+    cluster.run_ms(5000);
+    cluster.create_topic("t", 1);
+    cluster
 }
 
 #[test]
@@ -121,9 +120,9 @@ fn a_leader_that_hears_no_clock_dates_nothing_far_before_what_it_has_seen() {
 
         // Right clocks that hear each other would now delete what is a month old.
         cluster.set_ahead(0, 0);
+        cluster.hides_clocks = false;
         for node in 0..3 {
             cluster.kill(node);
-            cluster.reconfigure(node, |config| config.release.protocol = PEER_PROTOCOL);
             cluster.restart(node);
         }
         cluster.run_coarsely_ms(25_000);

@@ -1,7 +1,5 @@
 //! Tests that a deleted value is gone soon after `max.compaction.lag.ms`, whatever else happens.
 
-use hutong_protocol::model::release::FeatureLevel;
-
 use crate::cluster::settled::{offsets, put};
 use hutong_testkit::Cluster;
 
@@ -17,8 +15,7 @@ fn wait(cluster: &mut Cluster, seconds: u64) {
 /// A topic with a lag of a minute. Its clean part is so large that the ratio makes no round due.
 /// The value at offset 0 has just been deleted, by the journal's last entry.
 fn deleted(nodes: usize, settings: &[(&'static str, &'static str)]) -> Cluster {
-    let mut cluster =
-        Cluster::with_topic_and(nodes, |_, config| config.formed_level = FeatureLevel(2));
+    let mut cluster = Cluster::with_topic(nodes);
     cluster.configure(Some("t"), "cleanup.policy", "compact");
     cluster.configure(Some("t"), "max.compaction.lag.ms", "1");
     (0..200).for_each(|key| put(&mut cluster, &key.to_string(), true));
@@ -48,6 +45,8 @@ fn a_quiet_topic_is_compacted_on_time_and_then_stays_quiet() {
     assert!(has_value(&mut cluster));
     wait(&mut cluster, 14);
     assert_eq!(offsets(&mut cluster), Vec::from_iter(1..=200));
+    // The journal still has to lose the value.
+    wait(&mut cluster, 120);
     let state = |cluster: &mut Cluster| {
         let entries: Vec<_> =
             cluster.shard(0).unwrap().groups().iter().map(|it| it.log.applied()).collect();

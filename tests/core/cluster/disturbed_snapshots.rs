@@ -53,7 +53,7 @@ fn whatever_happens_meanwhile_what_was_acknowledged_is_there() {
 }
 
 #[test]
-#[ignore = "takes long; tests/full runs it"]
+#[ignore = "takes long"]
 fn what_was_acknowledged_is_there_with_more_seeds() {
     disturb_snapshots(10);
 }

@@ -4,16 +4,14 @@ use crate::cluster::settled::{offsets, put, put_into};
 use hutong_core::shard::output::Output;
 use hutong_core::shard::peers::visit::Change;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::{Cluster, Outcome};
 
 const SECRET: &[u8] = b"a secret";
 
 /// Nodes on which a value of "t" lies in one dense file with the records of two other partitions,
 /// and in the journal. Only "t" is ever compacted.
-fn with_secret(nodes: usize, level: FeatureLevel, settings: &[(&str, &str)]) -> Cluster {
+fn with_secret(nodes: usize, settings: &[(&str, &str)]) -> Cluster {
     let mut cluster = Cluster::start_with(nodes, |_, config| {
-        (config.formed_level, config.marked_level) = (level, level);
         config.segment_bytes = 1 << 20;
     });
     for topic in ["t", "neighbour", "plain"] {
@@ -49,7 +47,7 @@ const DEADLINE: [(&str, &str); 1] = [("max.compaction.lag.ms", "40000")];
 
 #[test]
 fn a_deleted_value_leaves_all_disks_by_its_deadline_and_the_journal_then_rests() {
-    let mut cluster = with_secret(3, FeatureLevel::NEWEST, &DEADLINE);
+    let mut cluster = with_secret(3, &DEADLINE);
     assert_eq!(holders(&cluster), [0, 1, 2]);
     cluster.run_coarsely_ms(70_000);
     assert_eq!(holders(&cluster), [0; 0]);
@@ -68,7 +66,7 @@ fn a_deleted_value_leaves_all_disks_by_its_deadline_and_the_journal_then_rests()
 
 #[test]
 fn a_member_that_was_away_erases_the_value_too() {
-    let mut cluster = with_secret(3, FeatureLevel::NEWEST, &DEADLINE);
+    let mut cluster = with_secret(3, &DEADLINE);
     let away = cluster.leader();
     cluster.kill(away);
     cluster.run_coarsely_ms(70_000);
@@ -81,7 +79,7 @@ fn a_member_that_was_away_erases_the_value_too() {
 
 #[test]
 fn a_restart_behind_the_round_does_not_forget_the_journal() {
-    let mut cluster = with_secret(1, FeatureLevel::NEWEST, &DEADLINE);
+    let mut cluster = with_secret(1, &DEADLINE);
     while offsets(&mut cluster)[0] == 0 {
         cluster.hang(0, |output| matches!(output, Output::RemoveSegment { .. }));
         cluster.run_coarsely_ms(1000);
@@ -98,7 +96,7 @@ fn a_restart_behind_the_round_does_not_forget_the_journal() {
 
 #[test]
 fn a_member_that_restarts_keeps_no_spares_from_its_first_seconds_on() {
-    let mut cluster = with_secret(3, FeatureLevel::NEWEST, &DEADLINE);
+    let mut cluster = with_secret(3, &DEADLINE);
     cluster.run_ms(1000);
     cluster.kill(2);
     cluster.hang(2, |output| matches!(output, Output::SetErasing { is_on: true, .. }));
@@ -178,16 +176,9 @@ fn a_member_without_a_catalog_makes_no_spare_of_a_segment_that_it_trims() {
 }
 
 #[test]
-fn no_segment_is_closed_early_below_level_3() {
-    let mut cluster = with_secret(1, FeatureLevel(2), &DEADLINE);
-    cluster.run_coarsely_ms(100_000);
-    assert_eq!((offsets(&mut cluster), cluster.first_segment(0)), (vec![1, 2], 0));
-}
-
-#[test]
 fn without_a_deadline_the_old_file_goes_before_the_tombstone() {
     let settings = [("min.cleanable.dirty.ratio", "0"), ("delete.retention.ms", "60000")];
-    let mut cluster = with_secret(1, FeatureLevel::NEWEST, &settings);
+    let mut cluster = with_secret(1, &settings);
     let is_in_a_file = |cluster: &mut Cluster| {
         cluster.dense_files(0).values().any(|it| it.windows(SECRET.len()).any(|it| it == SECRET))
     };

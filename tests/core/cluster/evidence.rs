@@ -84,7 +84,7 @@ fn the_collector_gets_no_grace_time_that_may_have_been_raised() {
 fn nodes_of_the_last_release_give_evidence() {
     let mut cluster = Cluster::with_topic_and(3, |node, config| {
         if node > 0 {
-            config.release.protocol = 10;
+            config.release.protocol = 11;
         }
     });
     cluster.configure(Some("t"), "retention.ms", "1");

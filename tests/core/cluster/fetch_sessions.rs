@@ -1,9 +1,7 @@
-//! Tests fetch sessions when leaders change, and the level that their setting needs.
+//! Tests fetch sessions when leaders change.
 
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 
-use hutong_protocol::model::release::FeatureLevel;
-use hutong_testkit::admin::{On, set};
 use hutong_testkit::fetch_session::{in_session, news};
 use hutong_testkit::{Call, Cluster};
 
@@ -36,15 +34,4 @@ fn idle_partitions_of_a_session_tell_that_their_leader_has_changed() {
     assert_eq!(news(&response), "0: NOT_LEADER_OR_FOLLOWER");
     let leader = response.responses[0].partitions[0].current_leader.leader_id.0;
     assert_eq!((leader, response.session_id), (new as i32 * 1000, resting.1));
-}
-
-#[test]
-fn level_2_has_sessions_but_refuses_their_setting() {
-    let mut cluster = Cluster::with_topic_and(1, |_, config| config.formed_level = FeatureLevel(2));
-    let request = set(On::Cluster, "max.incremental.fetch.session.cache.slots", "0");
-    let refusal = cluster.call_within(0, 1, &request, 100).responses.remove(0);
-    let message = refusal.error_message.expect("a reason");
-    assert!(message.contains("below level 3"), "{message}");
-    let asked = cluster.send(0, 12, &in_session(0, 0, &[(0, 0)]));
-    assert_ne!(answer(&mut cluster, asked).session_id, 0);
 }

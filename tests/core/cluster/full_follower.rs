@@ -1,10 +1,9 @@
 //! Tests that a follower whose disk has run full comes back by itself once space can be freed.
 
 use crate::cluster::settled::offsets;
-use hutong_core::shard::peers::visit::Visit;
+use hutong_core::shard::ShardConfig;
 use hutong_protocol::kafka::record_batch::{NewRecord, Producer, build_timed_batch};
 use hutong_protocol::model::ids::RaftGroupId;
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::requests::produce_batch;
 use hutong_testkit::{Cluster, Outcome};
 
@@ -18,20 +17,28 @@ const OFFERED: &str = "too full for it to learn what was deleted";
 const TOO_SMALL: &str = "the disk is too small";
 
 /// Three nodes with the topics "t" and "other", which lie in groups of their own if there are two.
-fn cluster(level: FeatureLevel, groups: u32, journal_bytes: u64) -> Cluster {
-    // Beside other groups, only a topic from before level 3 can lie in group 0.
-    let first = if groups > 1 { level.min(FeatureLevel(2)) } else { level };
-    let mut cluster = Cluster::boot(3, |_, config| {
-        (config.formed_level, config.marked_level) = (first, first);
+fn cluster(groups: u32, journal_bytes: u64) -> Cluster {
+    let change = |config: &mut ShardConfig| {
         (config.segment_bytes, config.journal_cache_bytes) = (SEGMENT_BYTES, 64 << 10);
         (config.groups, config.journal_bytes) = (groups, journal_bytes);
-    });
+    };
+    let mut cluster = match groups {
+        1 => Cluster::boot(3, |_, config| change(config)),
+        _ => Cluster::with_old_topics(3, &[("t", 1), ("other", 1)], change),
+    };
     wait(&mut cluster, 8);
-    ["t", "other"].into_iter().for_each(|topic| cluster.create_topic_at(0, topic, 1));
-    if first < level {
-        cluster.visit(0, &Visit::Raise { to: level }).expect("the level rises");
+    if groups == 1 {
+        ["t", "other"].into_iter().for_each(|topic| cluster.create_topic_at(0, topic, 1));
     }
     cluster.size_disk(SMALL, DISK_BYTES);
+    cluster
+}
+
+/// The same with one group, whose journal keeps one segment. Settling `copies` the records of the
+/// others, or keeps them as they are.
+fn settling(copies: bool) -> Cluster {
+    let mut cluster = cluster(1, 0);
+    (0..3).for_each(|node| cluster.disk(node).lacks_links = copies);
     cluster
 }
 
@@ -131,13 +138,9 @@ fn offsets_of_small(cluster: &mut Cluster) -> Vec<i64> {
 
 #[test]
 fn a_deleted_topic_brings_a_full_follower_back_though_the_leader_has_trimmed_nothing() {
-    for (level, restarts) in [
-        (FeatureLevel::FIRST, Some(0)),
-        (FeatureLevel(2), Some(SMALL)),
-        (FeatureLevel::NEWEST, None),
-    ] {
-        let mut cluster =
-            cluster(level, 1, if level == FeatureLevel::FIRST { u64::MAX } else { 0 });
+    for (mut cluster, restarts) in
+        [(cluster(1, u64::MAX), Some(0)), (settling(true), Some(SMALL)), (settling(false), None)]
+    {
         fill(&mut cluster, 0, |it| put(it, "other", 0));
         restarts.into_iter().for_each(|node| restart(&mut cluster, node));
         wait(&mut cluster, 10);
@@ -145,7 +148,7 @@ fn a_deleted_topic_brings_a_full_follower_back_though_the_leader_has_trimmed_not
         (0..3).for_each(|key| _ = put(&mut cluster, "t", key));
         cluster.delete_topic(0, "other");
         assert_comes_back(&mut cluster);
-        assert_eq!(cluster.said(0, OFFERED), 1, "{level:?}");
+        assert_eq!(cluster.said(0, OFFERED), 1, "{restarts:?}");
         cluster.create_topic("other", 1);
         assert_eq!(offsets_of_small(&mut cluster), [0, 1, 2]);
     }
@@ -153,13 +156,10 @@ fn a_deleted_topic_brings_a_full_follower_back_though_the_leader_has_trimmed_not
 
 #[test]
 fn deleted_records_bring_a_follower_back_whether_it_has_a_journal_or_half_a_snapshot() {
-    for (level, is_in_snapshot, by_retention) in [
-        (FeatureLevel(2), false, false),
-        (FeatureLevel::NEWEST, false, true),
-        (FeatureLevel::NEWEST, true, false),
-        (FeatureLevel(2), true, true),
-    ] {
-        let mut cluster = cluster(level, 1, 0);
+    for (copies, is_in_snapshot, by_retention) in
+        [(true, false, false), (false, false, true), (false, true, false), (true, true, true)]
+    {
+        let mut cluster = settling(copies);
         let last = match is_in_snapshot {
             true => overfill(&mut cluster, |it| put(it, "t", 0)),
             false => fill(&mut cluster, 0, |it| put(it, "t", 0)),
@@ -177,8 +177,8 @@ fn deleted_records_bring_a_follower_back_whether_it_has_a_journal_or_half_a_snap
 
 #[test]
 fn a_snapshot_gets_the_space_of_a_deleted_topic_that_shares_every_file_with_another() {
-    for level in [FeatureLevel(2), FeatureLevel::NEWEST] {
-        let (mut cluster, mut count) = (cluster(level, 1, 0), 0);
+    for copies in [true, false] {
+        let (mut cluster, mut count) = (settling(copies), 0);
         overfill(&mut cluster, |it| {
             count += 1;
             put(it, if count % 4 == 0 { "t" } else { "other" }, 0)
@@ -192,8 +192,8 @@ fn a_snapshot_gets_the_space_of_a_deleted_topic_that_shares_every_file_with_anot
 
 #[test]
 fn compaction_on_the_other_nodes_brings_a_full_follower_back() {
-    for level in [FeatureLevel(2), FeatureLevel::NEWEST] {
-        let (mut cluster, mut count) = (cluster(level, 1, 0), 0);
+    for copies in [true, false] {
+        let (mut cluster, mut count) = (settling(copies), 0);
         // Only the records that the small node lacks replace those that it has.
         let last = overfill(&mut cluster, |it| {
             count += 1;
@@ -214,7 +214,7 @@ fn compaction_on_the_other_nodes_brings_a_full_follower_back() {
 
 #[test]
 fn a_quiet_journal_gives_segments_back_before_early_settling_takes_the_reserve() {
-    let mut cluster = cluster(FeatureLevel::NEWEST, 1, 1 << 30);
+    let mut cluster = cluster(1, 1 << 30);
     for _ in 0..6 {
         put(&mut cluster, "t", 0);
         (0..20).for_each(|_| _ = cluster.produce_value(0, "other", -1, b"small"));
@@ -233,7 +233,7 @@ fn a_quiet_journal_gives_segments_back_before_early_settling_takes_the_reserve()
 #[test]
 fn more_room_brings_a_follower_back_without_another_snapshot() {
     for is_in_snapshot in [false, true] {
-        let mut cluster = cluster(FeatureLevel::NEWEST, 1, 0);
+        let mut cluster = cluster(1, 0);
         let last = match is_in_snapshot {
             true => overfill(&mut cluster, |it| put(it, "t", 0)),
             false => fill(&mut cluster, 0, |it| put(it, "t", 0)),
@@ -249,7 +249,7 @@ fn more_room_brings_a_follower_back_without_another_snapshot() {
 fn a_follower_hears_of_a_deleted_topic_in_one_group_though_group_0_is_full_too() {
     for (is_stuck_in_both, restarts) in [(true, false), (true, true), (false, false), (false, true)]
     {
-        let mut cluster = cluster(FeatureLevel::NEWEST, 2, u64::MAX);
+        let mut cluster = cluster(2, u64::MAX);
         if is_stuck_in_both {
             fill(&mut cluster, 1, |it| put(it, "other", 0));
         } else {
@@ -273,7 +273,7 @@ fn a_follower_hears_of_a_deleted_topic_in_one_group_though_group_0_is_full_too()
 
 #[test]
 fn a_disk_that_is_too_small_gets_few_snapshots_and_one_line_in_the_log() {
-    let mut cluster = cluster(FeatureLevel::NEWEST, 1, 0);
+    let mut cluster = cluster(1, 0);
     let mut last = overfill(&mut cluster, |it| put(it, "t", 0));
     let (lines, received) = (cluster.log_of(SMALL).len(), cluster.sent(0, SMALL).bytes);
     wait(&mut cluster, 90);

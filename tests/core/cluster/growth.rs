@@ -4,7 +4,6 @@ use hutong_core::metadata::layout::growth::Room;
 use hutong_core::shard::ShardConfig;
 use hutong_core::shard::peers::visit::Change;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
-use hutong_protocol::model::release::{FeatureLevel, Release};
 use hutong_testkit::Cluster;
 use hutong_testkit::requests::create_topic;
 
@@ -13,10 +12,9 @@ use super::add;
 const ADDED: &str = "Raft groups were added";
 
 /// Three nodes with a group for each of them, beside group 0.
-fn growing(level: u16) -> Cluster {
+fn growing() -> Cluster {
     Cluster::start_with(3, |_, config| {
         (config.groups, config.room) = (4, Room::default());
-        (config.formed_level, config.marked_level) = (FeatureLevel(level), FeatureLevel(level));
     })
 }
 
@@ -39,7 +37,7 @@ fn add_fourth(cluster: &mut Cluster) {
 
 #[test]
 fn a_new_node_brings_its_group_once_however_often_it_comes_and_goes() {
-    let mut cluster = growing(4);
+    let mut cluster = growing();
     cluster.change(0, add(3)).expect("it is added");
     cluster.run_ms(4000);
     assert_eq!(
@@ -63,18 +61,10 @@ fn a_new_node_brings_its_group_once_however_often_it_comes_and_goes() {
 }
 
 #[test]
-fn groups_wait_for_the_last_upgraded_node_and_for_the_last_one_with_fixed_groups() {
-    let mut cluster = growing(4);
-    let older = Release { name: "0.4.0".into(), protocol: 10, level: FeatureLevel(4) };
-    restart_with(&mut cluster, 1, |config| config.release = older.clone());
+fn groups_wait_for_the_last_node_with_fixed_groups() {
+    let mut cluster = growing();
+    restart_with(&mut cluster, 1, |config| config.room = Room::FIXED);
     add_fourth(&mut cluster);
-    assert_eq!(
-        (cluster.catalog().groups(), said(&cluster, "node 1 runs an older release")),
-        (4, 1)
-    );
-    restart_with(&mut cluster, 1, |config| {
-        (config.release, config.room) = (Release::this(), Room::FIXED);
-    });
     assert_eq!(
         (cluster.catalog().groups(), said(&cluster, "node 1 was started with --groups")),
         (4, 1)
@@ -84,10 +74,9 @@ fn groups_wait_for_the_last_upgraded_node_and_for_the_last_one_with_fixed_groups
 }
 
 #[test]
-fn a_setting_turns_it_off_and_on_from_level_5() {
+fn a_setting_turns_it_off_and_on() {
     const AUTO: &str = "hutong.raft.groups.auto";
-    assert!(growing(4).set(None, AUTO, "false").is_err(), "release 0.4.0 doesn't know it");
-    let mut cluster = growing(5);
+    let mut cluster = growing();
     cluster.set(None, AUTO, "false").expect("it is set");
     add_fourth(&mut cluster);
     assert_eq!(

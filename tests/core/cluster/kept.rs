@@ -2,14 +2,13 @@
 
 use kafka_protocol::messages::FetchRequest;
 
-use crate::cluster::settled::{bring_back, put, restart_keeping};
+use crate::cluster::settled::{bring_back, restart_keeping};
 use hutong_core::dense::{Job, Lane};
 use hutong_core::shard::input::{Input, IoFailure};
 use hutong_core::shard::output::Output;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch;
-use hutong_protocol::model::ids::{DenseId, RaftGroupId};
-use hutong_protocol::model::release::FeatureLevel;
+use hutong_protocol::model::ids::DenseId;
 use hutong_testkit::requests::fetch_from;
 use hutong_testkit::{Cluster, Outcome};
 
@@ -19,18 +18,13 @@ const VALUE_BYTES: usize = 16_000;
 const PER_SEGMENT: usize = 63;
 
 /// Nodes with the topics "a", "b" and "t", whose journals keep one segment.
-pub fn cluster_at(level: FeatureLevel, nodes: usize) -> Cluster {
+pub fn cluster(nodes: usize) -> Cluster {
     let mut cluster = Cluster::start_with(nodes, |_, config| {
-        (config.formed_level, config.marked_level) = (level, level);
         (config.segment_bytes, config.journal_cache_bytes) = (SEGMENT_BYTES, 256 << 10);
         config.journal_bytes = 0;
     });
     ["a", "b", "t"].into_iter().for_each(|topic| cluster.create_topic(topic, 1));
     cluster
-}
-
-fn cluster(nodes: usize) -> Cluster {
-    cluster_at(FeatureLevel::NEWEST, nodes)
 }
 
 /// Produces a record whose bytes are the low byte of its offset.
@@ -160,15 +154,13 @@ fn blocks_that_were_read_stay_in_memory_for_a_minute() {
 }
 
 #[test]
-fn below_level_3_and_without_hard_links_the_records_are_copied() {
-    for (level, complaints) in [(FeatureLevel(2), 0), (FeatureLevel::NEWEST, 1)] {
-        let mut cluster = cluster_at(level, 1);
-        cluster.disk(0).lacks_links = true;
-        let count = fill(&mut cluster, 6, |_, _| ());
-        assert_eq!((kept(&mut cluster, 0), cluster.said(0, "can't be kept")), (0, complaints));
-        assert!(cluster.first_segment(0) >= 3);
-        read(&mut cluster, &["a", "b"], count);
-    }
+fn without_hard_links_the_records_are_copied() {
+    let mut cluster = cluster(1);
+    cluster.disk(0).lacks_links = true;
+    let count = fill(&mut cluster, 6, |_, _| ());
+    assert_eq!((kept(&mut cluster, 0), cluster.said(0, "can't be kept")), (0, 1));
+    assert!(cluster.first_segment(0) >= 3);
+    read(&mut cluster, &["a", "b"], count);
 }
 
 #[test]
@@ -183,7 +175,6 @@ fn a_consumer_of_all_partitions_reads_a_kept_segment_once() {
 #[test]
 fn so_does_one_whose_responses_have_room_for_only_some_partitions() {
     let mut cluster = Cluster::start_with(1, |_, config| {
-        (config.formed_level, config.marked_level) = (FeatureLevel::NEWEST, FeatureLevel::NEWEST);
         (config.segment_bytes, config.journal_cache_bytes) = (SEGMENT_BYTES, 256 << 10);
         (config.journal_bytes, config.memory.fetch_response) = (0, 480_000);
     });
@@ -228,8 +219,9 @@ fn a_kept_segment_is_rewritten_once_less_than_half_of_it_counts() {
 
 #[test]
 fn on_a_full_disk_a_file_is_rewritten_to_free_a_third_of_it() {
-    for level in [FeatureLevel(2), FeatureLevel::NEWEST] {
-        let mut cluster = cluster_at(level, 1);
+    for lacks_links in [true, false] {
+        let mut cluster = cluster(1);
+        cluster.disk(0).lacks_links = lacks_links;
         let count = fill(&mut cluster, 4, |cluster, at| produce(cluster, "t", at, VALUE_BYTES));
         let bytes = |it: &mut Cluster| it.dense_files(0).values().map(Vec::len).sum::<usize>();
         cluster.delete_records(0, "t", count as i64);
@@ -246,29 +238,6 @@ fn on_a_full_disk_a_file_is_rewritten_to_free_a_third_of_it() {
         cluster.tell(0, Input::SegmentCreated { group, segment, result: Err(IoFailure::NoSpace) });
         cluster.run_ms(11_000);
         assert!(old.iter().all(|file| !cluster.dense_files(0).contains_key(file)));
-        read(&mut cluster, &["a", "b"], count);
-    }
-}
-
-#[test]
-fn at_level_3_no_kept_segment_holds_on_to_the_values_of_a_compacted_topic() {
-    for setting in ["from the start", "later", "deadline"] {
-        let mut cluster = cluster_at(FeatureLevel(3), 1);
-        let compact = |cluster: &mut Cluster| {
-            cluster.configure(Some("t"), "cleanup.policy", "compact");
-            cluster.configure(Some("t"), "min.cleanable.dirty.ratio", "0");
-        };
-        (setting != "later").then(|| compact(&mut cluster));
-        if setting == "deadline" {
-            cluster.configure(Some("t"), "max.compaction.lag.ms", "3600000");
-        }
-        let count = fill(&mut cluster, 8, |cluster, _| put(cluster, "key", true));
-        (setting == "later").then(|| compact(&mut cluster));
-        cluster.run_ms(25_000);
-        let group = cluster.shard(0).unwrap().groups().get(RaftGroupId(0)).unwrap();
-        assert_eq!(group.log.settled.metrics.kept_bytes == 0, setting == "deadline");
-        // The small runs had left before the topic became a compacted one.
-        assert_eq!(kept(&mut cluster, 0) == 0, setting != "later", "{setting}");
         read(&mut cluster, &["a", "b"], count);
     }
 }

@@ -20,6 +20,7 @@ mod evidence;
 mod failed_links;
 mod fetch_limits;
 mod fetch_sessions;
+mod floor;
 mod full_disks;
 mod full_follower;
 mod gains;

@@ -2,7 +2,6 @@
 
 use hutong_core::shard::log::checkpoint;
 use hutong_protocol::kafka::record_batch::Producer;
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::{Cluster, Outcome};
 
 /// Sends a batch of a producer. Its timestamp is the time at which the rig began.
@@ -51,10 +50,8 @@ fn a_member_that_hears_no_majority_forgets_no_producer() {
 }
 
 #[test]
-fn a_day_is_a_day_at_level_2_whatever_timestamps_and_the_clock_say() {
-    let mut cluster = Cluster::with_topic_and(1, |_, config| config.formed_level = FeatureLevel(2));
-    cluster.configure(None, "producer.id.expiration.ms", "1");
-    assert!(cluster.shard(0).unwrap().catalog().broker_config().raw.is_empty());
+fn a_day_is_a_day_whatever_timestamps_and_the_clock_say() {
+    let mut cluster = Cluster::with_topic(1);
     cluster.pass_days(2);
     assert_eq!(send(&mut cluster, 1, 0), Outcome::At(0));
     cluster.set_ahead(0, 30);

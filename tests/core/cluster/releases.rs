@@ -9,8 +9,12 @@ use hutong_testkit::{Cluster, Outcome};
 
 const RAISE: Visit = Visit::Raise { to: FeatureLevel::NEWEST };
 
-fn of_first_level(config: &mut ShardConfig) {
-    (config.formed_level, config.marked_level) = (FeatureLevel::FIRST, FeatureLevel::FIRST);
+fn at_floor(config: &mut ShardConfig) {
+    (config.formed_level, config.marked_level) = (FeatureLevel::FLOOR, FeatureLevel::FLOOR);
+}
+
+fn older() -> Release {
+    Release { name: "0.5.0".into(), protocol: 11, level: FeatureLevel::FLOOR }
 }
 
 /// Starts a node again with another release.
@@ -23,19 +27,12 @@ fn restart_as(cluster: &mut Cluster, node: usize, release: Release) {
 
 #[test]
 fn a_cluster_is_upgraded_node_by_node_and_goes_back_as_long_as_its_level_has_not_risen() {
-    upgrade_from(&Release::without_levels());
-    upgrade_from(&Release { name: "0.2.0".into(), protocol: 8, level: FeatureLevel(2) });
-    upgrade_from(&Release { name: "0.4.0".into(), protocol: 10, level: FeatureLevel(4) });
-    upgrade_from(&Release { name: "0.5.0".into(), protocol: 11, level: FeatureLevel(5) });
-}
-
-fn upgrade_from(older: &Release) {
     let mut cluster = Cluster::with_topic_and(3, |_, config| {
-        (config.formed_level, config.marked_level) = (older.level, older.level);
-        config.release = older.clone();
+        at_floor(config);
+        config.release = older();
     });
     let mut records = 0;
-    for release in [Release::this(), older.clone(), Release::this()] {
+    for release in [Release::this(), older(), Release::this()] {
         for node in 0..3 {
             restart_as(&mut cluster, node, release.clone());
             assert_eq!(cluster.produce(cluster.leader(), "t", -1), Outcome::At(records));
@@ -58,8 +55,8 @@ fn upgrade_from(older: &Release) {
 #[test]
 fn an_older_node_and_one_that_is_gone_hold_the_level_up() {
     let mut cluster = Cluster::start_with(3, |_, config| {
-        of_first_level(config);
-        config.release = Release::without_levels();
+        at_floor(config);
+        config.release = older();
     });
     for node in [0, 1] {
         restart_as(&mut cluster, node, Release::this());
@@ -67,7 +64,7 @@ fn an_older_node_and_one_that_is_gone_hold_the_level_up() {
     let leader = cluster.leader();
     assert!(leader < 2, "the nodes lead in turn, and the last one was not started again");
     let refused = cluster.visit(leader, &RAISE).unwrap_err();
-    assert!(refused.contains("stays at level 1: node 2 runs an earlier release than"), "{refused}");
+    assert!(refused.contains("stays at level 5: node 2 runs release 0.5.0"), "{refused}");
     cluster.kill(2);
     cluster.run_ms(500);
     let refused = cluster.visit(leader, &RAISE).unwrap_err();
@@ -75,7 +72,7 @@ fn an_older_node_and_one_that_is_gone_hold_the_level_up() {
     for node in 0..3 {
         assert_eq!(
             cluster.config_of(node).marked_level,
-            FeatureLevel::FIRST,
+            FeatureLevel::FLOOR,
             "nobody was asked to mark"
         );
     }
@@ -87,10 +84,9 @@ fn an_older_node_and_one_that_is_gone_hold_the_level_up() {
 #[test]
 fn a_node_that_can_not_follow_is_turned_away_and_told_why() {
     let mut cluster = Cluster::with_topic(3);
-    restart_as(&mut cluster, 2, Release::without_levels());
-    let why = "the cluster is at level 6, which node 2 can't follow: it runs an earlier release \
-               than 0.2.0. Start it with release 0.6.0 or a later one";
-    // A dial is tried twice. The second hello is in the only version that such a node accepts.
+    restart_as(&mut cluster, 2, older());
+    let why = "the cluster is at level 6, which node 2 can't follow: it runs release 0.5.0. \
+               Start it with release 0.6.0 or a later one";
     assert!(cluster.said(2, why) + cluster.said(0, why) > 0, "{:#?}", cluster.log_of(2));
     assert_eq!(cluster.produce(cluster.leader(), "t", -1), Outcome::At(0));
     restart_as(&mut cluster, 2, Release::this());
@@ -100,12 +96,12 @@ fn a_node_that_can_not_follow_is_turned_away_and_told_why() {
 
 #[test]
 fn a_node_that_can_not_mark_its_directory_holds_the_level_up_and_goes_on_working() {
-    let mut cluster = Cluster::with_topic_and(3, |_, config| of_first_level(config));
+    let mut cluster = Cluster::with_topic_and(3, |_, config| at_floor(config));
     let leader = cluster.leader();
     let full = (leader + 1) % 3;
     cluster.fill_disk(full, true);
     let why = format!(
-        "stays at level 1: node {full} can't mark its data directory (no space left on the device)"
+        "stays at level 5: node {full} can't mark its data directory (no space left on the device)"
     );
     let refused = cluster.visit(leader, &RAISE).unwrap_err();
     assert!(refused.contains(&why), "{refused}");
@@ -136,7 +132,7 @@ fn a_node_that_can_not_mark_its_directory_holds_the_level_up_and_goes_on_working
 
 #[test]
 fn a_level_does_not_rise_if_the_layout_changes_while_nodes_mark_their_directories() {
-    let mut cluster = Cluster::start_with(3, |_, config| of_first_level(config));
+    let mut cluster = Cluster::start_with(3, |_, config| at_floor(config));
     let leader = cluster.leader();
     let slow = (leader + 1) % 3;
     cluster.stall_disk(slow, true);
@@ -156,12 +152,12 @@ fn a_level_does_not_rise_if_the_layout_changes_while_nodes_mark_their_directorie
 /// This happens with a copy of a data directory that is older than the rise of the level.
 #[test]
 fn a_node_with_an_unmarked_directory_marks_it_before_it_takes_part() {
-    let mut cluster = Cluster::start_with(3, |_, config| of_first_level(config));
+    let mut cluster = Cluster::start_with(3, |_, config| at_floor(config));
     let leader = cluster.leader();
     assert_eq!(cluster.visit(leader, &RAISE), Ok(()));
     let node = (leader + 1) % 3;
     cluster.kill(node);
-    cluster.reconfigure(node, |config| config.marked_level = FeatureLevel::FIRST);
+    cluster.reconfigure(node, |config| config.marked_level = FeatureLevel::FLOOR);
     cluster.restart(node);
     cluster.run_ms(4000);
     assert_eq!(cluster.config_of(node).marked_level, FeatureLevel::NEWEST);
@@ -173,10 +169,10 @@ fn a_node_with_an_unmarked_directory_marks_it_before_it_takes_part() {
 /// A node that is alone has no handshake that would find it unmarked.
 #[test]
 fn a_node_that_is_alone_marks_its_directory_again() {
-    let mut cluster = Cluster::start_with(1, |_, config| of_first_level(config));
+    let mut cluster = Cluster::start_with(1, |_, config| at_floor(config));
     assert_eq!(cluster.visit(0, &RAISE), Ok(()));
     cluster.kill(0);
-    cluster.reconfigure(0, |config| config.marked_level = FeatureLevel::FIRST);
+    cluster.reconfigure(0, |config| config.marked_level = FeatureLevel::FLOOR);
     cluster.restart(0);
     cluster.run_ms(1000);
     assert_eq!(cluster.config_of(0).marked_level, FeatureLevel::NEWEST);
@@ -186,10 +182,10 @@ fn a_node_that_is_alone_marks_its_directory_again() {
 fn nodes_that_were_formed_at_different_levels_are_no_cluster() {
     let cluster = Cluster::with_topic_and(3, |node, config| {
         if node == 2 {
-            of_first_level(config);
+            at_floor(config);
         }
     });
-    let why = "one that begins at level 1: start all nodes of a new cluster with the same release";
+    let why = "one that begins at level 5: start all nodes of a new cluster with the same release";
     for node in 0..3 {
         assert!(cluster.said(node, why) > 0, "node {node} said: {:#?}", cluster.log_of(node));
     }

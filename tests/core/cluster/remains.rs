@@ -1,13 +1,12 @@
 //! Tests that a compacted topic pays for its own erasure: its records are copied out of kept
 //! segments and erased there, and its neighbours' records stay where they are.
 
-use crate::cluster::kept::{cluster_at, read};
+use crate::cluster::kept::{cluster, read};
 use crate::cluster::settled::{bring_back, offsets, put_into, restart_keeping};
 use hutong_core::dense::jobs::Task;
 use hutong_core::journal::format::{Entry, RunKind};
 use hutong_core::shard::output::Output;
 use hutong_protocol::kafka::record_batch::{Producer, build_batch};
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::Cluster;
 use hutong_testkit::requests::produce_batch;
 
@@ -26,16 +25,12 @@ struct Load {
 }
 
 impl Load {
-    fn at(level: FeatureLevel, nodes: usize, lag_ms: &str) -> Load {
-        let mut cluster = cluster_at(level, nodes);
+    fn new(nodes: usize, lag_ms: &str) -> Load {
+        let mut cluster = cluster(nodes);
         cluster.configure(Some("t"), "cleanup.policy", "compact");
         cluster.configure(Some("t"), "min.cleanable.dirty.ratio", "1");
         cluster.configure(Some("t"), "max.compaction.lag.ms", lag_ms);
         Load { cluster, count: 0 }
-    }
-
-    fn new(nodes: usize, lag_ms: &str) -> Load {
-        Load::at(FeatureLevel::NEWEST, nodes, lag_ms)
     }
 
     /// Writes one entry with a record of each of these topics, and one of "a".
@@ -133,9 +128,9 @@ fn a_busy_journal_is_not_copied_for_compacted_topics_without_a_deadline_either()
 }
 
 #[test]
-fn a_quiet_journal_only_has_padding_for_a_deadline_and_from_level_4_on() {
-    for (level, lag_ms, paddings) in [(4, WEEK, 1), (4, NO_DEADLINE, 0), (3, WEEK, 0)] {
-        let mut load = Load::at(FeatureLevel(level), 1, lag_ms);
+fn a_quiet_journal_only_has_padding_for_a_deadline() {
+    for (lag_ms, paddings) in [(WEEK, 1), (NO_DEADLINE, 0)] {
+        let mut load = Load::new(1, lag_ms);
         load.send(&["t", "b"]);
         let position = load.cluster.position_of(0, 0);
         let mut bytes = load.cluster.block(0, position);
@@ -148,14 +143,12 @@ fn a_quiet_journal_only_has_padding_for_a_deadline_and_from_level_4_on() {
 
 #[test]
 fn segments_without_padding_are_copied_and_never_erased() {
-    for level in [3, 4] {
-        let mut load = Load::at(FeatureLevel(level), 1, NO_DEADLINE);
-        restart_keeping(&mut load.cluster, 1 << 30);
-        load.fill(4, &["t"]);
-        load.cluster.configure(Some("t"), "max.compaction.lag.ms", "30000");
-        load.assert_erases();
-        assert_eq!(load.cluster.disk(0).erasures, 0);
-    }
+    let mut load = Load::new(1, NO_DEADLINE);
+    restart_keeping(&mut load.cluster, 1 << 30);
+    load.fill(4, &["t"]);
+    load.cluster.configure(Some("t"), "max.compaction.lag.ms", "30000");
+    load.assert_erases();
+    assert_eq!(load.cluster.disk(0).erasures, 0);
 }
 
 #[test]

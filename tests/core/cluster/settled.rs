@@ -6,7 +6,6 @@ use hutong_protocol::kafka::compact;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::{self, NewRecord, Producer, build_timed_batch};
 use hutong_protocol::limits::JOURNAL_TIMES_MAX;
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::requests::{create_topic, fetch_from, produce_batch};
 use hutong_testkit::{Cluster, Outcome};
 
@@ -19,12 +18,7 @@ const COMPACTED: &[(&str, &str)] = &[
 
 /// Nodes with the topic "t". Their journals keep one segment of fifteen small entries.
 fn cluster(nodes: usize, settings: &[(&str, &str)]) -> Cluster {
-    cluster_at(FeatureLevel::NEWEST, nodes, settings)
-}
-
-fn cluster_at(level: FeatureLevel, nodes: usize, settings: &[(&str, &str)]) -> Cluster {
     let mut cluster = Cluster::start_with(nodes, |_, config| {
-        (config.formed_level, config.marked_level) = (level, level);
         (config.segment_bytes, config.journal_cache_bytes) = (64 << 10, 16 << 10);
         config.journal_bytes = 0;
     });
@@ -103,8 +97,9 @@ fn a_journal_stays_short_and_small_files_are_merged() {
 }
 
 #[test]
-fn below_level_3_a_producer_that_is_faster_than_settling_is_slowed_and_loses_nothing() {
-    let mut cluster = cluster_at(FeatureLevel(2), 1, &[]);
+fn without_hard_links_a_producer_that_is_faster_than_settling_is_slowed_and_loses_nothing() {
+    let mut cluster = cluster(1, &[]);
+    cluster.disk(0).lacks_links = true;
     // A segment is filled in about 6 ms, and settled in 20 ms.
     cluster.slow_reads(0, 20);
     for offset in 0..400 {

@@ -7,7 +7,6 @@ use hutong_core::shard::repair::at_start::Repaired;
 use hutong_core::shard::report::readiness::Uncounted;
 use hutong_protocol::kafka::record_batch::Producer;
 use hutong_protocol::model::ids::NodeId;
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::{Cluster, Outcome};
 
 /// Fifteen entries of the smallest size, after the header.
@@ -16,12 +15,7 @@ const RECORDS: i64 = 200;
 const KEPT: i64 = 60;
 
 pub(super) fn cluster(nodes: usize) -> Cluster {
-    cluster_at(FeatureLevel::NEWEST, nodes)
-}
-
-fn cluster_at(level: FeatureLevel, nodes: usize) -> Cluster {
-    Cluster::with_topic_and(nodes, move |_, config| {
-        (config.formed_level, config.marked_level) = (level, level);
+    Cluster::with_topic_and(nodes, |_, config| {
         config.segment_bytes = SEGMENT_BYTES;
         // The cache only has room for a few entries, so that entries are read from the disk before
         // they are sent.
@@ -45,7 +39,7 @@ pub(super) fn restart_cleanly(cluster: &mut Cluster, node: usize, milliseconds: 
 /// Kills node 0, which is the preferred leader. Then the others produce and delete records, and
 /// trim their journals. Returns the cluster and its current leader.
 fn while_one_is_away(nodes: usize) -> (Cluster, usize) {
-    while_one_misses_all(FeatureLevel::NEWEST, nodes, |cluster| cluster.kill(0))
+    while_one_misses_all(nodes, |cluster| cluster.kill(0))
 }
 
 /// Does the same, and then starts node 0 again. It has discarded its journal, but its disk hangs,
@@ -59,12 +53,8 @@ fn while_one_is_brought_up(nodes: usize) -> (Cluster, usize) {
     (cluster, leader)
 }
 
-fn while_one_misses_all(
-    level: FeatureLevel,
-    nodes: usize,
-    go_away: impl FnOnce(&mut Cluster),
-) -> (Cluster, usize) {
-    let mut cluster = cluster_at(level, nodes);
+fn while_one_misses_all(nodes: usize, go_away: impl FnOnce(&mut Cluster)) -> (Cluster, usize) {
+    let mut cluster = cluster(nodes);
     assert_eq!(cluster.leader(), 0);
     cluster.fill(0, -1, 0..20);
     cluster.run_ms(200);
@@ -230,14 +220,12 @@ fn a_sender_that_has_lost_its_checkpoint_learns_from_the_receiver_what_is_commit
 }
 
 #[test]
-fn a_marker_only_has_a_term_from_level_4_on() {
-    for (level, bytes) in [(3, 20), (4, 32)] {
-        let (mut cluster, _) = while_one_misses_all(FeatureLevel(level), 3, |it| it.kill(0));
-        cluster.stall_disk(0, true);
-        cluster.restart(0);
-        cluster.run_until(|it| it.is_marked(0));
-        assert_eq!(cluster.copy_disk(0).checkpoint.unwrap().len(), bytes);
-    }
+fn a_marker_has_a_term() {
+    let (mut cluster, _) = while_one_is_away(3);
+    cluster.stall_disk(0, true);
+    cluster.restart(0);
+    cluster.run_until(|it| it.is_marked(0));
+    assert_eq!(cluster.copy_disk(0).checkpoint.unwrap().len(), 32);
 }
 
 #[test]
@@ -500,7 +488,7 @@ fn a_lost_connection_costs_what_was_on_its_way() {
 
 #[test]
 fn a_node_that_was_cut_off_gets_a_snapshot_while_it_serves() {
-    let (mut cluster, leader) = while_one_misses_all(FeatureLevel::NEWEST, 3, |cluster| {
+    let (mut cluster, leader) = while_one_misses_all(3, |cluster| {
         cluster.cut_off(0, true);
         // The old leader accepts these records, but never acknowledges them as durable.
         assert_eq!(cluster.produce(0, "t", 3), Outcome::At(20));
@@ -514,7 +502,7 @@ fn a_node_that_was_cut_off_gets_a_snapshot_while_it_serves() {
 
 #[test]
 fn offers_to_a_node_whose_disk_hangs_are_logged_once() {
-    let (mut cluster, leader) = while_one_misses_all(FeatureLevel::NEWEST, 3, |cluster| {
+    let (mut cluster, leader) = while_one_misses_all(3, |cluster| {
         cluster.cut_off(0, true);
         // The node can't give up its journal before this write is done.
         cluster.stall_disk(0, true);

@@ -89,7 +89,7 @@ fn on_three_nodes_of_which_one_is_killed() {
 }
 
 #[test]
-#[ignore = "takes long; tests/full runs it"]
+#[ignore = "takes long"]
 fn with_more_seeds() {
     (4..12).for_each(|seed| run(1, seed));
     (102..108).for_each(|seed| run(3, seed));

@@ -156,7 +156,7 @@ fn no_consumer_waits_after_a_move_during_which_nothing_was_compacted() {
 
 #[test]
 fn below_level_6_a_move_is_cancelled_if_it_would_bring_a_removed_value_back() {
-    let cluster = &mut with_outdated_copy(FeatureLevel::PARTITION_MOVES, &[]);
+    let cluster = &mut with_outdated_copy(FeatureLevel::FLOOR, &[]);
     assert_eq!(listed(cluster, MOVED), Some(Listed::Cancelled(Cancellation::Deadline)));
     cluster.restart(0);
     relocate(cluster, MOVED, TARGET);

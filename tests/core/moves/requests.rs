@@ -6,7 +6,6 @@ use kafka_protocol::messages::{BrokerId, ListPartitionReassignmentsRequest};
 
 use super::*;
 use hutong_protocol::model::moves::Stay;
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::requests::metadata;
 use hutong_testkit::transactions::THIRD;
 
@@ -66,21 +65,6 @@ fn a_target_that_cannot_be_is_refused_and_changes_nothing() {
         reassign(cluster, "none", to_brokers(&[0])).0,
         ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
     );
-    assert_eq!(cluster.catalog().version, version);
-}
-
-#[test]
-fn below_level_5_a_move_is_refused_with_the_cure() {
-    let cluster = &mut Layout::Nodes.start_with(|config| {
-        (config.formed_level, config.marked_level) = (FeatureLevel(4), FeatureLevel(4));
-    });
-    let version = cluster.catalog().version;
-    let (code, why) = reassign(cluster, "t", to_brokers(&[1000, 0, 2000]));
-    assert_eq!(code, ErrorCode::INVALID_REPLICA_ASSIGNMENT);
-    assert!(why.contains("'hutong cluster upgrade'"), "{why}");
-    let present = replicas(cluster);
-    assert_eq!(reassign(cluster, "t", to_brokers(&present)).0, ErrorCode::NONE);
-    assert!(cluster.call(0, 0, &Listing::Proposed.request()).topics.is_empty());
     assert_eq!(cluster.catalog().version, version);
 }
 

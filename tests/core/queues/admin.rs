@@ -5,10 +5,9 @@ use kafka_protocol::messages::ListGroupsRequest;
 use crate::queues::*;
 use hutong_protocol::kafka::share::Flags;
 use hutong_protocol::kafka::share::Verdict::Accept;
-use hutong_protocol::model::release::FeatureLevel;
-use hutong_testkit::admin::{READ, allow, delete_acl, quota, raise_to};
+use hutong_testkit::admin::{READ, allow, delete_acl, quota};
 use hutong_testkit::node::Node;
-use hutong_testkit::requests::{api_versions, commit, delete_groups, join, produce, subscribe};
+use hutong_testkit::requests::{commit, delete_groups, join, produce, subscribe};
 use hutong_testkit::shares::*;
 use hutong_testkit::transactions::LAYOUTS;
 
@@ -145,42 +144,6 @@ fn wrong_settings_are_refused_with_their_names() {
         let answer = cluster.call(0, 1, &set(on, name, value)).responses.remove(0);
         assert!(answer.error_code == 40 && answer.error_message.unwrap().contains(name), "{name}");
     }
-}
-
-#[test]
-fn queues_come_with_level_3() {
-    let mut node = Node::plain_at(FeatureLevel(2)).with_topic("t");
-    let offered = |node: &mut Node| {
-        let answer = node.call(4, &api_versions(4));
-        let feature =
-            answer.finalized_features.iter().find(|it| it.name.as_str() == "share.version");
-        (
-            answer.api_keys.iter().any(|api| api.api_key == 78),
-            feature.map(|it| it.max_version_level),
-        )
-    };
-    assert_eq!(offered(&mut node), (false, None));
-    let refused = node.call(1, &beat(G, "a", 0, &["t"]));
-    assert!(refused.error_code == 35 && refused.error_message.unwrap().contains("cluster upgrade"));
-    assert_eq!(errors(&node.call(1, &set(On::Topic("t"), "hutong.delay.ms", "1"))), [40]);
-    assert_eq!(errors(&node.call(1, &raise_to(3))), [0; 0]);
-    assert_eq!(offered(&mut node), (true, Some(2)));
-    assert_eq!(errors(&node.call(1, &beat(G, "a", 0, &["t"]))), [0; 0]);
-}
-
-#[test]
-fn order_and_retention_for_broker_come_with_level_4() {
-    let mut node = Node::plain_at(FeatureLevel(3)).with_topic("t");
-    let requests = [
-        set(On::Group(G), "hutong.order", "key"),
-        set(On::Topic("t"), "hutong.retention.queues", "wait"),
-    ];
-    for request in &requests {
-        let refused = node.call(1, request).responses.remove(0);
-        assert!(refused.error_message.unwrap().contains("below level 4"));
-    }
-    assert_eq!(errors(&node.call(1, &raise_to(4))), [0; 0]);
-    requests.iter().for_each(|it| assert_eq!(errors(&node.call(1, it)), [0; 0]));
 }
 
 #[test]

@@ -58,15 +58,13 @@ fn the_wait_of_a_retry_begins_with_the_end_of_its_backoff() {
 }
 
 #[test]
-fn nodes_tell_each_other_the_counts_that_their_level_knows() {
+fn nodes_tell_each_other_all_counts() {
     use hutong_core::queues::{QueueId, message::Message};
     let id = QueueId { partition: hutong_protocol::model::ids::PartitionKey(0), subscription: 1 };
-    let state = |lost| Some(QueueState { lag: 1, lost, ..QueueState::default() });
-    let answer = |lost| Message::Answer { request: 1, queues: vec![(id, state(lost)); 2] };
-    for (level, lost, bytes) in [(3, 0, 167), (4, 7, 247)] {
-        let sent = answer(7).encode(FeatureLevel(level));
-        assert_eq!((Message::decode(&sent), sent.len()), (Ok(answer(lost)), bytes));
-    }
+    let state = Some(QueueState { lag: 1, lost: 7, ..QueueState::default() });
+    let answer = Message::Answer { request: 1, queues: vec![(id, state); 2] };
+    let sent = answer.encode(FeatureLevel::FLOOR);
+    assert_eq!((Message::decode(&sent), sent.len()), (Ok(answer), 247));
 }
 
 /// The partition's log start after the next checks of retention.

@@ -167,7 +167,7 @@ fn die_within(
 const STEPS: u64 = 20;
 
 #[test]
-#[ignore = "240 failovers; tests/full runs it"]
+#[ignore = "240 failovers"]
 fn trap_05_a_transaction_ends_as_a_whole_whoever_dies_at_whichever_step() {
     for victims in [&[COORDINATOR][..], &[MEMBER], &[0, COORDINATOR, MEMBER]] {
         in_each(&[Layout::Nodes], |cluster, producer| {

@@ -44,7 +44,7 @@ fn trap_07_the_producer_id_changes_before_the_epochs_run_out() {
 }
 
 #[test]
-#[ignore = "40,000 transactions; tests/full runs it"]
+#[ignore = "40,000 transactions"]
 fn trap_07_one_id_has_more_transactions_than_there_are_epochs() {
     use_up_epochs(&mut Layout::OneGroup.start(), Protocol::V2, 40_000, PRODUCER_EPOCH_MAX);
 }

@@ -165,7 +165,7 @@ fn trap_11_ends_and_beginnings_are_decided_in_the_order_of_their_arrival() {
 }
 
 #[test]
-#[ignore = "300 clusters; tests/full runs it"]
+#[ignore = "300 clusters"]
 fn trap_11_in_many_cases_and_on_three_nodes() {
     compare(&hutong_testkit::transactions::LAYOUTS, 300);
 }

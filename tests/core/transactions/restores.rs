@@ -48,7 +48,7 @@ fn offset_of(cluster: &Cluster, group: &str, (topic, number): Partition) -> (Opt
 #[test]
 fn a_coordinator_that_is_behind_gives_out_no_epoch_that_a_partition_has_seen() {
     for (layout, level) in
-        BOTH_WAYS.into_iter().flat_map(|it| [(it, FeatureLevel(2)), (it, FeatureLevel::NEWEST)])
+        BOTH_WAYS.into_iter().flat_map(|it| [(it, FeatureLevel::FLOOR), (it, FeatureLevel::NEWEST)])
     {
         let cluster =
             &mut layout.start_with(|it| (it.formed_level, it.marked_level) = (level, level));

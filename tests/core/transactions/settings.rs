@@ -4,14 +4,14 @@ use kafka_protocol::messages::alter_configs_request::AlterConfigsResource;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::{
-    AlterConfigsRequest, DescribeConfigsRequest, FindCoordinatorRequest, UpdateFeaturesRequest,
+    AlterConfigsRequest, DescribeConfigsRequest, UpdateFeaturesRequest,
 };
 
 use hutong_core::metadata::Catalog;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::requests::{api_versions, text};
-use hutong_testkit::transactions::{FAR, Layout, Producer, Protocol, THIRD};
+use hutong_testkit::transactions::{FAR, Layout, Producer, Protocol};
 use hutong_testkit::{Cluster, unless};
 
 const VERSION: &str = "transaction.version";
@@ -125,29 +125,4 @@ fn the_version_outlasts_a_reset_of_all_settings_and_a_restart() {
     }
     cluster.restart_all();
     assert_eq!(told(cluster), (1, FIRST_EPOCH + 1));
-}
-
-#[test]
-fn transactions_come_with_the_second_level() {
-    let cluster = &mut Layout::Nodes.start_with(|config| {
-        (config.formed_level, config.marked_level) = (FeatureLevel::FIRST, FeatureLevel::FIRST);
-    });
-    let id = cluster.id_beside(FAR, "writer");
-    let of_group = FindCoordinatorRequest::default().with_key(text(&id));
-    let find = of_group.clone().with_key_type(1);
-    let refused = cluster.call(0, 3, &find);
-    assert_eq!(ErrorCode(refused.error_code), ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
-    assert!(refused.error_message.unwrap().contains("run 'hutong cluster upgrade'"));
-    assert_eq!((told(cluster), described(cluster, EXPIRATION)), ((0, 1), None));
-    assert_eq!(cluster.set(None, EXPIRATION, "1"), Err(ErrorCode::INVALID_CONFIG));
-    assert_eq!(update(cluster, &[(VERSION, UPGRADE, 2)]), REFUSED);
-
-    let controller = cluster.leader_of(THIRD);
-    let raise = updates(&[("hutong.level", UPGRADE, 2)]);
-    assert_eq!(cluster.call(controller, 2, &raise).error_code, 0);
-    assert_eq!((told(cluster), described(cluster, EXPIRATION)), ((2, 2), Some(604_800_000)));
-    assert_eq!(cluster.call(0, 3, &find), cluster.call(0, 3, &of_group));
-    let mut producer = Producer::start_as(cluster, &id, Protocol::V2);
-    producer.send(cluster, FAR, "a");
-    producer.commit(cluster);
 }

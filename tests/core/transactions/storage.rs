@@ -1,13 +1,10 @@
-//! Tests transactions in checkpoints and snapshots, on full disks, and across a raise of the level.
+//! Tests transactions in checkpoints and snapshots, and on full disks.
 
 use hutong_core::shard::input::Input;
-use hutong_core::shard::peers::visit::Visit;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::model::release::FeatureLevel;
-use hutong_testkit::requests::api_versions;
 use hutong_testkit::transactions::{
-    ABORT, ALL, COMMIT, COORDINATOR, FAR, Isolation, Layout, NEAR, Producer, Protocol, THIRD,
-    in_each, produced, record,
+    ABORT, COMMIT, COORDINATOR, FAR, Isolation, Layout, NEAR, Producer, Protocol, THIRD, in_each,
+    record,
 };
 use hutong_testkit::{Cluster, Outcome};
 
@@ -136,43 +133,6 @@ fn a_full_disk_can_be_emptied_however_often_producers_have_tried() {
         let mut producer = Producer::start(cluster, protocol);
         producer.send(cluster, FAR, "a");
         producer.commit(cluster);
-    }
-}
-
-fn offers_version_2(cluster: &mut Cluster, node: usize) -> bool {
-    let request = api_versions(4);
-    let features = cluster.call(node, 4, &request).finalized_features;
-    features.iter().any(|it| &*it.name == "transaction.version" && it.max_version_level == 2)
-}
-
-#[test]
-fn level_1_writes_nothing_of_transactions_and_the_raise_offers_them() {
-    for layout in [Layout::Shards, Layout::Nodes] {
-        let cluster = &mut layout.start_with(|config| {
-            (config.formed_level, config.marked_level) = (FeatureLevel::FIRST, FeatureLevel::FIRST);
-        });
-        assert!(!offers_version_2(cluster, COORDINATOR));
-        let before = ALL.map(|of| cluster.entries(of));
-        for protocol in Protocol::BOTH {
-            let mut producer = Producer::new(&cluster.id_beside(NEAR, "writer"), protocol);
-            assert!(producer.try_init(cluster).is_err());
-            producer.go_on_as(0, 0);
-            for to in [NEAR, FAR] {
-                assert!(producer.try_send(cluster, to, "a").is_err());
-                let answer = producer.begin_send(cluster, to, &[record("a")]).within(cluster, 20);
-                assert!(produced(&answer.expect("no home is asked")).is_err());
-            }
-            assert!(producer.try_stage(cluster, &producer.offset_request("g", FAR, 1)).is_err());
-            assert!(producer.try_end(cluster, false).is_err());
-            assert!(cluster.write_marker(&producer, FAR, false).is_err());
-        }
-        assert_eq!(ALL.map(|of| cluster.entries(of)), before);
-        assert_eq!(cluster.visit(0, &Visit::Raise { to: FeatureLevel::NEWEST }), Ok(()));
-        cluster.run_ms(200);
-        assert!(offers_version_2(cluster, COORDINATOR));
-        let mut producer = Producer::start(cluster, Protocol::V2);
-        leave_one_of_each(cluster, &mut producer);
-        assert_the_open_one_commits(cluster, &mut producer);
     }
 }
 

@@ -154,7 +154,7 @@ fn an_id_does_not_expire_while_its_transaction_is_open_or_unconfirmed() {
 }
 
 #[test]
-#[ignore = "100,000 transactional ids; tests/full runs it"]
+#[ignore = "100,000 transactional ids"]
 fn trap_23_at_the_limit_the_new_id_is_refused_and_no_old_one_is_evicted() {
     let cluster = &mut Layout::OneGroup.start();
     let mut oldest = Producer::start(cluster, Protocol::V2);

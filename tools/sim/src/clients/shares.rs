@@ -17,11 +17,8 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::share::{ACKNOWLEDGE_KEY, FLAGS_FROM, Flags, Verdict, add_flags};
 
 /// After these errors, a request to alter offsets can have no effect any more.
-const UNALTERED: [ErrorCode; 3] = [
-    ErrorCode::NOT_COORDINATOR,
-    ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
-    ErrorCode::UNSUPPORTED_VERSION,
-];
+const UNALTERED: [ErrorCode; 2] =
+    [ErrorCode::NOT_COORDINATOR, ErrorCode::COORDINATOR_LOAD_IN_PROGRESS];
 
 /// What a subscriber does next. It repeats each step until that has succeeded.
 #[derive(Clone, Debug)]

@@ -203,7 +203,7 @@ impl Run {
 
     /// Once data directories are marked, their nodes refuse one that runs the older release. The
     /// operator then does what the log says, and starts that node with the newest one. Runs with
-    /// transactions or queues are brief, so their operator doesn't wait for that.
+    /// transactions or queues may be short, so their operator doesn't wait for that.
     pub fn upgrade_refused(&mut self) -> Result<(), String> {
         let plan = &self.world.plan;
         if !self.world.is_any_marked() && plan.transactions.is_none() && plan.share_groups == 0 {

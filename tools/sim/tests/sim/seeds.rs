@@ -48,7 +48,7 @@ fn pass_and_count<Counts: Iterator<Item = (u64, &'static str)>>(
 }
 
 /// Seeds that have probably never been run before. They depend on the code that a run executes, so
-/// only a change of that leads to new ones. A few are enough, because `tests/full` runs thousands.
+/// only a change of that leads to new ones. A few are enough, since `tests/release` runs many.
 fn fresh(count: u64) -> impl Iterator<Item = u64> {
     let mut source = DefaultHasher::new();
     let simulator = Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -85,7 +85,7 @@ fn fixed_seeds_of_three_nodes_pass_and_run_the_same_each_time() {
 }
 
 #[test]
-#[ignore = "rare events take many seeds; tests/full runs it"]
+#[ignore = "rare events take many seeds"]
 fn seeds_do_everything_to_dense_files() {
     pass_and_count(nodes(3), &[2, 3, 9, 26, 103, 149, 158, 616], 300, |report| {
         report.dense.named().chain([(report.counts.reliefs, "offers to full disks")])
@@ -93,7 +93,7 @@ fn seeds_do_everything_to_dense_files() {
 }
 
 #[test]
-#[ignore = "rare events take many seeds; tests/full runs it"]
+#[ignore = "rare events take many seeds"]
 fn some_seed_needs_the_vote_of_a_member_that_gets_a_snapshot() {
     pass_and_count(nodes(3), &[], 300, |report| {
         [(report.counts.filling_votes, "votes during a snapshot")].into_iter()
@@ -149,7 +149,7 @@ fn fresh_seeds_of_three_nodes_pass() {
 }
 
 #[test]
-#[ignore = "takes long; tests/full runs it"]
+#[ignore = "takes long"]
 fn a_fresh_seed_of_five_nodes_passes() {
     all_pass(nodes(5), fresh(1));
 }
@@ -187,7 +187,7 @@ fn seeds_with_queues_pass_and_do_everything_to_their_records() {
 
 /// If such damage counted as repaired, the simulator could damage the last copy as well.
 #[test]
-#[ignore = "rare events take many seeds; tests/full runs it"]
+#[ignore = "rare events take many seeds"]
 fn damage_to_dead_letters_is_seen() {
     pass_and_count(queues(3), &[5], 100, |report| {
         [(report.counts.damaged_letters, "damaged dead letters")].into_iter()
@@ -196,7 +196,7 @@ fn damage_to_dead_letters_is_seen() {
 
 /// A topic stays if its deletion fails. Its damage must not count as repaired either.
 #[test]
-#[ignore = "rare events take many seeds; tests/full runs it"]
+#[ignore = "rare events take many seeds"]
 fn damage_to_a_topic_that_was_to_be_deleted_is_seen() {
     pass_and_count(Options { mirror: true, moves: true, ..nodes(3) }, &[671_069], 200, |report| {
         [(report.counts.damaged_doomed, "damage in topics to be deleted")].into_iter()
@@ -247,7 +247,7 @@ fn seeds_pass_with_each_kind_of_lasting_fault() {
 }
 
 #[test]
-#[ignore = "rare events take many seeds; tests/full runs it"]
+#[ignore = "rare events take many seeds"]
 fn seeds_have_all_lasting_faults() {
     pass_and_count(lasting(3, ALL_LASTING), &[1], 100, |report| report.lasting.named());
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use hutong_core::dense::jobs::Task;
 use hutong_core::journal::source::{GroupFiles, SegmentSource};
 use hutong_core::metadata::placement::replicas;
 use hutong_core::shard::input::{Input, IoFailure};
@@ -276,9 +277,12 @@ impl Cluster {
                 this.inputs.push_back(Input::GroupCreated { group, result });
             }
             output => {
-                let is_slow = matches!(output, Output::ReadJournal { .. } | Output::RunJob(_))
+                let mut is_slow = matches!(output, Output::ReadJournal { .. } | Output::RunJob(_))
                     && this.read_ms > 0;
                 if let Output::RunJob(job) = &output {
+                    // A hard link fails at once.
+                    let keeps = matches!(job.task, Task::Keep(_));
+                    is_slow &= !(keeps && this.disk_of(job.group).lacks_links);
                     this.disk_of(job.group).job_room = this.room_beside(2).zip(this.room_beside(0));
                 }
                 let done = this.disk_of(group_of(&output)).perform(output);

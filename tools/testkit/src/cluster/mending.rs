@@ -249,10 +249,10 @@ impl Cluster {
         answer
     }
 
-    /// The layout that a node tells a tool which speaks this version of the protocol.
-    pub fn layout_told(&mut self, node: usize, version: u16) -> Layout {
+    /// The layout that a node tells a tool.
+    pub fn layout_told(&mut self, node: usize) -> Layout {
         let connection = self.new_connection(node);
-        let hello = Request::Hello(Hello { version, ..Hello::of_visitor("test") });
+        let hello = Request::Hello(Hello::of_visitor("test"));
         self.ask_as_visitor(connection, 0, &hello);
         let answer = self.ask_as_visitor(connection, 1, &Request::Layout);
         Layout::from_bytes(&answer).expect("a layout")

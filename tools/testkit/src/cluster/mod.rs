@@ -94,6 +94,8 @@ pub struct Cluster {
     failed_links: Vec<[usize; 2]>,
     /// A sender and a receiver between which only small packets arrive, as with a wrong MTU.
     pub narrow_link: Option<[usize; 2]>,
+    /// Whether nodes never hear the time of day that the others tell.
+    pub hides_clocks: bool,
     /// The sender's connections that hang behind a large one.
     stalled: Vec<ConnectionId>,
     now: u64,

@@ -7,8 +7,9 @@ use bytes::Bytes;
 use super::{Cluster, Node};
 use hutong_core::shard::input::Input;
 use hutong_core::shard::output::ResponseSlice;
+use hutong_core::shard::peers::kinds::RequestKind;
 use hutong_core::shard::peers::visit::{self, Change, Visit};
-use hutong_protocol::duplex::{Kind, Serial, put};
+use hutong_protocol::duplex::{Frames, Kind, Serial, put};
 use hutong_protocol::kafka::frame::next_frame;
 use hutong_protocol::model::ids::{ConnectionId, ListenerId};
 
@@ -31,6 +32,22 @@ pub struct Socket {
     pub paused: bool,
     pub closed: bool,
     pub admitted: bool,
+}
+
+/// Turns each request with a node's time into a probe, which is answered alike and means nothing.
+/// Leaving it out would leave a gap in the serials.
+fn without_clocks(bytes: &[u8]) -> Bytes {
+    let (mut frames, mut out) = (Frames::new(bytes, bytes.len()), Vec::new());
+    while let Some(frame) = frames.cut().expect("a node sends valid frames") {
+        let is_clock = frame.kind == Kind::Request && frame.payload[0] == RequestKind::Clock as u8;
+        let mut payload = frame.payload.to_vec();
+        if is_clock {
+            payload[0] = RequestKind::Probe as u8;
+        }
+        put(&mut out, frame.kind, frame.serial, &payload);
+    }
+    assert_eq!(out.len(), bytes.len(), "frames are whole");
+    out.into()
 }
 
 impl Cluster {
@@ -216,6 +233,7 @@ impl Cluster {
             }
             let sent = self.sent.entry((node, to)).or_default();
             *sent = Sent { bytes: sent.bytes + frames.len() as u64, writes: sent.writes + 1 };
+            let frames = if self.hides_clocks { without_clocks(&frames) } else { frames };
             self.tell(to, Input::Frames { connection: there, frames });
         }
     }

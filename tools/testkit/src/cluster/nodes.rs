@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use hutong_core::metadata::layout::growth::Room;
 use hutong_core::shard::boundary::access::AccessConfig;
+use hutong_core::shard::peers::visit::Visit;
 use hutong_core::shard::{Endpoints, NodeAddress, Shard, ShardConfig};
 use hutong_protocol::limits::{
     CHECKPOINT_JOURNAL_BYTES, MemorySizes, PRODUCER_EPOCH_MAX, RETENTION_INTERVAL,
 };
-use hutong_protocol::model::ids::{NodeId, ShardId};
+use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, ShardId};
 use hutong_protocol::model::release::{FeatureLevel, Release};
 
 use super::disks::Disks;
@@ -42,6 +43,50 @@ impl Cluster {
         let mut cluster = Cluster::boot(count, change);
         // After this time, each group is led by its preferred leader.
         cluster.run_ms(5000);
+        cluster
+    }
+
+    /// Starts nodes with topics from level 2, each with so many partitions, and raises the cluster
+    /// to the level of its configuration. Only such topics lie in group 0 beside other groups.
+    pub fn with_old_topics(
+        count: usize,
+        topics: &[(&str, i32)],
+        change: impl Fn(&mut ShardConfig),
+    ) -> Cluster {
+        let set_level = |config: &mut ShardConfig, level| {
+            (config.formed_level, config.marked_level) = (level, level);
+        };
+        let mut config = Cluster::config(0, count);
+        change(&mut config);
+        let to = config.formed_level;
+        // No node serves clients at level 2. But the command that creates a topic is the same at
+        // each level, and a start places the partitions by the level that the cluster began at.
+        let mut cluster = Cluster::boot(count, |_, config| {
+            change(config);
+            set_level(config, FeatureLevel::FLOOR);
+            config.checkpoint_bytes = CHECKPOINT_JOURNAL_BYTES;
+        });
+        cluster.run_until(|cluster| cluster.ready == count);
+        for (name, partitions) in topics {
+            let leader = cluster.leader_of_group(CATALOG_GROUP);
+            cluster.create_topic_at(leader, name, *partitions);
+        }
+        cluster.run_ms(10);
+        (0..count).for_each(|node| cluster.kill(node));
+        for node in &mut cluster.nodes {
+            assert!(node.disk.checkpoint.is_none(), "a checkpoint would have the places");
+            set_level(&mut node.config, FeatureLevel(2));
+            node.config.checkpoint_bytes = config.checkpoint_bytes;
+            node.more.clear();
+            node.log.clear();
+        }
+        cluster.ready = 0;
+        cluster.restart_all();
+        cluster.run_until(|cluster| cluster.ready == count);
+        // The layout learns the nodes' shards now, and a rise fails if the layout changes.
+        cluster.run_ms(2000);
+        let leader = cluster.leader_of_group(CATALOG_GROUP);
+        cluster.visit(leader, &Visit::Raise { to }).expect("the level rises");
         cluster
     }
 

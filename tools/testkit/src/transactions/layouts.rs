@@ -1,11 +1,7 @@
 //! The clusters that the tests run on. They differ in how far a member is from the coordinator.
 
-use std::cell::Cell;
-
 use hutong_core::shard::ShardConfig;
-use hutong_core::shard::peers::visit::Visit;
 use hutong_protocol::model::ids::RaftGroupId;
-use hutong_protocol::model::release::FeatureLevel;
 
 use super::producer::{Producer, Protocol};
 use crate::cluster::Cluster;
@@ -50,15 +46,10 @@ impl Layout {
 
     /// The same with another configuration.
     pub fn start_with(self, change: impl Fn(&mut ShardConfig)) -> Cluster {
-        let level = Cell::new(FeatureLevel::FIRST);
         let nodes = |count, groups| {
             Cluster::boot(count, |_, config| {
                 config.groups = groups;
                 change(config);
-                level.set(config.formed_level);
-                if self == Layout::Nodes && config.formed_level >= FeatureLevel::ZONES {
-                    (config.formed_level, config.marked_level) = (FeatureLevel(2), FeatureLevel(2));
-                }
             })
         };
         let mut cluster = match self {
@@ -66,12 +57,14 @@ impl Layout {
             Layout::OneShard => nodes(1, 3),
             Layout::Shards => Cluster::boot_shards(3, &change),
             Layout::Replicated => nodes(3, 1),
-            Layout::Nodes => nodes(3, 3),
+            Layout::Nodes => Cluster::with_old_topics(3, &[("t", 3)], |config| {
+                config.groups = 3;
+                change(config);
+            }),
         };
         cluster.wait_for_preferred_leaders();
-        cluster.create_topic_at(0, "t", 3);
-        if cluster.catalog().level() < level.get() {
-            cluster.visit(0, &Visit::Raise { to: level.get() }).expect("the level rises");
+        if self != Layout::Nodes {
+            cluster.create_topic_at(0, "t", 3);
         }
         cluster.run_ms(10);
         cluster

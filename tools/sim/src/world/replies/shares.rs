@@ -19,7 +19,6 @@ const FAULTS: &[ErrorCode] = &[
     ErrorCode::NOT_LEADER_OR_FOLLOWER,
     ErrorCode::UNKNOWN_TOPIC_ID,
     ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
-    ErrorCode::UNSUPPORTED_VERSION,
     ErrorCode::KAFKA_STORAGE_ERROR,
     ErrorCode::REQUEST_TIMED_OUT,
 ];
