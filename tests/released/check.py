@@ -2,9 +2,10 @@
 
     check.py COMMIT lone|three|backup|bucket|copy FIRST_PORT
 
-It compares, aborts the open transaction, raises the level, restarts and compares again. Then it uses the queues and the mirrored topic,
-if there are any. A restore aborts the transaction itself, so a backup is compared once. The shape `bucket` is restored from the bucket
-alone, and `copy` from what `hutong backup` made.
+The nodes rise to level 5 by themselves at their first start. It compares, aborts the open transaction, raises the level to the newest,
+restarts and compares again. Then it uses the queues and the mirrored topic, if there are any. A restore aborts the transaction itself, so a
+backup is compared once. The shape `bucket` is restored from the bucket alone, and `copy` from what `hutong backup` made. Release 0.5.0
+has stored other things, which level_5.py checks.
 
 Timeouts of transactions and backoffs have 31 bits, so those here have 23 days. After them the transaction is found aborted, only the
 second comparison is made, and the jobs that were in their backoff must be delivered. So must each reminder, from its day on.
@@ -17,15 +18,15 @@ import signal
 import subprocess
 import sys
 import tempfile
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import level_4
-from confluent_kafka import Producer, ShareConsumer
+import level_5
+from confluent_kafka import Producer
 from nodes import HUTONG, SECONDS, Nodes, now, offline, wait
-from stored import QUEUES, Stored, client, differences, everything, records, text, tool_as
+from stored import QUEUES, Stored, client, delivered, differences, everything, records, tool_as
 
 # What is due within this many milliseconds may happen during the check, or not.
 MARGIN = 3600_000
@@ -61,21 +62,9 @@ def work_off(nodes: Nodes, group: str, topic: str, jobs: list[list[Any]]) -> Ite
     unsure = [job for job, _, due in jobs if abs(due - began) < MARGIN]
     wanted = sorted([job, delivery] for job, delivery, due in jobs if due < began and job not in unsure)
     nodes.tool("group", "alter", group, "--config", "hutong.paused=false")
-    worker = ShareConsumer(client(nodes, {"group.id": group}))
-    worker.subscribe([topic])
-    found, seen, until = [], set(), time.monotonic() + SECONDS
-    while time.monotonic() < until:
-        for it in worker.poll(0.5):
-            # A new leader may repeat deliveries.
-            if text(it.value()) not in unsure and (nodes.is_lone or it.offset() not in seen):
-                found.append([text(it.value()), it.delivery_count()])
-            seen.add(it.offset())
-        if len(found) >= len(wanted):
-            # A job too many gets a moment to show up.
-            until = min(until, time.monotonic() + 2)
-    worker.close()
-    if sorted(found) != wanted:
-        yield f"jobs of {group}: {sorted(found)}, not {wanted}"
+    found = delivered(nodes, group, topic, len(wanted), unsure)
+    if found != wanted:
+        yield f"jobs of {group}: {found}, not {wanted}"
 
 
 def letters(nodes: Nodes) -> list[list[Any]]:
@@ -121,52 +110,58 @@ def restore(nodes: Nodes, shape: str, later: dict[str, Any]) -> Iterator[str]:
             yield "the list of checksums isn't used"
 
 
-def main(release: str, shape: str, port: str) -> None:
-    folder, is_backup = Path(__file__).parent / release, shape not in ("lone", "three")
-    wanted = json.loads(gzip.decompress((folder / f"{'lone' if is_backup else shape}.json.gz").read_bytes()))
-    unfinished, later, wrong = wanted.pop("open"), wanted.pop("later", {}), []
-    is_open = not is_backup and now() < unfinished["ends"] - MARGIN
+def check(work: Path, first_port: int, folder: Path, shape: str, wanted: Stored) -> Iterator[str]:
+    unfinished, later = wanted.pop("open"), wanted.pop("later", {})
+    is_backup = shape not in ("lone", "three")
     has_level_4 = "journals" in wanted
+    nodes, archives = Nodes(work, first_port, shape), {shape}
 
     def found() -> Stored:
         return level_4.everything(nodes) if has_level_4 else everything(nodes, QUEUES if later else ())
 
-    with tempfile.TemporaryDirectory() as work:
-        nodes, archives = Nodes(Path(work), int(port), shape), {shape}
+    if has_level_4:
+        nodes.options = ("--bucket", nodes.bucket)
+        archives |= {"bucket", "mirror/source"}
+    nodes.unpack(folder, *archives)
+    try:
+        if is_backup:
+            yield from restore(nodes, shape, later)
+        nodes.start()
+        if not is_backup:
+            if now() < unfinished["ends"] - MARGIN:
+                yield from differences(wanted, found())
+            else:
+                print("the last transaction has timed out, so the first comparison is left out")
+            # A new producer of its id aborts the open transaction, unless its timeout has done that.
+            Producer(client(nodes, {"transactional.id": unfinished["id"]})).init_transactions(SECONDS)
+        wait_for_abort(nodes)
+        if not is_backup:
+            raise_level(nodes)
+            nodes.restart()
+        yield from (f"after the abort, {line}" for line in differences(aborted(wanted), found()))
         if has_level_4:
-            nodes.options = ("--bucket", nodes.bucket)
-            archives |= {"bucket", "mirror/source"}
-        for name in archives:
-            subprocess.run(["tar", "--zstd", "--no-same-owner", "-xf", folder / f"{name}.tar.zst", "-C", work], check=True)
-        try:
-            if is_backup:
-                wrong += restore(nodes, shape, later)
-            nodes.start()
-            if is_open:
-                wrong += differences(wanted, found())
-            if not is_backup:
-                # A new producer of its id aborts the open transaction, unless its timeout has done that.
-                Producer(client(nodes, {"transactional.id": unfinished["id"]})).init_transactions(SECONDS)
-            wait_for_abort(nodes)
-            if not is_backup:
-                raise_level(nodes)
-                nodes.restart()
-            wrong += [f"after the abort, {it}" for it in differences(aborted(wanted), found())]
-            if has_level_4:
-                wrong += level_4.mirror_again(nodes, later["places"])
-            if later:
-                wrong += use(nodes, later, wanted["ends"]["copied/0"][1])
-            if has_level_4:
-                wrong += level_4.use(nodes, later["ordered"], wanted["journals"])
-        finally:
-            nodes.stop(signal.SIGKILL)
-            for line in wrong:
-                print(f"FAIL {release} {shape}: {line}")
-    if wrong:
+            yield from level_4.mirror_again(nodes, later["places"])
+        if later:
+            yield from use(nodes, later, wanted["ends"]["copied/0"][1])
+        if has_level_4:
+            yield from level_4.use(nodes, later["ordered"], wanted["journals"])
+    finally:
+        nodes.stop(signal.SIGKILL)
+
+
+def main(release: str, shape: str, port: str) -> None:
+    folder = Path(__file__).parent / release
+    expected = json.loads(gzip.decompress((folder / f"{'three' if shape == 'three' else 'lone'}.json.gz").read_bytes()))
+    has_level_5 = "wanted" in expected
+    count = sum(map(len, expected.get("wanted", expected)["records"].values()))
+    is_right = True
+    with tempfile.TemporaryDirectory() as work:
+        for line in (level_5.check if has_level_5 else check)(Path(work), int(port), folder, shape, expected):
+            print(f"FAIL {release} {shape}: {line}", flush=True)
+            is_right = False
+    if not is_right:
         sys.exit(1)
-    count, more = sum(map(len, wanted["records"].values())), "queues, the copy, " if later else ""
-    state = "open" if is_open else "over"
-    print(f"PASS {release} {shape}: {count} records, {more}groups, users, ACLs, quotas and settings; the last transaction was {state}")
+    print(f"PASS {release} {shape}: {count} records, and all else that was stored")
 
 
 main(*sys.argv[1:])

@@ -51,8 +51,12 @@ def done(futures: dict[Any, Future[Any]]) -> None:
 
 def pack(work: Path, folders: list[str], archive: Path) -> None:
     # Spares are never read, and take most of the space.
-    options = ["-I", "zstd -15", "--owner=0", "--group=0", "--numeric-owner", "--exclude=spare-*"]
+    options = ["-I", "zstd -15", "--owner=0", "--group=0", "--numeric-owner", "--exclude=spare-*", "--exclude=*.log"]
     subprocess.run(["tar", *options, "-cf", archive, "-C", work, *folders], check=True)
+
+
+def write_expected(into: Path, shape: str, expected: dict[str, Any]) -> None:
+    (into / f"{shape}.json.gz").write_bytes(gzip.compress(json.dumps(expected, separators=(",", ":")).encode(), mtime=0))
 
 
 class Filler:
@@ -270,6 +274,6 @@ def main(kind: type[Filler]) -> None:
         finally:
             filler.kill()
         pack(nodes.work, nodes.folders(), Path(into, f"{shape}.tar.zst"))
-    Path(into, f"{shape}.json.gz").write_bytes(gzip.compress(json.dumps(wanted, separators=(",", ":")).encode(), mtime=0))
+    write_expected(Path(into), shape, wanted)
     # The producer of the open transaction would wait for its broker.
     os._exit(0)

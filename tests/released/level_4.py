@@ -9,9 +9,10 @@ from contextlib import contextmanager
 from typing import Any
 
 import stored
-from confluent_kafka import AcknowledgeType, Consumer, KafkaError, ShareConsumer, TopicPartition
+from confluent_kafka import AcknowledgeType, ShareConsumer
+from confluent_kafka.admin import AdminClient
 from nodes import HUTONG, SECONDS, Nodes, offline, wait
-from stored import Stored, client, differences, queue, records, text
+from stored import Stored, client, differences, messages, queue, records, text
 
 # Most things are there twice: in the checkpoint, and behind it.
 PARTS = (1, 3)
@@ -38,19 +39,9 @@ def mirror(source: Nodes, nodes: Nodes) -> Iterator[None]:
 
 def wide_records(nodes: Nodes) -> list[list[Any]]:
     """Partition, offset, value and time of each record of `wide`, which has too many partitions for a consumer each."""
-    reader = Consumer(client(nodes, {"group.id": "check", "enable.auto.commit": False, "enable.partition.eof": True, "check.crcs": True}))
-    found, unfinished = [], set(reader.list_topics("wide", SECONDS).topics["wide"].partitions)
-    reader.assign([TopicPartition("wide", number, -2) for number in unfinished])
-    while unfinished:
-        message = reader.poll(SECONDS)
-        assert message is not None, f"{len(unfinished)} partitions of wide have no end"
-        if message.error():
-            assert message.error().code() == KafkaError._PARTITION_EOF, message.error()
-            unfinished.discard(message.partition())
-        else:
-            found.append([message.partition(), message.offset(), text(message.value()), message.timestamp()[1]])
-    reader.close()
-    return sorted(found)
+    numbers = AdminClient(client(nodes)).list_topics("wide", SECONDS).topics["wide"].partitions
+    read = messages(nodes, (("wide", number) for number in numbers), "read_committed")
+    return sorted([message.partition(), message.offset(), text(message.value()), message.timestamp()[1]] for message in read)
 
 
 def journals(nodes: Nodes) -> dict[str, int]:

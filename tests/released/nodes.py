@@ -42,6 +42,7 @@ class Nodes:
     def __init__(self, work: Path, first_port: int, shape: str, *options: str) -> None:
         self.work, self.first_port, self.options = work, first_port, options
         self.bucket = f"file://{work}/bucket"
+        self.seconds_ahead = 0
         self.is_lone = shape != "three"
         self.ids = [0] if self.is_lone else [1, 2, 3]
         self.processes: list[subprocess.Popen[bytes]] = []
@@ -56,6 +57,9 @@ class Nodes:
     def address(self, node: int, further: int = 0) -> str:
         return f"127.0.0.1:{self.first_port + 10 * node + further}"
 
+    def peers(self) -> str:
+        return ",".join(f"{node}@{self.address(node)}" for node in self.ids)
+
     def folders(self) -> list[str]:
         return [f"d{node or ''}" for node in self.ids]
 
@@ -64,10 +68,21 @@ class Nodes:
         common = ["--listeners", listeners, "--metrics", self.address(node, 8), "--super-users", "User:ANONYMOUS"]
         if node == 0:
             return [*common, "--shards", "2"]
-        peers = ",".join(f"{other}@{self.address(other)}" for other in self.ids)
         files = ["--peer-ca", "nodes/ca.crt", "--peer-certificate", "nodes/node.crt", "--peer-key", "nodes/node.key"]
         # Each further group would add three journals to unpack.
-        return [*common, "--shards", "1", "--groups", "3", "--node-id", str(node), "--cluster-id", "test", "--peers", peers, *files]
+        return [*common, "--shards", "1", "--groups", "3", "--node-id", str(node), "--cluster-id", "test", "--peers", self.peers(), *files]
+
+    def unpack(self, folder: Path, *archives: str) -> None:
+        for name in archives:
+            subprocess.run(["tar", "--zstd", "--no-same-owner", "-xf", folder / f"{name}.tar.zst", "-C", self.work], check=True)
+
+    def set_clock(self, moment: int) -> None:
+        """Sets the clock of all programs that are started from now on."""
+        is_dynamic = "libc.so" in subprocess.run(["ldd", HUTONG], capture_output=True, text=True).stdout
+        assert is_dynamic, f"libfaketime can't set the clock of {HUTONG}: name a program that is linked dynamically"
+        (library,) = Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1")
+        self.seconds_ahead = (moment - now()) // 1000
+        os.environ.update(LD_PRELOAD=str(library), FAKETIME=f"{self.seconds_ahead:+}", FAKETIME_DONT_FAKE_MONOTONIC="1", NO_FAKE_STAT="1")
 
     def restore(self, backup: str | Path) -> None:
         offline("cluster", "verify", backup)
@@ -82,7 +97,10 @@ class Nodes:
         for process, path in zip(self.processes, logs, strict=True):
             subprocess.run([BROKER, "wait_for_node", str(process.pid), path], check=True)
         # Leaders move to their places after a start, and some calls of librdkafka don't follow them.
-        wait("the leaders to take their places", lambda: self.is_lone or self.leaders() == self.ids)
+        wait("the leaders to take their places", lambda: self.is_lone or self.has_placed_leaders())
+
+    def has_placed_leaders(self) -> bool:
+        return self.leaders() == self.ids
 
     def leaders(self) -> list[int | None]:
         said = subprocess.run([HUTONG, "cluster", "status", "--json", "--bootstrap", self.at], capture_output=True)
@@ -104,7 +122,7 @@ class Nodes:
         assert done.returncode == 0, (command, done.stderr)
         return done.stdout
 
-    def ask(self, *command: str) -> list[dict[str, Any]]:
+    def ask(self, *command: str) -> Any:  # noqa: ANN401
         return json.loads(self.tool(*command, "--json"))
 
     def samples(self, name: str) -> list[str]:

@@ -2,10 +2,11 @@
 
 import hashlib
 import json
-from collections.abc import Callable, Iterator
+import time
+from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Any
 
-from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
+from confluent_kafka import Consumer, KafkaError, KafkaException, Message, ShareConsumer, TopicPartition
 from confluent_kafka.admin import (
     AclBindingFilter,
     AclOperation,
@@ -82,6 +83,42 @@ def records(nodes: Nodes, topic: str, partition: int, isolation: str) -> list[li
         found.append(["no end", it and it.error().name(), None])
     reader.close()
     return found
+
+
+def messages(nodes: Nodes, partitions: Iterable[tuple[str, int]], isolation: str) -> list[Message]:
+    """Reads many partitions to their ends with one consumer."""
+    settings = {"group.id": "check", "enable.auto.commit": False, "enable.partition.eof": True, "isolation.level": isolation}
+    reader = Consumer(client(nodes, settings | {"check.crcs": True, "fetch.wait.max.ms": 20}))
+    found, unfinished = [], set(partitions)
+    reader.assign([TopicPartition(topic, number, -2) for topic, number in unfinished])
+    while unfinished:
+        message = reader.poll(SECONDS)
+        assert message is not None, f"{len(unfinished)} partitions have no end, such as {min(unfinished)}"
+        if message.error():
+            assert message.error().code() == KafkaError._PARTITION_EOF, message.error()
+            unfinished.discard((message.topic(), message.partition()))
+        else:
+            found.append(message)
+    reader.close()
+    return found
+
+
+def delivered(nodes: Nodes, group: str, topic: str, count: int, ignored: Collection[str] = ()) -> list[list[Any]]:
+    """The jobs that a share group still gets, each with the number of its delivery. It waits for `count` jobs."""
+    worker = ShareConsumer(client(nodes, {"group.id": group}))
+    worker.subscribe([topic])
+    found, seen, until = [], set(), time.monotonic() + SECONDS
+    while time.monotonic() < until:
+        for job in worker.poll(0.5):
+            # A new leader may repeat deliveries.
+            if text(job.value()) not in ignored and (nodes.is_lone or job.offset() not in seen):
+                found.append([text(job.value()), job.delivery_count()])
+            seen.add(job.offset())
+        if len(found) >= count:
+            # A job too many gets a moment to show up.
+            until = min(until, time.monotonic() + 2)
+    worker.close()
+    return sorted(found)
 
 
 def offsets(nodes: Nodes, group: str) -> list[list[Any]]:
