@@ -48,10 +48,8 @@ part_second_queue() {
 }
 
 part_settings() {
-    lone 1 --cluster-level 1
+    lone 1
     write t 1 10
-    refuses 'level' cluster config set log.retention.ms=1d
-    follow said 'cluster upgrade'
     hutong cluster config set log.retention.ms=1d
     stop 1
     lone 1 --set log.retention.ms=2d

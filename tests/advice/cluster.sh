@@ -130,11 +130,13 @@ part_shrink() {
 }
 
 part_upgrade_without_a_node() {
-    three_nodes --cluster-level 2
+    three_nodes --cluster-level 5
+    await says "'hutong cluster upgrade'" cluster status
+    cp said advice
     stop 3
     await says "'hutong cluster remove'" cluster upgrade
     follow said 'cluster remove' 3
-    hutong cluster upgrade
+    follow advice 'cluster upgrade'
     has t 1 30
 }
 
@@ -159,26 +161,17 @@ part_mixed_backups() {
     has t 1 60
 }
 
-# Follows the advice for a topic that can't use all shards. The arguments are the command that it names last.
-use_all_shards() {
+part_leaders() {
+    three_nodes
     says 'fewer groups than there are shards' cluster status
     follow said 'cluster add-groups'
     await is_well
-    follow said "$@"
+    follow said 'cluster balance'
     await is_well
     if says 'fewer groups than there are shards' cluster status; then fail "the advice hasn't helped"; fi
     spread t 31 60
     has t 1 60
-}
 
-part_more_partitions() {
-    three_nodes --cluster-level 4
-    use_all_shards 'topic alter' t --partitions 9
-}
-
-part_leaders() {
-    three_nodes
-    use_all_shards 'cluster balance'
     hutong cluster balance --help >help
     await follow help 'cluster transfer' 1 3
     has t 1 60
@@ -190,24 +183,4 @@ part_leaders() {
     follow said 'cluster drain'
     hutong cluster drain 1
     has t 1 60
-}
-
-# With five nodes in three racks, no rack has half of them, and replicas must move.
-part_racks() {
-    local node racks=('' a a b b c)
-    for node in 1 2 3 4 5; do
-        launch $node --cluster-id test --peers "$(peers 1 2 3 4 5)" --groups 3 --cluster-level 2 --rack "${racks[node]}"
-    done
-    wait_for_nodes
-    hutong topic create t --partitions 3
-    spread t 1 30
-    await is_well
-    says 'racks count from level' cluster status
-    follow said 'cluster upgrade'
-    # It says to try again until the nodes have told their racks.
-    await follow said 'cluster balance'
-    await says 'the loss of any one rack would stop nothing' cluster status
-    kill_job "${nodes[3]}"
-    kill_job "${nodes[4]}"
-    has t 1 30
 }

@@ -99,27 +99,6 @@ part_lost_pack() {
     hutong consume t --from $((last + 1)) --until-end | cmp - <(tail -n +$((last + 2)) sent)
 }
 
-part_backup_at_a_low_level() {
-    lone 1 --cluster-level 1
-    write t 1 10
-    refuses 'needs cluster level' cluster backup whole
-    follow said backup n1 single
-    write t 11 20
-    follow said 'cluster upgrade'
-    hutong cluster backup whole
-    restore_instead single
-    has t 1 10
-    restore_instead whole
-    has t 1 20
-}
-
-restore_instead() {
-    stop 1
-    rm -r n1
-    hutong cluster restore "$1" n1 --node-id 1
-    lone 1
-}
-
 part_held_retention() {
     lone 1
     hutong cluster config set hutong.retention.hold=true

@@ -74,15 +74,12 @@ take_ports() {
 
 # serve DATA_DIR [OPTION]...: replaces this shell with a node.
 serve() {
-    local options=(--no-pin)
     if [[ ! -x $hutong ]]; then
         echo "there is no $hutong: run cargo build --release first" >&2
         exit 1
     fi
-    # The first release has no page.
-    [[ $("$hutong" serve --help) != *--no-page* ]] || options+=(--no-page)
     echo "process $BASHPID starts" >&2
-    exec "$hutong" serve --data-dir "$@" "${options[@]}" </dev/null
+    exec "$hutong" serve --data-dir "$@" --no-pin --no-page </dev/null
 }
 
 # Unlike kill -0, this fails for a process that has ended and that its parent hasn't waited for.
