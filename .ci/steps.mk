@@ -1,4 +1,4 @@
-# The steps of .ci/run: one main path of each feature. tests/steps/full.mk has the rest.
+# The steps of .ci/run: one main path of each feature. tests/release checks more before a release.
 include $(ROOT)/tests/steps/rules.mk
 
 # The scripts test the program that the tests have built. It has overflow checks.
@@ -16,7 +16,9 @@ $(call step,build,rustdoc lint,cargo test --workspace --no-run)
 $(call step,tests,build,cargo test --workspace)
 
 $(call step,mirror,build,tests/interop/mirror --only kafka-4.4)
-$(call step,released,build,tests/released/open)
+$(call step,released-1b980ab,build,tests/released/open 1b980ab lone)
+$(call step,released-7c5deea,build,tests/released/open 7c5deea lone three)
+$(call step,released-b5bd39d,build,tests/released/open b5bd39d three)
 $(call step,packages,build,tests/packages)
 $(call step,ecosystem,build,tests/interop/ecosystem --only connect --only streams --only mirror-maker)
 $(call step,transactions,build,tests/interop/transactions --only confluent-kafka --only franz-go)

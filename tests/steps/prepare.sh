@@ -1,4 +1,4 @@
-# For .ci/run and tests/full to source at the root of the clone. It installs the programs without which tests would be
+# For .ci/run and tests/release to source at the root of the clone. It installs the programs without which tests would be
 # skipped, makes a skip a failure, and moves into a copy of the sources.
 # shellcheck shell=bash
 

@@ -1,4 +1,4 @@
-# The rules behind .ci/steps.mk and full.mk. Make runs in the folder of the results, where a step that has passed is a
+# The rules behind .ci/steps.mk and release.mk. Make runs in the folder of the results, where a step that has passed is a
 # file of its name. $(call step,NAME,STEPS BEFORE IT,COMMAND) adds a step. Put long steps first.
 .PHONY: list
 list: ; @printf '%s\n' $(steps)

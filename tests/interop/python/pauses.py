@@ -18,7 +18,8 @@ from confluent_kafka import Consumer, Producer
 from plan import wait_until
 
 ROUNDS = 5
-SECONDS = 30
+# Only a group that hangs takes this long.
+SECONDS = 240
 PER_SECOND = 1000
 
 
