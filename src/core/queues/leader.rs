@@ -273,6 +273,13 @@ impl Leader {
         !self.dying.is_empty()
     }
 
+    /// Gives a queue another turn to write its dead letters, if it still has any.
+    pub(crate) fn try_again(&mut self, id: QueueId) {
+        if self.live(id).is_some_and(|live| live.next_dying().is_some()) {
+            self.dying.insert(id);
+        }
+    }
+
     /// Postpones a queue's dead letters until [`Leader::unblock`] is called.
     pub(crate) fn block(&mut self, id: QueueId) {
         self.dying.remove(&id);

@@ -245,3 +245,29 @@ fn trap_a_queue_that_waits_for_the_bucket_holds_up_no_other_queue_and_no_dead_le
     let mut again = Worker::join(cluster, "g", T);
     assert!(!again.fetch(cluster, 1, 5000, &[]).offsets().is_empty());
 }
+
+#[test]
+fn a_dead_letter_waits_no_longer_than_a_slow_bucket_takes_to_return_its_record() {
+    let cluster = &mut cold(100);
+    create(cluster, "dlq.all", 1, &[("errors.deadletterqueue.group.enable", "true")]);
+    for (name, value) in [
+        ("share.auto.offset.reset", "earliest"),
+        ("share.record.lock.duration.ms", "60000"),
+        ("errors.deadletterqueue.topic.name", "dlq.all"),
+        ("errors.deadletterqueue.copy.record.enable", "true"),
+    ] {
+        let response = cluster.call(0, 1, &set(On::Group("g"), name, value));
+        assert_eq!(response.responses[0].error_code, 0);
+    }
+    // Three rounds fall on different moments between two sweeps of the queues.
+    for offset in 0..3 {
+        cluster.bucket.delay_ms = 0;
+        let mut worker = Worker::join(cluster, "g", T);
+        assert_eq!(worker.fetch(cluster, 1, 1000, &[]).offsets(), [offset]);
+        // The record's block leaves the cache meanwhile.
+        cluster.run_coarsely_ms(32_000);
+        cluster.bucket.delay_ms = 1200;
+        assert_eq!(worker.ack(cluster, &[(offset, offset, Reject)]), ErrorCode::NONE);
+        cluster.until(2000, |it| offset_at(it, "dlq.all", -1) == Ok(offset + 1));
+    }
+}

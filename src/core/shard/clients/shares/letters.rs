@@ -120,6 +120,11 @@ impl Sharing<'_> {
         found: Result<Found, ErrorCode>,
     ) {
         self.state.upkeep.reading.remove(&raft_group);
+        // The bucket is slow, and its read goes on. A blocked queue would come back when the block
+        // has left the cache again, so it only lets the other queues go first.
+        if matches!(found, Err(ErrorCode::REQUEST_TIMED_OUT)) {
+            return self.leader(raft_group).into_iter().for_each(|leader| leader.try_again(id));
+        }
         let written = Spot::of_queue(self.catalog, id).zip(found.ok()).and_then(|(spot, found)| {
             let partition = self.letter_partition(&spot).ok()?;
             // No letter is larger than what was read for it, unless that was compressed.
