@@ -38,9 +38,17 @@ impl Checker<'_> {
         self.hosts.iter().map(Host::troubled_until).fold(self.checks.upset_until, u64::max)
     }
 
-    /// Whether two nodes run, and hear each other.
+    /// Whether two nodes run, hear each other, and know each other. A node refuses one that has
+    /// joined since it was cut off, as it does any stranger. It learns of it over any other link.
     fn are_linked(&self, one: usize, other: usize) -> bool {
-        let hears = |host: &Host, from| host.is_up() && !host.unheard.contains(&from);
+        let hears = |host: &Host, from: usize| {
+            let known = host.disk.known_nodes();
+            let knows = match known.is_empty() {
+                true => from < self.plan.nodes,
+                false => known.iter().any(|address| address.node.0 as usize == from),
+            };
+            host.is_up() && knows && !host.unheard.contains(&from)
+        };
         hears(&self.hosts[one], other) && hears(&self.hosts[other], one)
     }
 
