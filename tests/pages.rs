@@ -29,7 +29,7 @@ use hutong_node::data_dir::{group_dirs, known_nodes};
 use hutong_protocol::limits;
 use hutong_protocol::model::ids::{DenseId, NodeId, PartitionKey, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::{LogIndex, Offset, Position, Term};
-use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL_OLDEST};
+use hutong_protocol::model::release::PEER_PROTOCOL_OLDEST;
 use hutong_protocol::model::time::Wallclock;
 
 const GROUP: RaftGroupId = RaftGroupId(3);
@@ -214,7 +214,7 @@ fn a_checkpoint_is_as_drawn() {
     (applied.index, applied.term) = (LogIndex(41), Term(42));
     (applied.crc, applied.end) = (43, Position(44));
     checkpoint.partitions.insert(Partition::new(PartitionKey(45)));
-    let bytes = checkpoint.encode(FeatureLevel::FLOOR);
+    let bytes = checkpoint.encode();
     let drawing = Drawing::find("\"HTCP\"");
     let values = [("crc", 43), ("index", 41), ("term", 42), ("end", 44)];
     drawing.compare(&bytes, &values);

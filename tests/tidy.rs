@@ -583,7 +583,8 @@ fn source(path: String) -> Source {
 }
 
 fn markdown() -> Vec<String> {
-    let mut found = ["README.md", "CONTRIBUTING.md", "SECURITY.md"].map(String::from).to_vec();
+    let mut found =
+        ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"].map(String::from).to_vec();
     found.extend(files("docs", ".md"));
     found.extend(files("kernel-notes", ".md"));
     found

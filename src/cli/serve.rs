@@ -25,11 +25,6 @@ pub fn run(args: ServeArgs) -> anyhow::Result<()> {
     }
     let config = Config::from_args(&args)?;
     logging::start(config.log_format, config.log_level);
-    if config.io_memory_given {
-        tracing::warn!(
-            "--io-memory has no effect: disk buffers take what they need. Remove the option"
-        );
-    }
     let ended =
         ephemeral::around(config, |config| node::run(config, |node| page::start(config, node)));
     logging::close();

@@ -55,7 +55,7 @@ fn with_parts(page: &str) -> String {
             "cluster-settings" => settings(cluster_settings()),
             "group-settings" => {
                 let brokers = BrokerConfig::default();
-                settings(GroupConfigs::default().describe("", &brokers, FeatureLevel::NEWEST))
+                settings(GroupConfigs::default().describe("", &brokers))
             }
             "topic-settings" => settings(topic_settings(true)),
             "topic-settings-without-effect" => {
@@ -164,7 +164,7 @@ fn cluster_settings() -> Vec<DescribedConfig> {
         balance: BalanceMode::Leaders,
         ..BrokerFacts::default()
     };
-    let mut all = BrokerConfig::default().describe(&facts, FeatureLevel::NEWEST);
+    let mut all = BrokerConfig::default().describe(&facts);
     all.retain(|setting| !setting.read_only);
     all
 }

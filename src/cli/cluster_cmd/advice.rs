@@ -184,7 +184,7 @@ fn named(topics: &Topics, is_meant: impl Fn(&TopicSpread) -> bool) -> Option<Str
 
 /// Advice for the topics with partitions in group 0.
 fn of_catalog(layout: &Layout, topics: &Topics) -> Option<String> {
-    let are_spared = layout.spares_catalog(FeatureLevel::FLOOR);
+    let are_spared = layout.spares_catalog();
     let matters = are_spared || layout.count_members() > REPLICAS_USUAL;
     let names = named(topics, |topic| {
         matters && topic.groups.contains(&CATALOG_GROUP) && topic.may_move(are_spared)
@@ -209,8 +209,7 @@ fn of_supply(supply: &Supply, journals: Option<usize>, topics: &Topics) -> Optio
 fn of_topics(layout: &Layout, supply: Option<&Supply>, topics: &Topics) -> Option<String> {
     let nodes = layout.count_members();
     let shards = supply.map_or(0, |supply| supply.shards.min(supply.open + supply.lacking));
-    let is_spared =
-        |group: RaftGroupId| group == CATALOG_GROUP && layout.spares_catalog(FeatureLevel::FLOOR);
+    let is_spared = |group: RaftGroupId| group == CATALOG_GROUP && layout.spares_catalog();
     let usable =
         layout.group_ids().filter(|group| !layout.is_given_up(*group) && !is_spared(*group));
     let first = match (supply, nodes.saturating_sub(usable.count())) {

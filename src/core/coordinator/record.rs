@@ -14,7 +14,7 @@
 //! 6 members changed    a batch, as `modern/record` draws it
 //! 7 offsets staged     producer id i64 | number u64 | list of: partition key u32 | offset
 //! offset    offset i64 | leader epoch i32 | metadata string | committed at i64 | flags u8 |
-//!           with flag 1: expires at i64 | with flag 2, from level 4 on: copied offset i64
+//!           with flag 1: expires at i64 | with flag 2: copied offset i64
 //! state     generation i32 | protocol type string | ? protocol string | ? leader string |
 //!           changed at i64 | list of members
 //! member    id string | ? instance id string | client id string | client host string |

@@ -60,8 +60,7 @@ pub struct Directory {
     /// The file's blocks, in the order in which they lie in it.
     pub blocks: Vec<(PartitionKey, Block)>,
     pub cleaned: Vec<(PartitionKey, Cleaned)>,
-    /// The parts of the file that must be erased. Only a kept segment has any, and only from
-    /// feature level 4 on.
+    /// The parts of the file that must be erased. Only a kept segment has any.
     pub remains: Option<Remains>,
     /// Whether one copy of the directory or of the footer is damaged.
     pub is_frail: bool,

@@ -117,8 +117,7 @@ impl Journal {
         Position(self.append.0.next_multiple_of(self.segment_bytes()))
     }
 
-    /// Puts the next entry into the next segment, so that this one can be removed. This needs
-    /// cluster level 3.
+    /// Puts the next entry into the next segment, so that this one can be removed.
     pub(crate) fn close_segment(&mut self) {
         self.closed = self.end_of_used_segments();
     }

@@ -9,13 +9,12 @@ use std::rc::Rc;
 use super::broker_config::BrokerConfig;
 use super::catalog::{Catalog, Topic};
 use super::command::{Command, Down, OWN_PRODUCER_IDS, PRODUCER_IDS_PER_BLOCK_MAX};
-use super::group_config::GroupConfigs;
 use super::layout::Layout;
 use super::move_target::Target;
 use super::placement::{PartitionPlacement, place};
 use super::setting::ConfigChange;
 use super::topic_config::TopicConfig;
-use super::{Applied, CatalogError, name};
+use super::{Applied, CatalogError, legacy, name};
 use hutong_protocol::limits::{MOVES_MAX, PARTITIONS_MAX, TOPIC_PARTITIONS_MAX};
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId, TopicId};
 use hutong_protocol::model::release::FeatureLevel;
@@ -41,6 +40,7 @@ enum Creation<'a> {
 impl Catalog {
     /// Whether [`Catalog::apply`] would carry out the command now.
     pub fn check(&self, command: &Command) -> Result<(), CatalogError> {
+        legacy::check_command(command, self.level)?;
         match command {
             Command::CreateTopic { name, id, partitions, replication_factor, config, down } => self
                 .checked_creation(name, id, *partitions, *replication_factor, config, down)
@@ -64,10 +64,10 @@ impl Catalog {
             }
             Command::AllocateProducerIds { count }
             | Command::AllocateOwnProducerIds { count, .. } => self.checked_producer_ids(*count),
-            Command::ChangeReceipts(change) => self.mirrored.check(change, self.level),
+            Command::ChangeReceipts(change) => self.mirrored.check(change),
             Command::SetLayout { layout } => self.checked_layout(layout),
             Command::RaiseLevel { to, epoch } => self.checked_level(*to, *epoch),
-            Command::Access(change) => self.access.check(change, self.level),
+            Command::Access(change) => self.access.check(change),
             Command::SetTransactionVersion(to) => self.checked_transaction_version(*to),
             Command::Move(change) => self.check_move(change),
             Command::Assigned { creation, targets } => {
@@ -81,6 +81,7 @@ impl Catalog {
     /// The result depends on nothing but the catalog and the command.
     pub fn apply(&mut self, command: &Command) -> Result<Applied, CatalogError> {
         self.version += 1;
+        legacy::check_command(command, self.level)?;
         match command {
             Command::CreateTopic { name, id, partitions, replication_factor, config, down } => {
                 let (partitions, factor) = (*partitions, *replication_factor);
@@ -123,7 +124,7 @@ impl Catalog {
                 self.allocate(*count, Some(*random))
             }
             Command::ChangeReceipts(change) => {
-                self.mirrored.check(change, self.level)?;
+                self.mirrored.check(change)?;
                 self.mirrored.apply(change);
                 Ok(Applied::AccessChanged)
             }
@@ -138,7 +139,7 @@ impl Catalog {
                 Ok(Applied::LevelRaised)
             }
             Command::Access(change) => {
-                self.access.check(change, self.level)?;
+                self.access.check(change)?;
                 self.access.apply(change);
                 Ok(Applied::AccessChanged)
             }
@@ -273,7 +274,7 @@ impl Catalog {
 
     fn delete_topic(&mut self, id: &TopicId, terms: &[u32]) -> Result<Applied, CatalogError> {
         let topic = self.remove(id).ok_or(CatalogError::UnknownTopic(*id))?;
-        if self.level >= FeatureLevel::EPOCH_BASES {
+        if legacy::raises_epochs(self.level) {
             self.epoch_floor.pass(&topic.partitions, terms);
         }
         let copies = self.forget_moves(&topic.partitions);
@@ -337,7 +338,6 @@ impl Catalog {
         creation: &'a Command,
         targets: &[Target],
     ) -> Result<(Creation<'a>, Vec<RaftGroupId>, Option<Layout>), CatalogError> {
-        self.check_level_of_moves()?;
         let refusal = |why: String| Err(CatalogError::InvalidMove(why));
         let (new, count, topic) = match creation {
             Command::CreateTopic { name, id, partitions, replication_factor, config, down } => {
@@ -441,9 +441,6 @@ impl Catalog {
 
     /// Returns the number of the partition that a topic gets in a group.
     fn checked_partition_in(&self, id: &TopicId, group: RaftGroupId) -> Result<i32, CatalogError> {
-        if self.level < FeatureLevel::QUEUES {
-            return Err(CatalogError::NoQueues);
-        }
         let partitions = &self.checked_topic(id)?.partitions;
         let is_held =
             self.layout.groups.get(group.0 as usize).is_some_and(|place| !place.nodes.is_empty());
@@ -478,7 +475,6 @@ impl Catalog {
         changes: &[(String, ConfigChange)],
         replace_all: bool,
     ) -> Result<BTreeMap<String, String>, CatalogError> {
-        GroupConfigs::check_level(self.level)?;
         let all = &self.broker_config.consumer_groups;
         Ok(self.group_configs.changed(id, changes, replace_all, all)?)
     }
@@ -495,7 +491,7 @@ impl Catalog {
     }
 
     pub(super) fn spares_catalog(&self) -> bool {
-        self.layout.spares_catalog(self.level)
+        legacy::may_spare_catalog(self.level) && self.layout.spares_catalog()
     }
 
     /// The number of replicas of a topic that names none.

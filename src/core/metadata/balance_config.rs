@@ -1,7 +1,8 @@
-//! The cluster's settings for balancing by load. Below level 5, they are refused.
+//! The cluster's settings for balancing by load.
 
 use std::time::Duration;
 
+use super::legacy;
 use crate::metadata::setting::{Rule, Setting, Value, int, long, text};
 use hutong_protocol::model::release::FeatureLevel;
 
@@ -43,7 +44,7 @@ pub enum BalanceMode {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BalanceConfig {
     /// `hutong.balance`, if it is set.
-    mode: Option<BalanceMode>,
+    pub(super) mode: Option<BalanceMode>,
     /// `hutong.balance.busy.bytes.per.second`
     pub busy_bytes_per_second: u64,
     /// `hutong.balance.delay.ms`
@@ -74,11 +75,10 @@ impl BalanceConfig {
         }
     }
 
-    /// The mode of a cluster that was formed at this level. An upgrade doesn't turn the balancer
-    /// on, since an operator may have chosen the leaders.
+    /// The mode of a cluster that was formed at this level.
     pub(crate) fn mode(&self, formed_level: FeatureLevel) -> BalanceMode {
-        let is_new = formed_level >= FeatureLevel::BALANCE_BY_LOAD;
-        self.mode.unwrap_or(if is_new { BalanceMode::Leaders } else { BalanceMode::Off })
+        let is_old = legacy::has_older_defaults(formed_level);
+        self.mode.unwrap_or(if is_old { BalanceMode::Off } else { BalanceMode::Leaders })
     }
 }
 

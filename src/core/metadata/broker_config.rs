@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::balance_config::{BALANCE, BALANCE_SETTINGS, BalanceConfig};
 use super::broker_facts::BrokerFacts;
+use super::legacy;
 use super::placement::{ADDS_GROUPS, JOURNALS_PER_NODE};
 use super::setting::{
     ConfigChange, ConfigError, ConfigKind, ConfigSource, DefaultValue, DescribedConfig, Rule,
@@ -40,7 +41,7 @@ const CONSUMER_ASSIGNORS: &str = "group.consumer.assignors";
 const CONSUMER_MIGRATION: &str = "group.consumer.migration.policy";
 const OFFSETS_RETENTION: &str = "offsets.retention.minutes";
 const PRODUCER_EXPIRATION: &str = "producer.id.expiration.ms";
-pub(super) const FETCH_SESSION_SLOTS: &str = "max.incremental.fetch.session.cache.slots";
+const FETCH_SESSION_SLOTS: &str = "max.incremental.fetch.session.cache.slots";
 /// The setting that keeps retention from deleting anything.
 pub(crate) const RETENTION_HOLD: &str = "hutong.retention.hold";
 pub(super) const EXACT_FACTOR: &str = "hutong.replication.factor.exact";
@@ -56,33 +57,12 @@ const AT_START: Rule = Rule::ReadOnly { why: "It is set when the broker is start
 const PER_TOPIC: Rule = Rule::ReadOnly { why: "Set it for each topic instead" };
 
 /// The settings that brokers have at a level of their cluster.
-pub(super) fn at(level: FeatureLevel) -> Tables<'static> {
-    match level {
-        FeatureLevel::FIRST => &[BROKER_SETTINGS],
-        _ if level < FeatureLevel::SETTINGS_WITHOUT_EFFECT => {
-            &[FOR_ALL_TOPICS, BROKER_SETTINGS, TRANSACTION_SETTINGS]
-        }
-        _ if level < FeatureLevel::SAFE_RESTORES => &[
-            FOR_ALL_TOPICS,
-            BROKER_SETTINGS,
-            TRANSACTION_SETTINGS,
-            PRODUCER_SETTINGS,
-            FETCH_SETTINGS,
-            OF_BROKERS,
-        ],
-        _ if level < FeatureLevel::ALL_SIZES => OF_LEVEL_4_TABLES,
-        _ => OF_ALL_TABLES,
-    }
+fn at(level: FeatureLevel) -> Tables<'static> {
+    if level < FeatureLevel::FLOOR { legacy::settings::of_brokers(level) } else { TABLES }
 }
 
-/// How many tables at the front of [`OF_ALL_TABLES`] only clusters from level 5 on have.
-const TABLES_NEW_IN_LEVEL_5: usize = 4;
-
-/// The tables of broker settings in a cluster at level 4.
-const OF_LEVEL_4_TABLES: Tables<'static> = OF_ALL_TABLES.split_at(TABLES_NEW_IN_LEVEL_5).1;
-
-/// The tables of broker settings at the newest level. Those of the newest level come first.
-const OF_ALL_TABLES: Tables<'static> = &[
+/// The tables of broker settings. The first table that has a setting counts.
+pub(super) const TABLES: Tables<'static> = &[
     ALL_DEFAULT_SIZES,
     REPLICA_SETTINGS,
     GROWTH_SETTINGS,
@@ -101,36 +81,35 @@ const OF_ALL_TABLES: Tables<'static> = &[
 
 const PRODUCER_EXPIRATION_MS_DEFAULT: i64 = 24 * 3_600_000;
 
-/// The settings of idempotent producers. Below level 3, they are accepted and not stored, so their
-/// defaults hold.
-const PRODUCER_SETTINGS: &[Setting] =
+/// The settings of idempotent producers.
+pub(super) const PRODUCER_SETTINGS: &[Setting] =
     &[int(PRODUCER_EXPIRATION, PRODUCER_EXPIRATION_MS_DEFAULT, 1)
         .about("How long a partition remembers an idempotent producer after its last batch.")];
 
-/// The settings of fetch sessions. Below level 3, they are refused.
-const FETCH_SETTINGS: &[Setting] = &[int(FETCH_SESSION_SLOTS, FETCH_SESSIONS_DEFAULT as i64, 0)
-    .about("How many fetch sessions each broker keeps.")];
+/// The settings of fetch sessions.
+pub(super) const FETCH_SETTINGS: &[Setting] =
+    &[int(FETCH_SESSION_SLOTS, FETCH_SESSIONS_DEFAULT as i64, 0)
+        .about("How many fetch sessions each broker keeps.")];
 
-/// `hutong.retention.hold`, which keeps retention from deleting anything. Below feature level 4, it
-/// is refused.
-const HOLD_SETTINGS: &[Setting] = &[boolean(RETENTION_HOLD, false).about(
+/// `hutong.retention.hold`, which keeps retention from deleting anything.
+pub(super) const HOLD_SETTINGS: &[Setting] = &[boolean(RETENTION_HOLD, false).about(
     "Whether records and committed offsets stay although they have passed their retention.",
 )];
 
-/// The settings for slow disks. Below level 4, they are refused.
-const DISK_SETTINGS: &[Setting] = &[int(JOURNALS_PER_NODE, 0, 0).about(
+/// The settings for slow disks.
+pub(super) const DISK_SETTINGS: &[Setting] = &[int(JOURNALS_PER_NODE, 0, 0).about(
     "How many journals of a node take new partitions; 0 means all. A new cluster on a slow disk \
      sets it by itself.",
 )];
 
-/// The settings for the number of replicas. Below level 5, they are refused.
+/// The settings for the number of replicas.
 const REPLICA_SETTINGS: &[Setting] = &[boolean(EXACT_FACTOR, false).about(
     "Whether a new topic with replication factor 2 gets two replicas, and so stops when either \
      stops. Otherwise it gets three if there are three nodes. It is true by default in a cluster \
      that was formed below level 5.",
 )];
 
-/// The settings for a cluster that grows. Below level 5, they are refused.
+/// The settings for a cluster that grows.
 const GROWTH_SETTINGS: &[Setting] = &[boolean(ADDS_GROUPS, true).about(
     "Whether the cluster adds Raft groups when it gets more nodes or shards. It adds none while a \
      node runs with --groups.",
@@ -357,16 +336,16 @@ impl BrokerConfig {
     /// All settings of a broker, with their values. A setting that Hutong accepts but ignores is
     /// only listed if it is set. Its value then replaces the one in `facts`, since tools read back
     /// what they have set.
-    pub fn describe(&self, facts: &BrokerFacts, level: FeatureLevel) -> Vec<DescribedConfig> {
+    pub fn describe(&self, facts: &BrokerFacts) -> Vec<DescribedConfig> {
         let settings = BROKER_SETTINGS.iter().map(|setting| setting.name);
-        let more = at(level).iter().copied().flatten().map(|setting| setting.name);
+        let more = TABLES.iter().copied().flatten().map(|setting| setting.name);
         let mut seen = BTreeSet::new();
         let retention_ms = self.topic_defaults.get(RETENTION_MS).and_then(|ms| ms.parse().ok());
         let unstored = facts.describe(retention_ms.unwrap_or(RETENTION_MS_DEFAULT));
         settings
             .chain(more)
             .filter(|name| seen.insert(*name))
-            .filter_map(|name| find(at(level), name).ok())
+            .filter_map(|name| find(TABLES, name).ok())
             .filter(|setting| setting.has_effect() || self.raw.contains_key(setting.name))
             .map(|setting| {
                 let mut described = setting.describe(self.raw.get(setting.name));
@@ -451,7 +430,7 @@ mod tests {
 
     fn set(name: &str, value: &str) -> Result<BrokerConfig, ConfigError> {
         let changes = [(name.to_owned(), ConfigChange::Set(value.to_owned()))];
-        BrokerConfig::default().changed(&changes, false, FeatureLevel::FIRST)
+        BrokerConfig::default().changed(&changes, false, FeatureLevel::NEWEST)
     }
 
     fn facts() -> BrokerFacts {
@@ -486,7 +465,6 @@ mod tests {
         assert!(set("group.consumer.assignors", "sticky").is_err());
         assert!(set("num.partitions", "0").is_err());
         assert!(set("broker.id", "1").unwrap_err().0.contains("when the broker is started"));
-        assert!(set("message.max.bytes", "1").unwrap_err().0.contains("for each topic"));
         assert!(set("nothing", "1").is_err());
     }
 
@@ -505,13 +483,13 @@ mod tests {
     #[test]
     fn described_values_say_who_set_them() {
         let config = set("auto.create.topics.enable", "false").unwrap();
-        let described = config.describe(&facts(), FeatureLevel::FIRST);
+        let described = config.describe(&facts());
         let of = |name: &str| described.iter().find(|config| config.name == name).unwrap();
         let seen = |name: &str| (of(name).value.as_str(), of(name).source, of(name).read_only);
         assert_eq!(seen("auto.create.topics.enable"), ("false", ConfigSource::Dynamic, false));
         assert_eq!(seen("num.partitions"), ("4", ConfigSource::Static, false));
         assert_eq!(seen("broker.id"), ("1001", ConfigSource::Static, true));
-        assert_eq!(seen("message.max.bytes"), ("1048588", ConfigSource::Default, true));
+        assert_eq!(seen("message.max.bytes"), ("1048588", ConfigSource::Default, false));
         let below = |name: &str| of(name).below.clone();
         // `below` has the next value that would apply: here, the default.
         assert_eq!(
@@ -520,7 +498,7 @@ mod tests {
         );
         assert_eq!(below("num.partitions"), [(ConfigSource::Default, "1".to_owned())]);
         assert_eq!(below("broker.id"), []);
-        let described = set("num.partitions", "6").unwrap().describe(&facts(), FeatureLevel::FIRST);
+        let described = set("num.partitions", "6").unwrap().describe(&facts());
         let altered = described.iter().find(|config| config.name == "num.partitions").unwrap();
         let values: Vec<&str> = altered.below.iter().map(|(_, value)| value.as_str()).collect();
         assert_eq!((altered.value.as_str(), values), ("6", vec!["4", "1"]));

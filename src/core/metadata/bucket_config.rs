@@ -1,5 +1,5 @@
 //! The settings of topics and of the cluster for tiered storage and automatic backups. They take
-//! effect from level 4 on, on nodes that have a bucket.
+//! effect on nodes that have a bucket.
 
 use crate::metadata::setting::{Rule, Setting, Value, boolean, int, long};
 

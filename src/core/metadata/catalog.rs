@@ -16,6 +16,7 @@ use super::epochs::EpochFloor;
 use super::group_config::GroupConfigs;
 use super::group_counts::GroupCounts;
 use super::layout::Layout;
+use super::legacy;
 use super::mirrored::Mirrored;
 use super::moves::Moves;
 use super::name::collision_form;
@@ -91,7 +92,7 @@ impl Catalog {
     pub(super) fn with_layout(layout: Layout) -> Catalog {
         Catalog {
             version: 0,
-            level: FeatureLevel::FIRST,
+            level: FeatureLevel::FLOOR,
             loads: vec![0; layout.groups.len()],
             layout,
             next_key: FIRST_KEY,
@@ -378,7 +379,7 @@ impl Catalog {
         if let Some(Some(topic)) = slot {
             if let Some(mark) = topic.config.mirror_source()
                 && !config.is_mirror
-                && self.level >= FeatureLevel::MOVES
+                && legacy::remembers_promotions(self.level)
             {
                 self.mirrored.promote(&topic.name, mark, self.version);
             }

@@ -33,7 +33,7 @@ const FORMAT_VERSION: u8 = 1;
 /// How many producer ids one command may allocate.
 pub(crate) const PRODUCER_IDS_PER_BLOCK_MAX: u32 = 1_000_000;
 
-/// From level 4 on, a cluster's producer ids begin at a random number in this range. Kafka and
+/// A cluster's producer ids begin at a random number in this range. Kafka and
 /// earlier levels count from 0, and never come that far. JSON's numbers are exact up to twice the
 /// end of the range.
 pub(crate) const OWN_PRODUCER_IDS: std::ops::Range<i64> = 1 << 40..1 << 52;
@@ -125,8 +125,7 @@ pub enum Command {
         /// 1 to `PRODUCER_IDS_PER_BLOCK_MAX`.
         count: u32,
     },
-    /// Allocates a block of producer ids from a range that other clusters are unlikely to use. It
-    /// exists from level 4 on.
+    /// Allocates a block of producer ids from a range that other clusters are unlikely to use.
     AllocateOwnProducerIds {
         /// 1 to `PRODUCER_IDS_PER_BLOCK_MAX`.
         count: u32,
@@ -156,7 +155,7 @@ pub enum Command {
     SetTransactionVersion(i16),
     /// Begins or ends the move of a partition to another group.
     Move(MoveChange),
-    /// Creates partitions where a client wants them, and pins them. It exists from level 5 on.
+    /// Creates partitions where a client wants them, and pins them.
     Assigned {
         /// `CreateTopic` or `CreatePartitions`.
         creation: Box<Command>,

@@ -54,9 +54,6 @@ pub enum CatalogError {
     /// A change of users, ACLs or quotas can't be made.
     #[error("{1}")]
     Access(AccessFault, String),
-    /// The cluster's level is too low for share groups.
-    #[error("{}", super::NO_QUEUES)]
-    NoQueues,
     /// There would be too many share groups or subscriptions.
     #[error("{0}")]
     TooManyQueues(String),

@@ -16,27 +16,26 @@ pub type FirstSettings = BTreeMap<String, String>;
 
 /// Whether a cluster has a setting of this name.
 pub fn exists(name: &str) -> bool {
-    find(broker_config::at(FeatureLevel::NEWEST), name).is_ok()
+    find(broker_config::TABLES, name).is_ok()
 }
 
 /// The advice for a user who has written a name of a setting that doesn't exist.
 pub fn cure(name: &str) -> Option<String> {
-    other_names::cure(broker_config::at(FeatureLevel::NEWEST), name)
+    other_names::cure(broker_config::TABLES, name)
 }
 
 /// Refuses the settings that a new cluster would refuse.
 pub fn check(settings: &FirstSettings) -> Result<(), ConfigError> {
-    let (config, level) = (BrokerConfig::default(), FeatureLevel::NEWEST);
-    config.changed(&missing(settings, &config, level)?.changes, false, level).map(drop)
+    let config = BrokerConfig::default();
+    config.changed(&missing(settings, &config)?.changes, false, FeatureLevel::NEWEST).map(drop)
 }
 
 /// The changes that set those settings which a cluster has no value for.
 pub(crate) fn missing(
     settings: &FirstSettings,
     config: &BrokerConfig,
-    level: FeatureLevel,
 ) -> Result<Asked, ConfigError> {
     let missing = settings.iter().filter(|(name, _)| !config.raw.contains_key(*name));
     let changes = missing.map(|(name, value)| (name.clone(), ConfigChange::Set(value.clone())));
-    Asked::of_brokers(changes.collect(), level)
+    Asked::of_brokers(changes.collect())
 }

@@ -12,10 +12,9 @@ use super::setting::{
     ConfigChange, ConfigError, ConfigSource, DescribedConfig, Setting, Tables, boolean,
     change_settings, find, int,
 };
-use super::share_config::{ORDER, SHARE_SETTINGS, ShareConfig};
+use super::share_config::{SHARE_SETTINGS, ShareConfig};
 use hutong_protocol::limits::{CONFIGURED_GROUPS_MAX, CONSUMER_GROUP_NAME_BYTES_MAX};
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list, put_text};
-use hutong_protocol::model::release::FeatureLevel;
 
 const SESSION: &str = "consumer.session.timeout.ms";
 const HEARTBEAT: &str = "consumer.heartbeat.interval.ms";
@@ -52,19 +51,6 @@ impl GroupConfigs {
         self.groups.keys().map(String::as_str)
     }
 
-    /// Refuses a level at which nodes of an earlier release may run.
-    pub(crate) fn check_level(level: FeatureLevel) -> Result<(), ConfigError> {
-        let needed = FeatureLevel::GROUP_SETTINGS;
-        if level >= needed {
-            return Ok(());
-        }
-        Err(ConfigError(format!(
-            "A group has no settings of its own below level {needed} of the cluster: let 'hutong \
-             cluster upgrade' raise the level, or set group.{SESSION} and group.{HEARTBEAT} for \
-             all groups"
-        )))
-    }
-
     /// The settings that hold for a group, where `all` are those of the brokers.
     ///
     /// The brokers' settings may have changed since the group's were checked. They win then, but
@@ -89,21 +75,13 @@ impl GroupConfigs {
 
     /// The settings of a group with their values. Settings without effect are only listed if they
     /// are set.
-    pub fn describe(
-        &self,
-        id: &str,
-        brokers: &BrokerConfig,
-        level: FeatureLevel,
-    ) -> Vec<DescribedConfig> {
+    pub fn describe(&self, id: &str, brokers: &BrokerConfig) -> Vec<DescribedConfig> {
         let described = GROUP_SETTINGS.iter().copied().flatten().filter_map(|setting| {
             let own = self.groups.get(id).and_then(|own| own.get(setting.name));
             let of_brokers = format!("group.{}", setting.name);
             let mut described = match find(&[BROKER_SETTINGS], &of_brokers) {
                 Ok(all) => all.describe(brokers.raw.get(&of_brokers)),
-                Err(_) if setting.name == ORDER && level < FeatureLevel::JOBS => return None,
-                Err(_) if setting.has_effect() && level >= FeatureLevel::GROUP_SETTINGS => {
-                    setting.describe(None)
-                }
+                Err(_) if setting.has_effect() => setting.describe(None),
                 Err(_) => own.map(|_| setting.describe(None))?,
             };
             if let Some(value) = own {
@@ -112,11 +90,7 @@ impl GroupConfigs {
                 described.source = ConfigSource::OfGroup;
                 described.default = false;
             }
-            Some(DescribedConfig {
-                name: setting.name,
-                read_only: level < FeatureLevel::GROUP_SETTINGS,
-                ..described
-            })
+            Some(DescribedConfig { name: setting.name, read_only: false, ..described })
         });
         described.collect()
     }

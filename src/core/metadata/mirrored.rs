@@ -11,7 +11,6 @@ use hutong_protocol::limits::{
     ACLS_PER_CHANGE_MAX, MIRROR_RECEIPTS_MAX, PROMOTED_TOPICS_MAX, TOPIC_NAME_BYTES_MAX,
 };
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list, put_text, read_list};
-use hutong_protocol::model::release::FeatureLevel;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Mirrored {
@@ -72,15 +71,7 @@ impl Mirrored {
         self.promoted.remove(name);
     }
 
-    pub(super) fn check(
-        &self,
-        change: &ReceiptChange,
-        level: FeatureLevel,
-    ) -> Result<(), CatalogError> {
-        if level < FeatureLevel::MOVES {
-            let why = "This needs level 4 of the cluster: raise it with 'hutong cluster upgrade'.";
-            return Err(CatalogError::Access(AccessFault::Level, why.into()));
-        }
+    pub(super) fn check(&self, change: &ReceiptChange) -> Result<(), CatalogError> {
         let added = change.receipts.iter().filter(|(_, is_kept)| *is_kept).count();
         if self.receipts.len() + added > MIRROR_RECEIPTS_MAX {
             let why = format!("A cluster remembers {MIRROR_RECEIPTS_MAX} copied ACLs and quotas.");

@@ -27,12 +27,12 @@
 //!   the new layout when nodes come and go
 //! - `layout/balance`, `layout/spread`: the planner: its goals, and the search that spreads
 //!   replicas and leaders over shards
-//! - `layout/groups`, `layout/earlier`: the fixed rules by which a topic finds or creates its
-//!   groups
+//! - `layout/groups`: the fixed rules by which a topic finds or creates its groups
+//! - `legacy/`: the rules by which commands of older levels are replayed
 //! - `setting`: the type of a setting. It checks the values that are set
 //! - `topic_settings`, `broker_config`: the tables of all settings of topics and of brokers
 //! - `broker_facts`: the broker settings that no command stores, such as the numbers of replicas
-//! - `transaction_config`: the settings of transactions, and the level that they need
+//! - `transaction_config`: the settings of transactions
 //! - `balance_config`: the settings for balancing by load
 //! - `bucket_config`: the settings that concern a bucket
 //! - `topic_config`: the settings of one topic, parsed once
@@ -65,6 +65,7 @@ pub mod first_settings;
 mod group_config;
 mod group_counts;
 pub mod layout;
+pub mod legacy;
 mod mirrored;
 mod move_target;
 mod moves;
@@ -105,12 +106,12 @@ pub use placement::PartitionPlacement;
 pub use setting::{ConfigChange, ConfigError, ConfigKind, ConfigSource, DescribedConfig};
 pub use share_config::{Reset, ShareConfig};
 pub use share_groups::{
-    AlteredStart, NO_QUEUES, ShareChange, ShareGroup, ShareGroups, StartOffset, Subscription,
+    AlteredStart, ShareChange, ShareGroup, ShareGroups, StartOffset, Subscription,
 };
 pub use spreading::Proposed;
 pub use topic_config::{Compaction, ForAllTopics, TopicConfig};
 pub use topic_settings::default_of_all;
-pub use transaction_config::{NO_TRANSACTIONS, TransactionConfig};
+pub use transaction_config::TransactionConfig;
 
 pub use hutong_protocol::model::codec::DecodeError;
 use hutong_protocol::model::ids::{PartitionKey, TopicId};

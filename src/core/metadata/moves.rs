@@ -19,10 +19,6 @@ use hutong_protocol::model::moves::{Cancellation, Stay};
 use hutong_protocol::model::position::{LogIndex, Term};
 use hutong_protocol::model::release::FeatureLevel;
 
-/// The refusal of a move below level 5.
-const NO_MOVES: &str =
-    "Placing or moving a partition needs cluster level 5: raise it with 'hutong cluster upgrade'.";
-
 /// A move that has begun, and is neither finished nor cancelled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Move {
@@ -172,15 +168,7 @@ impl Catalog {
         }
     }
 
-    pub(super) fn check_level_of_moves(&self) -> Result<(), CatalogError> {
-        match self.level < FeatureLevel::PARTITION_MOVES {
-            true => Err(CatalogError::InvalidMove(NO_MOVES.to_owned())),
-            false => Ok(()),
-        }
-    }
-
     pub(super) fn check_move(&self, change: &MoveChange) -> Result<(), CatalogError> {
-        self.check_level_of_moves()?;
         let is_current = match *change {
             MoveChange::Begin { ref id, partition, ref target, .. } => {
                 let (topic, placement) = self.movable(id, partition)?;
@@ -400,7 +388,7 @@ impl Catalog {
         let fits = is_sorted
             && moved.into_iter().all(|(first, key, at)| catalog.restore_moved(first, key, at))
             && unfinished.into_iter().all(|moving| catalog.restore_move(moving));
-        match fits && catalog.knows_moves() && catalog.level >= FeatureLevel::PARTITION_MOVES {
+        match fits && catalog.knows_moves() && catalog.level >= FeatureLevel::FLOOR {
             true => Ok(catalog),
             false => Err(DecodeError::Inconsistent("no commands lead to its moves".to_owned())),
         }

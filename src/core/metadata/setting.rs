@@ -354,7 +354,7 @@ pub(super) fn change_settings(
 }
 
 /// The new value of a setting, or `None` for its default.
-pub(super) fn change_one(
+fn change_one(
     setting: &Setting,
     current: Option<&String>,
     change: &ConfigChange,

@@ -76,8 +76,7 @@ pub(super) const SHARE_SETTINGS: &[Setting] = &[
          all others.",
     ),
     text(ORDER, "none", Rule::OneOf(&["none", "key"])).about(
-        "With key, a record is only delivered once the earlier ones with its key are finished. It \
-         needs level 4 of the cluster.",
+        "With key, a record is only delivered once the earlier ones with its key are finished.",
     ),
 ];
 

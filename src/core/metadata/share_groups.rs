@@ -14,11 +14,6 @@ use hutong_protocol::limits::{
 };
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list, put_text, read_list};
 use hutong_protocol::model::ids::TopicId;
-use hutong_protocol::model::release::FeatureLevel;
-
-/// Why there are no share groups at a lower level.
-pub const NO_QUEUES: &str =
-    "Share groups need level 3 of the cluster: raise it with 'hutong cluster upgrade'.";
 
 /// A change of one share group. Topics and partitions that don't exist are passed over.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -191,9 +186,6 @@ impl Catalog {
         id: &str,
         change: &ShareChange,
     ) -> Result<(), CatalogError> {
-        if self.level < FeatureLevel::QUEUES {
-            return Err(CatalogError::NoQueues);
-        }
         let starts = match change {
             ShareChange::AlterOffsets(starts) => &starts[..],
             ShareChange::Subscribe(_) => &[],

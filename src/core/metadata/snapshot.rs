@@ -58,8 +58,8 @@
 //! Numbers are little-endian, and strings and maps have the same form as in `command`. Equal
 //! catalogs have equal bytes. Code that stores the bytes adds a checksum.
 //!
-//! At the first level of a cluster, the format version is 2. Nodes that don't support a later level
-//! only know that version.
+//! At the first level of a cluster, the format version is 2. A catalog keeps that version until its
+//! level has risen.
 
 use std::rc::Rc;
 
@@ -70,6 +70,7 @@ use super::codec::{put_settings, read_settings};
 use super::epochs::EpochFloor;
 use super::group_config::GroupConfigs;
 use super::layout::Layout;
+use super::legacy;
 use super::mirrored::Mirrored;
 use super::name;
 use super::placement::PartitionPlacement;
@@ -140,7 +141,7 @@ impl Catalog {
             out.push(WITH_GROUPS);
             self.group_configs.encode(out);
         }
-        let has_level = self.level > FeatureLevel::FIRST;
+        let has_level = self.level > legacy::UNNAMED_LEVEL;
         let has_access = self.access.version > 0;
         let transactions = &self.broker_config.transactions;
         let has_features = transactions.version_changes > 0;
@@ -198,7 +199,7 @@ impl Catalog {
         let bases = (0..count).map(|_| reader.i32()).collect::<Result<Vec<_>, _>>()?;
         let mut catalog = Catalog::decode_mirrored(reader.rest)?;
         let fits = count == catalog.partition_count() && bases.iter().all(|at| floor.allows(*at));
-        if !fits || catalog.level < FeatureLevel::EPOCH_BASES {
+        if !fits || !legacy::raises_epochs(catalog.level) {
             return inconsistent("its partitions can't have these leader epochs".to_owned());
         }
         catalog.epoch_floor = floor;
@@ -212,7 +213,7 @@ impl Catalog {
         let mut reader = Reader::new(bytes);
         let mirrored = Mirrored::decode(&mut reader)?;
         let mut catalog = Catalog::decode_shares(reader.rest)?;
-        if mirrored.is_empty() || catalog.level < FeatureLevel::MOVES {
+        if mirrored.is_empty() || !legacy::remembers_promotions(catalog.level) {
             return inconsistent("it has a place for mirrors, but can remember none".to_owned());
         }
         catalog.mirrored = mirrored;
@@ -225,7 +226,7 @@ impl Catalog {
         let mut reader = Reader::new(bytes);
         let share_groups = ShareGroups::decode(&mut reader)?;
         let mut catalog = Catalog::decode_settings(reader.rest)?;
-        if share_groups.is_empty() || catalog.level < FeatureLevel::QUEUES {
+        if share_groups.is_empty() || !legacy::has_group_state(catalog.level) {
             return inconsistent("it has a place for share groups, but can have none".to_owned());
         }
         catalog.share_groups = share_groups;
@@ -238,9 +239,10 @@ impl Catalog {
         let mut reader = Reader::new(bytes);
         let group_configs = GroupConfigs::decode(&mut reader)?;
         let mut catalog = Catalog::decode_rest(reader.rest)?;
-        GroupConfigs::check_level(catalog.level).map_err(refused)?;
-        if group_configs.is_empty() {
-            return inconsistent("the settings of no group need no place of their own".to_owned());
+        if group_configs.is_empty() || !legacy::has_group_state(catalog.level) {
+            return inconsistent(
+                "it has a place for groups' settings, but can have none".to_owned(),
+            );
         }
         catalog.group_configs = group_configs;
         Ok(catalog)
@@ -255,9 +257,9 @@ impl Catalog {
         }
         let version = reader.u64()?;
         let level =
-            if format >= WITH_LEVEL { FeatureLevel(reader.u16()?) } else { FeatureLevel::FIRST };
+            if format >= WITH_LEVEL { FeatureLevel(reader.u16()?) } else { legacy::UNNAMED_LEVEL };
         // Equal catalogs must have equal bytes, so the first level has only one form.
-        if format >= WITH_LEVEL && level <= FeatureLevel::FIRST {
+        if format >= WITH_LEVEL && level <= legacy::UNNAMED_LEVEL {
             return inconsistent(format!("level {level} needs no place of its own"));
         }
         let mut catalog = Catalog::with_layout(Layout::decode(&mut reader)?);
@@ -283,7 +285,7 @@ impl Catalog {
             catalog.broker_config.transactions.version_changes = changes;
         }
         if format == WITH_ACCESS || (format == WITH_FEATURES && reader.boolean()?) {
-            catalog.access = Access::decode(&mut reader, level)?;
+            catalog.access = Access::decode(&mut reader)?;
         }
         reader.end()?;
         Ok(catalog)

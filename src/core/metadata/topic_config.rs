@@ -13,8 +13,8 @@ use super::setting::{
 use super::topic_settings::{
     self, ACKS_ALL, ACKS_ONE, CHECK_COMPRESSED, CLEANUP_POLICY, COMPACT, DELAY_MAX_MS, DELAY_MS,
     DELETE, DELETE_RETENTION_MS, DIRTY_RATIO, LOG_APPEND_TIME, MAX_LAG_MS, MAX_MESSAGE_BYTES,
-    MIN_LAG_MS, OF_LEVEL_3, OF_LEVEL_4, PRIORITIES, RETENTION_BYTES, RETENTION_MS,
-    RETENTION_MS_DEFAULT, RETENTION_QUEUES, SEGMENT_BYTES, SEGMENT_MS, TAKES_LETTERS,
+    MIN_LAG_MS, OF_QUEUE_RETENTION, OF_QUEUES_AND_MIRRORS, PRIORITIES, RETENTION_BYTES,
+    RETENTION_MS, RETENTION_MS_DEFAULT, RETENTION_QUEUES, SEGMENT_BYTES, SEGMENT_MS, TAKES_LETTERS,
     TIMESTAMP_AFTER_MAX_MS, TIMESTAMP_AFTER_MAX_MS_DEFAULT, TIMESTAMP_BEFORE_MAX_MS,
     TIMESTAMP_TYPE, TOPIC_SETTINGS,
 };
@@ -36,9 +36,9 @@ pub struct ForAllTopics<'a> {
 }
 
 impl ForAllTopics<'_> {
-    /// A cluster at the first level without defaults for topics.
+    /// A new cluster without defaults for topics.
     pub const NOTHING: ForAllTopics<'static> =
-        ForAllTopics { level: FeatureLevel::FIRST, defaults: &BTreeMap::new() };
+        ForAllTopics { level: FeatureLevel::NEWEST, defaults: &BTreeMap::new() };
 
     /// Refuses a topic's own settings if its shortest lag of compaction is above its longest.
     pub(super) fn check_lags(&self, own: &BTreeMap<String, String>) -> Result<(), ConfigError> {
@@ -289,13 +289,11 @@ impl TopicConfig {
         let known =
             |setting: &&Setting| TOPIC_SETTINGS.iter().any(|listed| listed.name == setting.name);
         let more = KEPT_WITHOUT_EFFECT.iter().chain(KEPT_LATER).filter(|setting| !known(setting));
-        let is_new =
-            |setting: &&Setting| all.level >= FeatureLevel::QUEUES && setting.name != TAKES_LETTERS;
-        let more = more.chain(OF_LEVEL_3.iter().filter(is_new));
-        let more = more.chain(if all.level >= FeatureLevel::JOBS { OF_LEVEL_4 } else { &[] });
+        let of_queues = OF_QUEUES_AND_MIRRORS.iter().filter(|it| it.name != TAKES_LETTERS);
+        let more = more.chain(of_queues).chain(OF_QUEUE_RETENTION);
         let settings = TOPIC_SETTINGS.iter().chain(more).filter(|setting| setting.name != HIDDEN);
-        let at_level = topic_settings::at(all.level);
-        let settings = settings.map(|setting| find(at_level, setting.name).unwrap_or(setting));
+        let settings =
+            settings.map(|setting| find(topic_settings::TABLES, setting.name).unwrap_or(setting));
         let describe = |setting: &Setting| {
             let mut described = setting.describe(self.raw.get(setting.name));
             if let Some(value) = all.defaults.get(setting.name) {

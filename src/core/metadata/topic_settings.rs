@@ -3,9 +3,8 @@
 //! Some of Kafka's settings have no meaning here. They are checked like in Kafka and then ignored,
 //! so that tools which set them work. Their documentation says so.
 
-use super::setting::{
-    ConfigKind, DefaultValue, Rule, Setting, Tables, Value, boolean, find, int, long, text,
-};
+use super::legacy;
+use super::setting::{ConfigKind, DefaultValue, Rule, Setting, Tables, boolean, int, long, text};
 use super::topic_config::Compaction;
 use super::without_effect::{KEPT_LATER, KEPT_WITHOUT_EFFECT};
 use crate::metadata::bucket_config::{TIERING_DEFAULTS, TIERING_SETTINGS};
@@ -53,33 +52,17 @@ const LEVELS: &[&str] = &["received", "flushed", "replicated", "durable"];
 
 /// The settings that topics can have at a level of their cluster.
 pub(super) fn at(level: FeatureLevel) -> Tables<'static> {
-    match level {
-        FeatureLevel::FIRST => &[TOPIC_SETTINGS],
-        _ if level < FeatureLevel::SETTINGS_WITHOUT_EFFECT => {
-            &[OF_COMPACTION, KEPT_WITHOUT_EFFECT, TOPIC_SETTINGS]
-        }
-        _ if level < FeatureLevel::JOBS => {
-            &[OF_COMPACTION, KEPT_WITHOUT_EFFECT, OF_LEVEL_3, KEPT_LATER, TOPIC_SETTINGS]
-        }
-        _ if level < FeatureLevel::ALL_SIZES => OF_LEVEL_4_TABLES,
-        _ => OF_ALL_TABLES,
-    }
+    if level < FeatureLevel::FLOOR { legacy::settings::of_topics(level) } else { TABLES }
 }
 
-/// How many tables at the front of [`OF_ALL_TABLES`] only clusters from level 5 on have.
-const TABLES_NEW_IN_LEVEL_5: usize = 1;
-
-/// The tables of topic settings in a cluster at level 4.
-const OF_LEVEL_4_TABLES: Tables<'static> = OF_ALL_TABLES.split_at(TABLES_NEW_IN_LEVEL_5).1;
-
-/// The tables of topic settings at the newest level. Those of the newest level come first.
-const OF_ALL_TABLES: Tables<'static> = &[
+/// The tables of topic settings. The first table that has a setting counts.
+pub(super) const TABLES: Tables<'static> = &[
     ALL_SIZES,
     OF_COMPACTION,
     TIERING_SETTINGS,
     KEPT_WITHOUT_EFFECT,
-    OF_LEVEL_3,
-    OF_LEVEL_4,
+    OF_QUEUES_AND_MIRRORS,
+    OF_QUEUE_RETENTION,
     KEPT_LATER,
     TOPIC_SETTINGS,
 ];
@@ -97,20 +80,8 @@ pub(super) const ALL_DEFAULT_SIZES: &[Setting] = &[
     Setting { name: "message.max.bytes", ..ALL_SIZES[1] },
 ];
 
-/// Replaces a size that Kafka accepts and the first cluster levels can't store by one that they can
-/// store, and that has the same effect. `None` if the size needs no replacement.
-pub(super) fn storable_size(name: &str, value: &str) -> Option<i64> {
-    let setting = find(&[ALL_SIZES, ALL_DEFAULT_SIZES], name).ok()?;
-    let Ok(Value::Number(asked)) = setting.parse(value) else { return None };
-    let storable = match stands_for(name).unwrap_or(setting.name) {
-        RETENTION_BYTES => asked.max(-1),
-        _ => asked.min(RECORD_BATCH_BYTES_MAX as i64),
-    };
-    (storable != asked).then_some(storable)
-}
-
 /// The settings of queues and mirrors.
-pub(super) const OF_LEVEL_3: &[Setting] = &[
+pub(super) const OF_QUEUES_AND_MIRRORS: &[Setting] = &[
     long(DELAY_MS, 0, 0).about(
         "How old a record must be before any consumer gets it, in milliseconds. It is added to \
          retention.ms.",
@@ -135,16 +106,16 @@ pub(super) const OF_LEVEL_3: &[Setting] = &[
     ),
 ];
 
-pub(super) const OF_LEVEL_4: &[Setting] =
+pub(super) const OF_QUEUE_RETENTION: &[Setting] =
     &[text(RETENTION_QUEUES, "ignore", Rule::OneOf(&["ignore", "wait", "follow"])).about(
         "With wait, retention only deletes records that all share groups of the topic have \
          finished. With follow, it deletes these at once, however young they are. Both keep all \
-         records while the topic has no share group. It needs level 4 of the cluster.",
+         records while the topic has no share group.",
     )];
 
 /// The settings of compaction, which the first level accepts without effect or with fewer values.
 /// They keep all earlier values, because topics may have them already.
-const OF_COMPACTION: &[Setting] = &[
+pub(super) const OF_COMPACTION: &[Setting] = &[
     CLEANUP_POLICY_SETTING,
     DIRTY_RATIO_SETTING,
     DELETE_RETENTION_SETTING,

@@ -1,15 +1,10 @@
 //! The cluster's settings for transactions, and its feature `transaction.version`.
 
-use hutong_protocol::model::release::FeatureLevel;
 use std::ops::RangeInclusive;
 
 use super::catalog::Catalog;
 use super::error::CatalogError;
 use super::setting::{Setting, int};
-
-/// The error message for clients of a cluster whose level has no transactions.
-pub const NO_TRANSACTIONS: &str = "Transactions need cluster level 2, and this cluster is at level \
-     1: run 'hutong cluster upgrade'.";
 
 pub(super) const TIMEOUT_MAX: &str = "transaction.max.timeout.ms";
 pub(super) const ID_EXPIRATION: &str = "transactional.id.expiration.ms";
@@ -51,14 +46,9 @@ impl Default for TransactionConfig {
 }
 
 impl Catalog {
-    /// Whether the cluster's level allows transactions.
-    pub fn offers_transactions(&self) -> bool {
-        self.level >= FeatureLevel::TRANSACTIONS
-    }
-
-    /// The feature `transaction.version`. It is 0 in a cluster without transactions.
+    /// The feature `transaction.version`.
     pub fn transaction_version(&self) -> i16 {
-        if self.offers_transactions() { self.broker_config.transactions.version } else { 0 }
+        self.broker_config.transactions.version
     }
 
     /// A number that rises whenever a feature changes. Clients believe the highest that they hear.
@@ -67,9 +57,6 @@ impl Catalog {
     }
 
     pub(super) fn checked_transaction_version(&self, to: i16) -> Result<(), CatalogError> {
-        if !self.offers_transactions() {
-            return Err(CatalogError::InvalidConfig(NO_TRANSACTIONS.to_owned()));
-        }
         if !VERSIONS.contains(&to) {
             let why = format!("transaction.version can be 1 or 2, not {to}.");
             return Err(CatalogError::InvalidConfig(why));

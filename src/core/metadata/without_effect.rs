@@ -161,16 +161,10 @@ pub(super) const OF_BROKERS: &[Setting] = &[
     of_broker("unclean.leader.election.enable", Boolean, Rule::Boolean),
 ];
 
-pub(super) const COMPRESSION_TYPE: &str = "compression.type";
+const COMPRESSION_TYPE: &str = "compression.type";
 
 /// The values of [`COMPRESSION_TYPE`] in Kafka.
-pub(super) const COMPRESSION_TYPES: &[&str] =
-    &["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"];
-
-/// The topic setting with this name, if it is one without effect.
-pub(super) fn of_topics(name: &str) -> Option<Setting> {
-    find(&[KEPT_WITHOUT_EFFECT, KEPT_LATER], name).ok().copied()
-}
+const COMPRESSION_TYPES: &[&str] = &["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"];
 
 /// The broker setting with this name, if it is one without effect.
 pub(super) fn of_brokers(name: &str) -> Option<Setting> {
@@ -228,6 +222,10 @@ mod tests {
         ("group.coordinator.cached.buffer.max.bytes", 524_288),
         ("min.insync.replicas", 1),
     ];
+
+    fn of_topics(name: &str) -> Option<Setting> {
+        find(&[KEPT_WITHOUT_EFFECT, KEPT_LATER], name).ok().copied()
+    }
 
     fn accepts(setting: Option<Setting>, value: i64) -> bool {
         setting.unwrap().parse(&value.to_string()).is_ok()

@@ -5,7 +5,6 @@ use super::record::QueueId;
 use hutong_protocol::kafka::share_offsets::QueueState;
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list, put_option, read_list};
 use hutong_protocol::model::ids::RaftGroupId;
-use hutong_protocol::model::release::FeatureLevel;
 
 /// How many queues one message is about at most.
 pub const QUEUES_PER_MESSAGE: usize = 10_000;
@@ -28,8 +27,8 @@ pub enum Message {
 }
 
 impl Message {
-    /// The message's bytes, for the nodes of a cluster at this level.
-    pub fn encode(&self, level: FeatureLevel) -> Vec<u8> {
+    /// The message's bytes.
+    pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         match self {
             Message::Question { from, request, queues } => {
@@ -45,13 +44,11 @@ impl Message {
                 });
             }
             Message::Answer { request, queues } => {
-                let is_whole = level >= FeatureLevel::JOBS;
-                out.push(if is_whole { 3 } else { 2 });
-                let encode = if is_whole { QueueState::encode } else { QueueState::encode_short };
+                out.push(3);
                 out.extend(request.to_le_bytes());
                 put_list(&mut out, queues, |out, (id, state)| {
                     id.encode(out);
-                    put_option(out, state.as_ref(), |out, state| encode(state, out));
+                    put_option(out, state.as_ref(), |out, state| state.encode(out));
                 });
             }
         }
@@ -74,10 +71,9 @@ impl Message {
                 let queues = read_list(reader, QUEUES_PER_MESSAGE, asked)?;
                 Message::Question { from, request, queues }
             }
-            (tag @ (2 | 3), request) => {
-                let decode = if tag == 3 { QueueState::decode } else { QueueState::decode_short };
+            (3, request) => {
                 let told = |reader: &mut Reader<'_>| {
-                    Ok((QueueId::decode(reader)?, reader.option(decode)?))
+                    Ok((QueueId::decode(reader)?, reader.option(QueueState::decode)?))
                 };
                 Message::Answer { request, queues: read_list(reader, QUEUES_PER_MESSAGE, told)? }
             }

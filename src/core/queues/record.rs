@@ -85,7 +85,7 @@ pub enum Record {
     Drop(QueueId),
     /// Edits that belong together, each with its lane.
     Change(QueueId, Vec<(u8, Edit)>),
-    /// Marks the queue's state so far as imported by a mirror. Written from feature level 4 on.
+    /// Marks the queue's state so far as imported by a mirror.
     Copied(QueueId, Copied),
 }
 

@@ -464,12 +464,11 @@ impl Backup {
         self.target.write(path, NEW_COPY, &[])?;
         // The cluster's level may have risen while the journals were copied.
         let facts = read_facts(&self.from)?.unwrap_or_else(|| self.facts.clone());
-        let facts = DirFacts { directory, started_as: None, ..facts };
+        let facts =
+            DirFacts { directory, started_as: None, ..facts.marked_for(FeatureLevel::FLOOR) };
         let json = serde_json::to_vec_pretty(&facts).context("can't write the facts as JSON")?;
         self.target.write(path, "hutong.json", &json)?;
-        if facts.level() >= FeatureLevel::SAFE_RESTORES {
-            Checksums::write(&self.target, None)?;
-        }
+        Checksums::write(&self.target, None)?;
         Ok(alone)
     }
 }

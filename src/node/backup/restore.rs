@@ -22,12 +22,12 @@ use crate::config::SHARDS_DEFAULT_MAX;
 use crate::data_dir::{DirFacts, NEW_COPY, group_dir, group_files, mark, vote_copies};
 use crate::disk::segment_source::DirSource;
 use hutong_core::dense::Manifest;
+use hutong_core::metadata::legacy::hold_retention;
 use hutong_core::replica::members::Members;
 use hutong_core::shard::log::checkpoint::Checkpoint;
 pub use hutong_core::shard::log::retention::HELD;
 use hutong_core::shard::peers::visit::Formation;
 pub use hutong_core::shard::start::expiry::Expired;
-use hutong_core::shard::start::expiry::hold_retention;
 use hutong_core::shard::start::last_node::restore_catalog;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};
 use hutong_protocol::model::release::FeatureLevel;
@@ -54,6 +54,7 @@ pub struct Restored {
     pub own_groups: usize,
     /// How many Raft groups the backup has.
     pub all_groups: usize,
+    /// The level at which the cluster will serve.
     pub level: FeatureLevel,
     /// The records and committed offsets in the whole backup that are older than their retention.
     pub expired: Expired,
@@ -89,7 +90,7 @@ impl Stored {
             checkpoint.members =
                 Members { version, ..Members::formed(layout.holders(group).to_vec()) };
             checkpoint.catalog = (group == CATALOG_GROUP).then(|| catalog.clone());
-            target.write(&target.group(group)?, "checkpoint", &checkpoint.encode(level))?;
+            target.write(&target.group(group)?, "checkpoint", &checkpoint.encode())?;
         }
         vote_copies::renew(target.path(), own.iter().copied())
             .map_err(|error| target.failed(&error))?;
@@ -111,7 +112,7 @@ impl Stored {
         Ok(Restored {
             own_groups: own.len(),
             all_groups: all.len(),
-            level,
+            level: level.max(FeatureLevel::FLOOR),
             expired,
             holds_retention,
         })
@@ -173,7 +174,8 @@ impl Stored {
             for name in ["nodes.json", NEW_COPY, "hutong.json"] {
                 copy_small(&self.dir, target.path(), name, target)?;
             }
-            return mark(target.path(), formation.level).map_err(|error| target.failed(&error));
+            let level = formation.level.max(FeatureLevel::FLOOR);
+            return mark(target.path(), level).map_err(|error| target.failed(&error));
         };
         let facts = DirFacts {
             shards: NonZero::new(SHARDS_DEFAULT_MAX),

@@ -12,6 +12,7 @@ use super::in_bucket::InBucket;
 use super::live_source::Pace;
 use super::target::Final;
 use crate::data_dir::{DirFacts, NEW_COPY, group_dir, known_nodes, read_facts};
+use hutong_core::metadata::legacy;
 use hutong_core::packs::claim_names::ClaimName;
 use hutong_core::shard::log::checkpoint::{self, Checkpoint};
 use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, SEGMENT_BYTES_MAX, SEGMENT_BYTES_MIN};
@@ -62,7 +63,7 @@ impl Stored {
             )
         };
         let stored = Stored::with(&dir, Checksums::read(&dir).map_err(|why| lost(&why))?)?;
-        match stored.sums.is_some() || stored.level < FeatureLevel::SAFE_RESTORES {
+        match stored.sums.is_some() || legacy::may_lack_checksums(stored.level) {
             true => Ok(stored),
             false => Err(lost("is missing")),
         }

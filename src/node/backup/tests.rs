@@ -25,7 +25,6 @@ use hutong_core::shard::log::checkpoint::Checkpoint;
 use hutong_core::shard::log::marker::marker;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, PartitionKey, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::{Chain, LogIndex, Offset, Position, Term};
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Wallclock;
 use hutong_testkit::TempDir;
 
@@ -122,7 +121,7 @@ impl Running {
     /// Writes a checkpoint of all entries.
     fn save(&self) {
         let nothing = Checkpoint::before_all(Members::formed(vec![NODE]));
-        let checkpoint = Checkpoint { applied: self.last, ..nothing }.encode(FeatureLevel::NEWEST);
+        let checkpoint = Checkpoint { applied: self.last, ..nothing }.encode();
         fs::write(group_dir(&self.top.join("data"), GROUP).join("checkpoint"), checkpoint).unwrap();
     }
 

@@ -9,7 +9,6 @@ use crate::bucket::pack_checks::{self, Check};
 use crate::config::Config;
 use hutong_bucket::{Bucket, Failure};
 use hutong_protocol::kafka::bucket_fields::BucketHealth;
-use hutong_protocol::model::release::FeatureLevel;
 
 /// The timeout for a node's test of its bucket, which puts, gets, lists and deletes a small object.
 pub const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -47,10 +46,7 @@ impl NodeBucket {
     pub(crate) fn open(config: &Config, is_new: bool) -> Result<Option<NodeBucket>> {
         let Some(address) = &config.bucket else { return Ok(None) };
         let bucket = Bucket::open(address).map_err(Error::msg)?;
-        if is_new
-            && config.level_of_new_dir() >= FeatureLevel::BUCKETS
-            && let Err(refusal @ Failure::Refused(_)) = bucket.probe(PROBE_TIMEOUT)
-        {
+        if is_new && let Err(refusal @ Failure::Refused(_)) = bucket.probe(PROBE_TIMEOUT) {
             return Err(refusal.into());
         }
         let started = bucket.is_directory().then(|| pack_checks::start(bucket.clone()));

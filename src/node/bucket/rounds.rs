@@ -26,7 +26,6 @@ use hutong_core::packs::claims::{Holdings, Objects};
 use hutong_core::packs::{Name, collector};
 use hutong_core::shard::boundary::bucket::BucketEvent;
 use hutong_core::shard::peers::visit::Visit;
-use hutong_protocol::model::release::FeatureLevel;
 
 /// How long another node may take to answer a backup's request, or to confirm the settings. Its
 /// disk may be very busy.
@@ -63,7 +62,7 @@ impl Rounds {
         let mut has_claimed = false;
         loop {
             let facts = next_facts(&self.node);
-            if !facts.is_controller || facts.level < FeatureLevel::BUCKETS {
+            if !facts.is_controller {
                 self.link.health().failed_round = None;
                 continue;
             }

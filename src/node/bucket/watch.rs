@@ -19,7 +19,6 @@ use hutong_bucket::Failure;
 use hutong_core::packs::claim_names::{ClaimName, silent_owners};
 use hutong_core::shard::boundary::bucket::{BucketEvent, BucketState};
 use hutong_core::shard::report::bucket::BucketFacts;
-use hutong_protocol::model::release::FeatureLevel;
 
 /// How often the bucket's background threads ask the first shard for the state of the cluster.
 pub(super) const TICK: Duration = Duration::from_millis(200);
@@ -70,7 +69,6 @@ fn is_nearly_full(dir: &Path) -> bool {
 impl Watch {
     /// Checks the bucket and the disk for as long as the process runs.
     pub fn run(&self) {
-        self.wait_for_level();
         let bucket = &self.link.bucket;
         let mut errors = ErrorLog::default();
         if let Err(why) = bucket.probe(PROBE_TIMEOUT) {
@@ -122,17 +120,6 @@ impl Watch {
                     tracing::info!("the bucket {bucket} is ready for the owner {owner:016x}");
                 }
             }
-        }
-    }
-
-    /// Blocks until the cluster's feature level allows tiered storage.
-    fn wait_for_level(&self) {
-        let level = FeatureLevel::BUCKETS;
-        if next_facts(&self.node).level < level {
-            tracing::warn!(
-                "--bucket waits for cluster level {level}: run 'hutong cluster upgrade'"
-            );
-            while next_facts(&self.node).level < level {}
         }
     }
 

@@ -13,7 +13,6 @@ use super::{Config, ContainerLimits, CpuPlacement};
 use hutong_protocol::limits::{
     ALLOCATOR_KEPT_BYTES_MAX, COMPACTION_KEY_BYTES, JOURNAL_CACHE_BYTES_DEFAULT,
 };
-use hutong_protocol::model::release::FeatureLevel;
 
 /// By default, a new data directory gets at most this many shards. So many already write more than
 /// a disk or a network takes. Each shard is also a broker, which costs every librdkafka client a
@@ -72,13 +71,13 @@ impl ContainerLimits {
 }
 
 impl Config {
-    /// The number of shards that a new data directory of this level stores. `None` if options have
+    /// The number of shards that a new data directory stores. `None` if options have
     /// set the number, or if the limits allow a shard for each CPU.
-    pub(crate) fn shards_of_new_dir(&self, level: FeatureLevel) -> Option<NonZero<u16>> {
+    pub(crate) fn shards_of_new_dir(&self) -> Option<NonZero<u16>> {
         let by_memory = self.limits.memory.map_or(u64::MAX, |limit| limit / MEMORY_PER_SHARD);
         let shards = self.limits.whole_cpus().min(by_memory.max(1) as usize);
         let shards = shards.min(SHARDS_DEFAULT_MAX.into());
-        let is_open = !self.given.shards && level >= FeatureLevel::STORED_SHARDS;
+        let is_open = !self.given.shards;
         if is_open && shards < self.given.cpus { NonZero::new(shards as u16) } else { None }
     }
 
@@ -199,13 +198,13 @@ mod tests {
     }
 
     fn new_shards(config: &Config) -> Option<u16> {
-        config.shards_of_new_dir(FeatureLevel::NEWEST).map(NonZero::get)
+        config.shards_of_new_dir().map(NonZero::get)
     }
 
     #[test]
     fn without_a_limit_nothing_changes_and_nothing_is_said() {
         let asked = config("", None, None);
-        let mut fitted = asked.with_shards(asked.shards_of_new_dir(FeatureLevel::NEWEST));
+        let mut fitted = asked.with_shards(asked.shards_of_new_dir());
         assert_eq!(fitted.fit_memory(8, true), Ok(None));
         assert_eq!(format!("{fitted:?}"), format!("{asked:?}"));
         assert_eq!(asked.limits.allocator_kept_bytes(), ALLOCATOR_KEPT_BYTES_MAX);
@@ -225,7 +224,6 @@ mod tests {
         }
         assert_eq!(new_shards(&config("shards = 4", None, Some(1.0))), None);
         assert_eq!(new_shards(&config("cpus = '0-3'", None, Some(1.0))), None);
-        assert_eq!(config("", None, Some(1.0)).shards_of_new_dir(FeatureLevel(2)), None);
     }
 
     #[test]

@@ -135,8 +135,6 @@ pub struct Config {
     /// How fast all shards together read stored data to find damage. 0 turns this scrub off.
     pub scrub_bytes_per_second: u64,
     pub disk_limits: DiskLimits,
-    /// Whether `--io-memory` was given. That option is accepted, but has no effect.
-    pub io_memory_given: bool,
     pub io: Io,
     pub journal_sync: JournalSync,
     pub auto_create_topics: bool,
@@ -233,7 +231,6 @@ impl Config {
             scrub_bytes_per_second: raw
                 .scrub_per_second
                 .map_or(SCRUB_BYTES_PER_SECOND_DEFAULT, |size| size.0),
-            io_memory_given: raw.io_memory.is_some(),
             io: raw.io.unwrap_or_default(),
             journal_sync: raw.journal_sync.unwrap_or_default(),
             auto_create_topics: raw.no_auto_create_topics != Some(true),
@@ -261,19 +258,16 @@ impl Config {
         Config { node_id, started_as: Some(self.node_id), join: true, peers, ..self.clone() }
     }
 
-    /// Checks that a cluster at this level can do what the options ask for.
-    pub(crate) fn check_level(&self, level: FeatureLevel) -> Result<(), ConfigError> {
-        match self.listeners.iter().find(|listener| listener.reach.has_one_port()) {
-            // One port for all shards needs `FeatureLevel::ZONES`. At a lower level, another node
-            // may tell clients the advertised host with the placeholder `{shard}` still in it.
-            Some(listener) if level < FeatureLevel::ZONES => Err(ConfigError(format!(
-                "one port for the listener {} needs cluster level {}, and the cluster is at level \
-                 {level}: start without {{shard}}, and run 'hutong cluster upgrade' first.",
-                listener.name,
-                FeatureLevel::ZONES
-            ))),
-            _ => Ok(()),
+    /// Refuses `--cluster-level` for a new data directory if this release serves no such level.
+    pub(crate) fn check_new_level(&self) -> Result<(), ConfigError> {
+        let (level, floor) = (self.level_of_new_dir(), FeatureLevel::FLOOR);
+        if level >= floor {
+            return Ok(());
         }
+        Err(ConfigError(format!(
+            "--cluster-level {level} is too low for a new data directory: give at least {floor}, \
+             or remove the option"
+        )))
     }
 
     /// The feature level at which this node forms a new cluster.
@@ -335,8 +329,8 @@ fn groups(groups: Option<u32>) -> Result<Option<u32>, ConfigError> {
 }
 
 fn cluster_level(level: Option<u16>) -> Result<Option<FeatureLevel>, ConfigError> {
-    let (first, newest) = (FeatureLevel::FIRST.0, FeatureLevel::NEWEST.0);
-    let level = level.map(|level| within("--cluster-level", Some(level), newest, first, newest));
+    let newest = FeatureLevel::NEWEST.0;
+    let level = level.map(|level| within("--cluster-level", Some(level), newest, 1, newest));
     Ok(level.transpose()?.map(FeatureLevel))
 }
 

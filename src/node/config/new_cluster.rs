@@ -7,7 +7,6 @@ use hutong_core::metadata::placement::REPLICAS_DEFAULT;
 use hutong_protocol::limits::{
     GROUPS_MAX, JOURNAL_BYTES_DEFAULT, SEGMENT_BYTES_DEFAULT, SEGMENT_BYTES_MIN,
 };
-use hutong_protocol::model::release::FeatureLevel;
 
 impl Config {
     /// The number of shards of a new node without options.
@@ -17,7 +16,7 @@ impl Config {
     pub fn default_shards(cpus: usize, limits: ContainerLimits) -> Result<u16, ConfigError> {
         let allowed = Vec::from_iter(0..cpus.max(1));
         let asked = Config { limits, ..Config::new(RawConfig::default(), &allowed)? };
-        let config = asked.with_shards(asked.shards_of_new_dir(asked.level_of_new_dir()));
+        let config = asked.with_shards(asked.shards_of_new_dir());
         Ok(config.shards)
     }
 
@@ -25,11 +24,11 @@ impl Config {
     pub(crate) fn groups_of_new_dir(&self) -> u32 {
         let nodes = self.peers.len().max(1) as u32;
         let shards = u32::from(self.shards);
-        self.groups.unwrap_or(match nodes > 1 && self.level_of_new_dir() >= FeatureLevel::ZONES {
+        self.groups.unwrap_or(match nodes > 1 {
             // Raft group 0 gets no partitions. Each node gets at least two other groups, so that a
             // cluster of twice the size still has one to lead for each node.
             true => (1 + nodes * shards.max(2)).min(GROUPS_UNASKED_MAX),
-            false => (nodes * shards).min(GROUPS_MAX),
+            false => shards.min(GROUPS_MAX),
         })
     }
 
@@ -39,10 +38,8 @@ impl Config {
         let groups = u64::from(self.groups_of_new_dir());
         let journals = (groups * nodes.min(REPLICAS_DEFAULT as u64)).div_ceil(nodes);
         let share = self.settling.journal_bytes.max(JOURNAL_BYTES_DEFAULT) / journals;
-        self.segment_bytes.unwrap_or(match self.level_of_new_dir() >= FeatureLevel::ZONES {
-            true => (1 << share.ilog2()).clamp(SEGMENT_BYTES_MIN, SEGMENT_BYTES_DEFAULT),
-            false => SEGMENT_BYTES_DEFAULT,
-        })
+        self.segment_bytes
+            .unwrap_or((1 << share.ilog2()).clamp(SEGMENT_BYTES_MIN, SEGMENT_BYTES_DEFAULT))
     }
 }
 
@@ -57,7 +54,7 @@ mod tests {
         let text = format!("cluster-id = 'c'\npeers = '{}'\n{more}", peers.join(","));
         let asked =
             Config::new(RawConfig::from_text(&text).unwrap(), &Vec::from_iter(0..cpus)).unwrap();
-        let config = asked.with_shards(asked.shards_of_new_dir(asked.level_of_new_dir()));
+        let config = asked.with_shards(asked.shards_of_new_dir());
         assert_eq!(config.cpus, asked.cpus, "a machine's own CPUs stay pinned");
         (config.shards, config.groups_of_new_dir(), config.segment_bytes_of_new_dir() >> 20)
     }
@@ -73,6 +70,5 @@ mod tests {
         assert_eq!(formed(30, 64, ""), (16, 481, 32));
         assert_eq!(formed(30, 64, "shards = 64"), (64, 512, 32));
         assert_eq!(formed(3, 64, "journal-bytes = '8GiB'"), (16, 49, 128));
-        assert_eq!(formed(3, 64, "cluster-level = 2"), (64, 192, 128));
     }
 }

@@ -130,8 +130,8 @@ pub struct RawConfig {
     #[arg(long, value_name = "N")]
     pub groups: Option<u32>,
 
-    /// Level at which a new cluster begins, the same for all of its nodes. A lower one than the
-    /// newest lets nodes go back to an earlier release; 'hutong cluster upgrade' raises it later
+    /// Level at which a new cluster begins, the same for all of its nodes. Level 5 lets nodes
+    /// go back to release 0.5.0; 'hutong cluster upgrade' raises it later
     /// [default: the newest]
     #[arg(long, value_name = "N")]
     pub cluster_level: Option<u16>,
@@ -204,10 +204,6 @@ pub struct RawConfig {
     /// two ask a metadata address [default: env]
     #[arg(long, value_name = "SOURCE")]
     pub bucket_credentials: Option<String>,
-
-    /// Without effect since disk buffers take what they need
-    #[arg(long, value_name = "SIZE", hide = true)]
-    pub io_memory: Option<ByteSize>,
 
     /// How shards wait for sockets and disks: io-uring, epoll (slower; for systems that refuse
     /// io_uring), or auto (io_uring if it is allowed) [default: auto]
@@ -417,7 +413,6 @@ impl RawConfig {
             bucket_region: self.bucket_region.or(below.bucket_region),
             bucket_ca: self.bucket_ca.or(below.bucket_ca),
             bucket_credentials: self.bucket_credentials.or(below.bucket_credentials),
-            io_memory: self.io_memory.or(below.io_memory),
             io: self.io.or(below.io),
             journal_sync: self.journal_sync.or(below.journal_sync),
             no_auto_create_topics: self.no_auto_create_topics.or(below.no_auto_create_topics),

@@ -11,6 +11,7 @@ use crate::config::Config;
 use crate::disk::disk_room;
 use crate::os::program;
 use crate::os::random::random;
+use hutong_core::metadata::legacy::UNNAMED_LEVEL;
 use hutong_core::metadata::placement::replicas;
 use hutong_core::shard::NodeAddress;
 use hutong_core::shard::peers::visit::Formation;
@@ -18,7 +19,7 @@ use hutong_core::shard::start::last_node::LastNode;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::release::FeatureLevel;
 
-/// The directory format of releases without levels. They open no other format.
+/// The directory format of releases without levels.
 const FORMAT_WITHOUT_LEVELS: u32 = 2;
 /// The directory format that also records a feature level. A release checks whether it supports
 /// that level.
@@ -85,16 +86,14 @@ pub mod directory_text {
 impl DirFacts {
     /// The settings of a new directory.
     pub(crate) fn new(cluster_id: String, node: NodeId, formation: &Formation) -> Result<DirFacts> {
-        let levels = (formation.level > FeatureLevel::FIRST).then(|| DirLevels {
-            level: formation.level.0,
+        // The cluster may have been formed at a level that this release doesn't write.
+        let levels = Some(DirLevels {
+            level: formation.level.max(FeatureLevel::FLOOR).0,
             formed_level: formation.level.0,
             marked_by: program::name().to_owned(),
         });
         Ok(DirFacts {
-            format_version: match levels {
-                Some(_) => FORMAT_WITH_LEVELS,
-                None => FORMAT_WITHOUT_LEVELS,
-            },
+            format_version: FORMAT_WITH_LEVELS,
             cluster_id,
             node_id: node.0,
             directory: drawn()?.as_u128(),
@@ -110,16 +109,19 @@ impl DirFacts {
 
     /// The level that the directory is marked for.
     pub fn level(&self) -> FeatureLevel {
-        self.levels.as_ref().map_or(FeatureLevel::FIRST, |levels| FeatureLevel(levels.level))
+        self.levels.as_ref().map_or(UNNAMED_LEVEL, |levels| FeatureLevel(levels.level))
     }
 
     /// The level that the cluster was formed at.
     pub fn formed_level(&self) -> FeatureLevel {
-        self.levels.as_ref().map_or(FeatureLevel::FIRST, |levels| FeatureLevel(levels.formed_level))
+        self.levels.as_ref().map_or(UNNAMED_LEVEL, |levels| FeatureLevel(levels.formed_level))
     }
 
-    /// Returns the settings with a mark for this level.
-    fn marked_for(self, level: FeatureLevel) -> DirFacts {
+    /// Returns the settings with a mark for this level, unless they have a later one.
+    pub(crate) fn marked_for(self, level: FeatureLevel) -> DirFacts {
+        if self.level() >= level {
+            return self;
+        }
         let levels = DirLevels {
             level: level.0,
             formed_level: self.formed_level().0,
@@ -230,7 +232,7 @@ pub(super) fn make_facts(
         level: config.level_of_new_dir(),
     });
     let facts = DirFacts {
-        shards: config.shards_of_new_dir(formation.level),
+        shards: config.shards_of_new_dir(),
         started_as: config.started_as.map(|node| node.0),
         ..DirFacts::new(cluster_id, config.node_id, &formation)?
     };

@@ -43,7 +43,7 @@ pub(crate) fn dense_of_name(name: &str) -> Option<DenseId> {
     (digits.len() == 20).then(|| digits.parse().ok().map(DenseId)).flatten()
 }
 
-/// The name of a removed file while its space is freed. Earlier releases delete it at their start.
+/// The name of a removed file while its space is freed.
 pub(crate) fn removed_path(path: &Path) -> PathBuf {
     path.with_file_name(format!("removed-{}.tmp", path.file_stem().unwrap_or_default().display()))
 }

@@ -5,14 +5,13 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Error, Result, ensure};
+use anyhow::{Context, Error, Result};
 
 use super::{NodeFacts, ask};
 use crate::mail::Question;
 use crate::net::node_connection::NodeConnection;
 use crate::os::program;
 use hutong_core::shard::NodeAddress;
-use hutong_core::shard::peers::hello::RANGES_FROM;
 pub use hutong_core::shard::peers::pulse::{BalancerMove, Pulse, STAGES};
 use hutong_core::shard::peers::visit::Visit;
 use hutong_core::shard::report::numbers::CacheNumbers;
@@ -129,7 +128,6 @@ fn of_node(
     while shards.first().is_none_or(|first| shards.len() < usize::from(first.hello.shards)) {
         let port = node.port.saturating_add(shards.len() as u16);
         let shard = NodeConnection::open_by(dialer, &node.host, port, "", TIMEOUT)?;
-        ensure!(shard.hello.version >= RANGES_FROM, "its release is too old to tell its numbers");
         shards.push(shard);
     }
     let (at, mut pulse) = (Instant::now(), Pulse::ZERO);

@@ -17,7 +17,6 @@ use crate::disk::disk_room::free_bytes;
 use crate::os::aligned::{AlignedMemory, open_direct};
 use hutong_core::metadata::placement::{JOURNALS_PER_NODE, LED_MIN, REPLICAS_DEFAULT};
 use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, GROUPS_MAX, JOURNAL_DISK_BYTES_MIN};
-use hutong_protocol::model::release::FeatureLevel;
 
 /// The disk operations a second that each busy journal should have. A write then waits for 2 ms at
 /// most.
@@ -39,10 +38,7 @@ pub(super) fn decide(config: &mut Config, dir: &DataDir) {
     let least = (LED_MIN * facts.nodes.len().min(REPLICAS_DEFAULT)) as u32;
     // In a cluster, group 0 takes no partitions.
     let journals = facts.first_groups().count() as u32 - u32::from(facts.nodes.len() > 1);
-    if journals <= least
-        || facts.formed_level() < FeatureLevel::SHARED_DISKS
-        || config.first_settings.contains_key(JOURNALS_PER_NODE)
-    {
+    if journals <= least || config.first_settings.contains_key(JOURNALS_PER_NODE) {
         return;
     }
     let found = match config.disk_limits.operations {

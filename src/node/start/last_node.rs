@@ -8,6 +8,7 @@ use std::path::Path;
 use anyhow::{Context, Result, anyhow};
 
 use crate::data_dir::folders::Survey;
+use crate::data_dir::mark;
 use crate::data_dir::{
     DataDir, GONE, Missing, dense_of_name, group_dir, known_nodes, names_in, replace_file,
     segment_of_name,
@@ -19,6 +20,7 @@ use hutong_core::shard::NodeAddress;
 use hutong_core::shard::log::checkpoint;
 use hutong_core::shard::start::last_node::{Alone, GroupAlone, LastNode};
 use hutong_protocol::model::ids::NodeId;
+use hutong_protocol::model::release::FeatureLevel;
 
 /// A stopped node that can become a cluster of its own.
 pub struct Recovery {
@@ -112,6 +114,8 @@ fn begin_anew(
 fn write_group(data_dir: &Path, group: &GroupAlone) -> Result<()> {
     let dir = group_dir(data_dir, group.group);
     let write = || -> Result<()> {
+        // Releases before that level can't read the checkpoint.
+        mark(data_dir, FeatureLevel::FLOOR)?;
         if group.is_new {
             fs::create_dir_all(&dir)?;
             // The group counts as missing until all its files are complete.

@@ -120,10 +120,14 @@ pub fn run(asked: &Config, beside: impl FnOnce(Started)) -> Result<()> {
         }
         _ => asked.clone(),
     };
+    let lacks_facts = matches!(read_facts(&asked.data_dir), Ok(None));
+    if lacks_facts {
+        asked.check_new_level()?;
+    }
     // Certificates and the bucket are checked first, so that a mistake in them leaves no new data
     // directory behind.
     let security = NodeSecurity::start(&with_stored_shards(&asked))?;
-    let bucket = NodeBucket::open(&asked, matches!(read_facts(&asked.data_dir), Ok(None)))?;
+    let bucket = NodeBucket::open(&asked, lacks_facts)?;
     let (news, inbox) = flume::unbounded();
     start_signals(signals, news.clone(), security.clone())?;
     let keep_waiting = || {
@@ -182,13 +186,11 @@ pub fn run(asked: &Config, beside: impl FnOnce(Started)) -> Result<()> {
 fn with_stored_shards(asked: &Config) -> Config {
     asked.with_shards(match read_facts(&asked.data_dir) {
         Ok(Some(facts)) => facts.shards,
-        _ => asked.shards_of_new_dir(asked.level_of_new_dir()),
+        _ => asked.shards_of_new_dir(),
     })
 }
 
 /// Returns the settings for this data directory under the limits of the container, and logs them.
-/// This comes after the directory is opened, because a node that joins only then knows its
-/// cluster's feature level.
 fn fit_limits(asked: &Config, dir: &DataDir) -> Result<Config> {
     let mut config = asked.with_shards(dir.facts().shards);
     let is_alone = dir.facts().is_alone(dir.known_nodes());
@@ -207,11 +209,6 @@ fn fit_limits(asked: &Config, dir: &DataDir) -> Result<Config> {
         host::refuse_huge_pages();
     }
     tell_of_journals(ring_of(&config, dir), dir.groups_here()?.len());
-    // The options are checked against the feature level, unless the node joins a cluster. That
-    // cluster has decided the level.
-    if !config.join {
-        config.check_level(dir.facts().level())?;
-    }
     Ok(config)
 }
 

@@ -364,8 +364,7 @@ pub fn api_versions_response(version: i16, error: i16, level: Option<u16>) -> Ap
     // The answer to an unsupported version only lists ApiVersions itself, as in Kafka (KIP-511).
     // Given the whole table, franz-go doesn't ask again, and so never learns the features.
     let ranges = APIS.iter().filter(|api| offered || api.key == API_VERSIONS_KEY);
-    let has_queues = level.is_none_or(|level| FeatureLevel(level) >= FeatureLevel::QUEUES);
-    let ranges = ranges.filter(|api| has_queues || !share::KEYS.contains(&api.key)).map(|api| {
+    let ranges = ranges.map(|api| {
         ApiVersion::default()
             .with_api_key(api.key)
             .with_min_version(api.min)
@@ -383,7 +382,7 @@ pub fn api_versions_response(version: i16, error: i16, level: Option<u16>) -> Ap
                 1..=FeatureLevel::NEWEST.0 as i16,
                 level as i16,
             );
-            add_feature(&mut response, SHARE_VERSION, 0..=2, if has_queues { 2 } else { 0 });
+            add_feature(&mut response, SHARE_VERSION, 0..=2, 2);
         }
         // The features' epoch must rise whenever they change. The features listed so far only
         // change with the cluster's level.

@@ -71,36 +71,15 @@ impl QueueState {
 
     /// Appends all fields in their order, little-endian.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        self.encode_short(out);
+        let QueueState { start, lag, ready, locked, waiting, dying, dead, age_ms, .. } = *self;
+        let first = [start, lag, ready, locked, waiting, dying, dead, age_ms];
+        out.extend(first.map(i64::to_le_bytes).as_flattened());
         let more = [self.wait_ms, self.lost, self.stalled, self.key_backlog, self.key_offset];
         out.extend(more.map(i64::to_le_bytes).as_flattened());
     }
 
-    /// Appends only the fields up to `age_ms`, which are all that nodes know below feature level 4.
-    pub fn encode_short(&self, out: &mut Vec<u8>) {
-        let QueueState { start, lag, ready, locked, waiting, dying, dead, age_ms, .. } = *self;
-        let all = [start, lag, ready, locked, waiting, dying, dead, age_ms];
-        out.extend(all.map(i64::to_le_bytes).as_flattened());
-    }
-
-    /// Reads what `encode` wrote, or what `encode_short` wrote if nothing follows.
+    /// Reads what `encode` wrote.
     pub fn decode(reader: &mut Reader<'_>) -> Result<QueueState, DecodeError> {
-        let short = QueueState::decode_short(reader)?;
-        if reader.end().is_ok() {
-            return Ok(short);
-        }
-        Ok(QueueState {
-            wait_ms: reader.i64()?,
-            lost: reader.i64()?,
-            stalled: reader.i64()?,
-            key_backlog: reader.i64()?,
-            key_offset: reader.i64()?,
-            ..short
-        })
-    }
-
-    /// Reads what `encode_short` wrote.
-    pub fn decode_short(reader: &mut Reader<'_>) -> Result<QueueState, DecodeError> {
         Ok(QueueState {
             start: reader.i64()?,
             lag: reader.i64()?,
@@ -110,6 +89,11 @@ impl QueueState {
             dying: reader.i64()?,
             dead: reader.i64()?,
             age_ms: reader.i64()?,
+            wait_ms: reader.i64()?,
+            lost: reader.i64()?,
+            stalled: reader.i64()?,
+            key_backlog: reader.i64()?,
+            key_offset: reader.i64()?,
             ..QueueState::default()
         })
     }

@@ -28,69 +28,6 @@ impl FeatureLevel {
     /// The level of clusters whose nodes don't know levels.
     pub const FIRST: FeatureLevel = FeatureLevel(1);
 
-    /// The first level with transactions.
-    pub const TRANSACTIONS: FeatureLevel = FeatureLevel(2);
-    /// The first level at which the catalog stores users, ACLs and quotas.
-    pub const ACCESS: FeatureLevel = FeatureLevel(2);
-    /// The first level at which records leave the journal for dense files.
-    pub const DENSE_FILES: FeatureLevel = FeatureLevel(2);
-
-    /// The first level with share groups, and with the settings of queues.
-    pub const QUEUES: FeatureLevel = FeatureLevel(3);
-    /// The first level with racks, one port for all shards, backups of a whole cluster, and a group
-    /// 0 that is kept free of records.
-    pub const ZONES: FeatureLevel = FeatureLevel(3);
-    /// The first level at which a whole segment may be kept as a dense file.
-    pub const KEPT_SEGMENTS: FeatureLevel = FeatureLevel(3);
-    /// The first level at which followers accept a segment that is closed before it is full.
-    pub const CLOSED_SEGMENTS: FeatureLevel = FeatureLevel(3);
-    /// The first level at which a checkpoint is written in sections.
-    pub const CHECKPOINT_SECTIONS: FeatureLevel = FeatureLevel(3);
-    /// The first level at which a data directory may store its number of shards.
-    pub const STORED_SHARDS: FeatureLevel = FeatureLevel(3);
-    /// The first level at which the layout has each node's number of shards and its rack.
-    pub const SHARDS_IN_LAYOUT: FeatureLevel = FeatureLevel(3);
-    /// The first level at which an ACL may have a host name, as in Kafka.
-    pub const ACL_HOST_NAMES: FeatureLevel = FeatureLevel(3);
-    /// The first level that stores all of Kafka's settings which have no effect here.
-    pub const SETTINGS_WITHOUT_EFFECT: FeatureLevel = FeatureLevel(3);
-    /// The first level at which consumer groups and share groups have settings of their own.
-    pub const GROUP_SETTINGS: FeatureLevel = FeatureLevel(3);
-
-    /// The first level with order by key, and with retention that waits for queues.
-    pub const JOBS: FeatureLevel = FeatureLevel(4);
-    /// The first level at which a cluster remembers what mirrors have copied and promoted, and has
-    /// producer ids of its own.
-    pub const MOVES: FeatureLevel = FeatureLevel(4);
-    /// The first level at which new partitions may go to only some of the journals.
-    pub const SHARED_DISKS: FeatureLevel = FeatureLevel(4);
-    /// The first level at which backups list their files with checksums, and retention can be held.
-    pub const SAFE_RESTORES: FeatureLevel = FeatureLevel(4);
-    /// The first level with records and backups in a bucket.
-    pub const BUCKETS: FeatureLevel = FeatureLevel(4);
-    /// The first level at which the runs of compacted topics are padded, so that they can be erased
-    /// from a kept segment.
-    pub const ERASING_IN_PLACE: FeatureLevel = FeatureLevel(4);
-    /// The first feature level at which a replica that discards its journal for a snapshot stores
-    /// the term of its last discarded entry.
-    pub const MARKER_TERMS: FeatureLevel = FeatureLevel(4);
-    /// The first level at which nodes tell each other where their partitions begin.
-    pub const LOG_STARTS: FeatureLevel = FeatureLevel(4);
-
-    /// The first feature level at which each partition has a number that is added to Raft's term to
-    /// give its leader epoch.
-    pub const EPOCH_BASES: FeatureLevel = FeatureLevel(5);
-    /// The first level that stores all sizes which Kafka accepts in settings.
-    pub const ALL_SIZES: FeatureLevel = FeatureLevel(5);
-    /// The first level at which a topic that asks for two replicas may get three.
-    pub const THIRD_REPLICA: FeatureLevel = FeatureLevel(5);
-    /// The first level with a setting that keeps the cluster from adding Raft groups.
-    pub const GROWTH_SETTING: FeatureLevel = FeatureLevel(5);
-    /// The first level at which a cluster moves leaders by their load.
-    pub const BALANCE_BY_LOAD: FeatureLevel = FeatureLevel(5);
-    /// The first level at which a partition can move to another Raft group.
-    pub const PARTITION_MOVES: FeatureLevel = FeatureLevel(5);
-
     /// The first level at which the catalog keeps the brokers that were named for a partition.
     pub const ASSIGNMENTS: FeatureLevel = FeatureLevel(6);
     /// The first level at which a move's target hears how far the source has tiered and compacted.

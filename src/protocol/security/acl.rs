@@ -8,7 +8,6 @@ use core::net::IpAddr;
 
 use super::names::EVERYONE;
 use crate::limits::{ACL_NAME_BYTES_MAX, HOST_BYTES_MAX, PRINCIPAL_BYTES_MAX};
-use crate::model::release::FeatureLevel;
 
 /// The name of the only resource of the kind CLUSTER.
 pub const CLUSTER_NAME: &str = "kafka-cluster";
@@ -132,18 +131,18 @@ impl Acl {
     /// # Errors
     /// A sentence that says what is wrong.
     pub fn check(&self) -> Result<(), &'static str> {
-        self.check_at(FeatureLevel::NEWEST)?;
+        self.check_storable()?;
         match self.has_host_name() {
             true => Err("A host is *, an IP address or a network. Host names are never looked up."),
             false => Ok(()),
         }
     }
 
-    /// Whether a cluster at this level can store the ACL.
+    /// Whether a cluster can store the ACL.
     ///
     /// # Errors
     /// A sentence that says what is wrong.
-    pub fn check_at(&self, level: FeatureLevel) -> Result<(), &'static str> {
+    pub fn check_storable(&self) -> Result<(), &'static str> {
         if !(1..=ACL_NAME_BYTES_MAX).contains(&self.name.len()) {
             Err("The name of a resource has 1 to 1,024 bytes.")
         } else if self.kind == ResourceKind::Cluster && self.name != CLUSTER_NAME {
@@ -154,11 +153,6 @@ impl Acl {
             Err("A host has 1 to 255 bytes: write * for every host.")
         } else if self.has_host_name() && self.host.contains('/') {
             Err("A network has the form 192.0.2.0/24 or 2001:db8::/32.")
-        } else if self.has_host_name() && level < FeatureLevel::ACL_HOST_NAMES {
-            Err(
-                "A host name matches no client: use an IP address, or store the name after 'hutong \
-                 cluster upgrade'.",
-            )
         } else {
             Ok(())
         }
@@ -169,7 +163,7 @@ impl Acl {
         network(&self.host).is_some()
     }
 
-    fn has_host_name(&self) -> bool {
+    pub fn has_host_name(&self) -> bool {
         self.host != WILDCARD && !self.names_addresses()
     }
 

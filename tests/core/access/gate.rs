@@ -169,7 +169,8 @@ fn each_request_of_a_visitor_needs_its_right_on_the_cluster() {
         node.grant(&[allow("ann", DESCRIBE, Cluster), allow("ann", right, Cluster)]);
         if matches!(request, Request::Visit(_)) {
             let eve = node.client("eve");
-            assert!(!takes(&mut node, eve, 0, &request), "without a hello: {request:?}");
+            node.send(eve, &peer_frame(0, &request));
+            assert!(node.receive(eve).is_none(), "without a hello: {request:?}");
         }
         let writes = node.cluster.journal_writes;
         for (user, may) in [("eve", false), ("ann", true)] {

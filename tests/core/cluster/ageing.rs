@@ -42,7 +42,7 @@ fn a_checkpoint_in_steps_has_the_state_of_its_first_step() {
         let mut partitions = Vec::from_iter(std::mem::take(&mut read.partitions).iter().cloned());
         partitions.sort_by_key(|it| it.key);
         partitions.into_iter().for_each(|it| read.partitions.insert(it));
-        read.encode(level)
+        read.encode()
     });
     assert!(written == wanted);
     cluster.stop(0);

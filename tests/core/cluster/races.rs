@@ -7,7 +7,6 @@ use hutong_core::shard::output::Output;
 use hutong_core::shard::peers::visit::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, ShardId};
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::requests::{commit, committed};
 use hutong_testkit::{Cluster, Outcome};
 
@@ -54,7 +53,7 @@ fn late_records_of_a_deleted_topic_are_skipped_after_a_checkpoint_without_it() {
     let file = cluster.disk(1).checkpoint.as_mut().expect("a clean stop writes one");
     let mut without = checkpoint::decode(file).expect("it is whole");
     without.partitions = Default::default();
-    *file = without.encode(FeatureLevel::NEWEST);
+    *file = without.encode();
     cluster.restart(1);
     cluster.run_ms(3000);
 

@@ -3,7 +3,6 @@
 use crate::queues::*;
 use hutong_protocol::kafka::queue_headers::DELIVER_AT;
 use hutong_protocol::kafka::share::Verdict::{Accept, Release};
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::requests::{create_partitions, list_offsets_at};
 use hutong_testkit::shares::alter_start;
 
@@ -63,7 +62,7 @@ fn nodes_tell_each_other_all_counts() {
     let id = QueueId { partition: hutong_protocol::model::ids::PartitionKey(0), subscription: 1 };
     let state = Some(QueueState { lag: 1, lost: 7, ..QueueState::default() });
     let answer = Message::Answer { request: 1, queues: vec![(id, state); 2] };
-    let sent = answer.encode(FeatureLevel::FLOOR);
+    let sent = answer.encode();
     assert_eq!((Message::decode(&sent), sent.len()), (Ok(answer), 247));
 }
 

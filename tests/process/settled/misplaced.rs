@@ -12,7 +12,7 @@ use crate::raw::batch_of;
 use crate::waiting::wait_until;
 use hutong_protocol::kafka::error_code::ErrorCode;
 
-/// So many records fill more than two segments.
+/// A number of records that fills more than two segments.
 const RECORDS: i64 = 72;
 const VALUE_BYTES: usize = 1_000_000;
 const TOPICS: [&str; 2] = ["zero", "one"];

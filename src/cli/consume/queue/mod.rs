@@ -84,7 +84,7 @@ pub fn run(
     let begun = retry_timeout.retry(|| start::begin(args, group, &mut cluster, &leaders));
     let is_placed = begun.map_err(|error| match error.downcast_ref() {
         Some(ClientError::Unsupported { .. }) => error.context(
-            "queues need level 3 of a Hutong cluster ('hutong cluster upgrade'), or Kafka 4.2",
+            "queues need a Hutong cluster at level 5 ('hutong cluster upgrade'), or Kafka 4.2",
         ),
         _ => error,
     })?;

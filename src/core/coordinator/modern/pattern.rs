@@ -78,7 +78,7 @@ impl Pattern {
         automaton.next_eoi_state(states, state).expect(NEVER_FAILS).is_match()
     }
 
-    /// What building the automaton has cost so far, in bytes of the states that were computed. A
+    /// The cost of building the automaton so far, in bytes of the states that were computed. A
     /// caller with many names stops at [`WORK_MAX`].
     pub(crate) fn work(&self) -> usize {
         self.work

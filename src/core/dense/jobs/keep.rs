@@ -63,7 +63,7 @@ pub struct Compacted {
     pub partitions: BTreeMap<PartitionKey, Erasure>,
     /// Which records are copied out of the segment before it is kept, and the file that takes them.
     /// A partition is copied if its old values must be erased at least as soon as the `Erasure`
-    /// says. `None` below feature level 4.
+    /// says. `None` if the group has no such partitions.
     pub copied: Option<(Erasure, DenseId)>,
 }
 

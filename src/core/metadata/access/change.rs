@@ -10,7 +10,6 @@ use hutong_protocol::limits::{
     ACL_CHANGE_BYTES_MAX, ACLS_BYTES_MAX, ACLS_MAX, ACLS_PER_CHANGE_MAX, QUOTAS_MAX,
     SALT_BYTES_MAX, SUPER_USERS_BYTES_MAX, USER_NAME_BYTES_MAX, USERS_MAX,
 };
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::security::acl::{Acl, is_principal};
 use hutong_protocol::security::names::{EVERYONE, Mechanism, is_user_name, principal_of};
 use hutong_protocol::security::scram::{Credential, Hash, ITERATIONS_MAX, ITERATIONS_MIN};
@@ -52,8 +51,6 @@ pub struct UserChange {
 /// The kind of reason for which a change is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AccessFault {
-    /// The cluster is below [`FeatureLevel::ACCESS`].
-    Level,
     Invalid,
     /// A name, a salt or a number of iterations isn't allowed.
     Credential,
@@ -68,24 +65,12 @@ fn refused(fault: AccessFault, why: impl Into<String>) -> Result<(), CatalogErro
 }
 
 impl Access {
-    /// Whether a change can be made at this level of the cluster.
-    pub(crate) fn check(
-        &self,
-        change: &AccessChange,
-        level: FeatureLevel,
-    ) -> Result<(), CatalogError> {
-        if level < FeatureLevel::ACCESS {
-            let needed = FeatureLevel::ACCESS;
-            let why = format!(
-                "Users, ACLs and quotas need cluster level {needed}, and this cluster is at \
-                 level {level}: run 'hutong cluster upgrade'."
-            );
-            return refused(AccessFault::Level, why);
-        }
+    /// Whether a change can be made.
+    pub(crate) fn check(&self, change: &AccessChange) -> Result<(), CatalogError> {
         match change {
             AccessChange::User(user) => self.check_user(user),
-            AccessChange::CreateAcls(acls) => self.check_acls(acls, true, level),
-            AccessChange::DeleteAcls(acls) => self.check_acls(acls, false, level),
+            AccessChange::CreateAcls(acls) => self.check_acls(acls, true),
+            AccessChange::DeleteAcls(acls) => self.check_acls(acls, false),
             AccessChange::Quota { entity, rates } => {
                 if self.quotas.len() >= QUOTAS_MAX && !self.quotas.contains_key(entity) {
                     let why = format!("A cluster may have {QUOTAS_MAX} quotas: remove some.");
@@ -139,12 +124,7 @@ impl Access {
         }
     }
 
-    fn check_acls(
-        &self,
-        acls: &[Acl],
-        are_new: bool,
-        level: FeatureLevel,
-    ) -> Result<(), CatalogError> {
+    fn check_acls(&self, acls: &[Acl], are_new: bool) -> Result<(), CatalogError> {
         let bytes: usize = acls.iter().map(Acl::bytes).sum();
         if acls.len() > ACLS_PER_CHANGE_MAX || bytes > ACL_CHANGE_BYTES_MAX {
             let why = "The request changes too many ACLs: split it.";
@@ -156,7 +136,7 @@ impl Access {
             let why = "The cluster has no room for more ACLs: remove some, or use prefixes.";
             return refused(AccessFault::Full, why);
         }
-        let checked = acls.iter().try_for_each(|acl| acl.check_at(level));
+        let checked = acls.iter().try_for_each(Acl::check_storable);
         checked.or_else(|why| refused(AccessFault::Invalid, why))
     }
 

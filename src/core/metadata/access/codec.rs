@@ -12,7 +12,6 @@ use hutong_protocol::limits::{
 use hutong_protocol::model::codec::{
     DecodeError, Reader, put_bytes, put_count, put_list, put_option, put_text, read_list,
 };
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::security::acl::{Acl, Operation, Pattern, Permission, ResourceKind};
 use hutong_protocol::security::scram::{Credential, Hash};
 use hutong_protocol::security::secret::Secret;
@@ -117,8 +116,8 @@ impl Access {
         self.acls.of(None).for_each(|acl| put_acls(out, CREATE_ACLS, std::slice::from_ref(acl)));
     }
 
-    /// Reads a snapshot of a cluster at this level.
-    pub(crate) fn decode(reader: &mut Reader<'_>, level: FeatureLevel) -> Decoded<Access> {
+    /// Reads a snapshot.
+    pub(crate) fn decode(reader: &mut Reader<'_>) -> Decoded<Access> {
         let version = reader.u64()?;
         if version == 0 {
             return Err(DecodeError::Inconsistent("unchanged access needs no place".into()));
@@ -127,7 +126,7 @@ impl Access {
         let mut access = Access { decoy_secret, ..Access::default() };
         for _ in 0..reader.count("changes of access", 1 + USERS_MAX + QUOTAS_MAX + ACLS_MAX)? {
             let change = AccessChange::decode(reader)?;
-            let checked = access.check(&change, level);
+            let checked = access.check(&change);
             checked.map_err(|error| DecodeError::Inconsistent(error.to_string()))?;
             access.apply(&change);
         }

@@ -47,7 +47,7 @@ fn snapshot(catalog: &Catalog) -> Vec<u8> {
 
 #[test]
 fn commands_and_snapshots_are_read_as_they_were_written() {
-    let mut catalog = Catalog::new(1, &[NodeId(0)], FeatureLevel::ACCESS);
+    let mut catalog = Catalog::new(1, &[NodeId(0)], FeatureLevel::NEWEST);
     assert_eq!(snapshot(&catalog)[0], 3);
     for command in commands() {
         let mut bytes = Vec::new();

@@ -3,6 +3,7 @@
 use super::*;
 use crate::metadata::{Catalog, CatalogError, Command};
 use hutong_protocol::model::ids::NodeId;
+use hutong_protocol::model::release::FeatureLevel;
 
 fn catalog_at(level: FeatureLevel) -> Catalog {
     Catalog::new(1, &[NodeId(0)], level)
@@ -41,7 +42,7 @@ fn encoded(catalog: &Catalog) -> Vec<u8> {
 
 #[test]
 fn a_group_has_its_own_settings_or_else_those_of_the_brokers() {
-    let catalog = &mut catalog_at(FeatureLevel::GROUP_SETTINGS);
+    let catalog = &mut catalog_at(FeatureLevel::NEWEST);
     alter_brokers(catalog, &[("group.consumer.heartbeat.interval.ms", "2000")]);
     alter(catalog, "a:b", &[(SESSION, " 9000 ")]).unwrap();
     assert_eq!((timing(catalog, "a:b"), timing(catalog, "other")), ((9000, 2000), (45000, 2000)));
@@ -65,19 +66,19 @@ fn a_wrong_setting_is_refused_with_its_cure() {
     ];
     for (id, name, value, said) in cases {
         let refusal =
-            alter(&mut catalog_at(FeatureLevel::GROUP_SETTINGS), id, &[(name, value)]).unwrap_err();
+            alter(&mut catalog_at(FeatureLevel::NEWEST), id, &[(name, value)]).unwrap_err();
         assert!(
             matches!(&refusal, CatalogError::InvalidConfig(why) if why.contains(said)),
             "{refusal}"
         );
     }
     let refusal = alter(&mut catalog_at(FeatureLevel(2)), "g", &[(SESSION, "9000")]).unwrap_err();
-    assert!(refusal.to_string().contains("hutong cluster upgrade"), "{refusal}");
+    assert!(refusal.to_string().contains("needs level 3"), "{refusal}");
 }
 
 #[test]
 fn later_settings_of_the_brokers_never_lock_members_out() {
-    let catalog = &mut catalog_at(FeatureLevel::GROUP_SETTINGS);
+    let catalog = &mut catalog_at(FeatureLevel::NEWEST);
     alter(catalog, "short", &[(SESSION, "6000")]).unwrap();
     alter(catalog, "long", &[(SESSION, "600000"), (HEARTBEAT, "90000")]).unwrap();
     let max = ("group.max.session.timeout.ms", "60000");
@@ -89,7 +90,7 @@ fn later_settings_of_the_brokers_never_lock_members_out() {
 
 #[test]
 fn the_number_of_groups_with_settings_has_a_bound() {
-    let catalog = &mut catalog_at(FeatureLevel::GROUP_SETTINGS);
+    let catalog = &mut catalog_at(FeatureLevel::NEWEST);
     for id in 0..CONFIGURED_GROUPS_MAX {
         alter(catalog, &id.to_string(), &[(SESSION, "9000")]).unwrap();
     }
@@ -103,7 +104,7 @@ fn the_number_of_groups_with_settings_has_a_bound() {
 
 #[test]
 fn only_a_catalog_with_such_settings_has_the_new_format() {
-    let catalog = &mut catalog_at(FeatureLevel::GROUP_SETTINGS);
+    let catalog = &mut catalog_at(FeatureLevel::NEWEST);
     alter(catalog, "g", &[(HEARTBEAT, "1")]).unwrap();
     let with = encoded(catalog);
     let text = |text: &str| [&(text.len() as u32).to_le_bytes(), text.as_bytes()].concat();

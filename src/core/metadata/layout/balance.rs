@@ -10,8 +10,7 @@
 //! numbers of groups, so that the next topic is spread, too.
 //!
 //! The catalog stores the planner's results and never calls it, so a later release may plan in
-//! another way. Below level 3 the layout has no numbers of shards, and each node counts as
-//! one shard.
+//! another way.
 
 use std::collections::BTreeSet;
 
@@ -20,29 +19,12 @@ use super::spread::{Duty, MayMove};
 use super::weigh::{NARROW_GAP, WIDE_GAP};
 use super::{Layout, NodeState};
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId, shard_of_group};
-use hutong_protocol::model::release::FeatureLevel;
 
 #[cfg(test)]
 pub(super) mod tests;
 
 /// Part of the refusal of a balance while the layout lacks a node's number of shards.
 pub const SHARDS_UNKNOWN: &str = "has not told its number of shards yet";
-
-/// Checks that a cluster at this level can be balanced.
-///
-/// # Errors
-/// A sentence with the cure.
-pub fn check_level(level: FeatureLevel) -> Result<(), String> {
-    let needed = FeatureLevel::SHARDS_IN_LAYOUT;
-    if level >= needed {
-        return Ok(());
-    }
-    Err(format!(
-        "a balance needs cluster level {needed}, and the cluster is at level {level}: once \
-         all nodes run release {} or a later one, raise it with 'hutong cluster upgrade'",
-        needed.release()
-    ))
-}
 
 impl Layout {
     /// The layout in which all shards have their share of replicas and leaders.
@@ -131,13 +113,6 @@ impl Layout {
         Some(next)
     }
 
-    /// The layout as releases before `FeatureLevel::SHARDS_IN_LAYOUT` can read it.
-    pub(crate) fn without_shards(&self) -> Layout {
-        let mut plain = self.clone();
-        plain.nodes.values_mut().for_each(|node| (node.shards, node.rack) = (0, String::new()));
-        plain
-    }
-
     /// Spreads the replicas that may move, and then the leaders.
     pub(super) fn plan(&mut self, before: &Layout, loads: &Loads, may_move: MayMove<'_>) {
         self.plan_from_gap(before, before, loads, may_move, NARROW_GAP);
@@ -220,5 +195,10 @@ impl Layout {
     /// The nodes that may hold groups.
     pub(crate) fn staying(&self) -> impl Iterator<Item = NodeId> {
         self.nodes.iter().filter(|(_, node)| node.state != NodeState::Leaving).map(|(id, _)| *id)
+    }
+
+    /// The nodes that are being removed.
+    pub fn leaving(&self) -> impl Iterator<Item = NodeId> {
+        self.nodes.iter().filter(|(_, node)| node.state == NodeState::Leaving).map(|(id, _)| *id)
     }
 }

@@ -2,7 +2,7 @@
 //! there are none.
 //!
 //! The catalog is replayed from its journal, so each topic must be placed on the same groups again.
-//! So a topic's new groups are placed by a fixed rule, and not by the planner. `earlier` keeps the
+//! So a topic's new groups are placed by a fixed rule, and not by the planner. `legacy` keeps the
 //! rules of earlier releases. The command and the layout say which rule applies. `assigned` adds
 //! the groups for partitions whose brokers an operator has named.
 
@@ -13,7 +13,6 @@ use super::{GroupPlace, Layout};
 use crate::metadata::placement;
 use hutong_protocol::limits::GROUPS_MAX;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, ShardId, shard_of_group};
-use hutong_protocol::model::release::FeatureLevel;
 
 mod assigned;
 
@@ -23,17 +22,16 @@ impl Layout {
         self.count_members().min(placement::REPLICAS_DEFAULT)
     }
 
-    /// Whether new partitions stay out of group 0 at this level. That group is on all nodes, so its
+    /// Whether new partitions stay out of group 0. That group is on all nodes, so its
     /// records would get a copy on each node that joins. It does take those of a node that has
     /// always been alone, and of a cluster whose operator has asked for a single group.
-    pub fn spares_catalog(&self, level: FeatureLevel) -> bool {
-        let is_spared = match self.groups[0].born.len() {
+    pub fn spares_catalog(&self) -> bool {
+        match self.groups[0].born.len() {
             1 => self.count_members() > 1,
             _ => {
                 self.formed_groups > 1 || !self.groups_of(self.copies_usual(), &[], true).is_empty()
             }
-        };
-        level >= FeatureLevel::ZONES && is_spared
+        }
     }
 
     /// The default number of replicas of a topic's partitions. It is the usual number, except in a
@@ -322,9 +320,9 @@ mod tests {
 
     #[test]
     fn group_0_is_spared_in_a_cluster_that_may_have_other_groups() {
-        let spares = |layout: &Layout| layout.spares_catalog(FeatureLevel::ZONES);
+        let spares = Layout::spares_catalog;
         let (three, grown) = (formed(3, 3), add(&add(&formed(1, 1), 2), 3));
-        assert!(spares(&three) && spares(&grown) && !three.spares_catalog(FeatureLevel(2)));
+        assert!(spares(&three) && spares(&grown));
         assert!(!spares(&formed(4, 1)) && !spares(&formed(1, 3)));
         assert!(spares(&formed(1, 3).with_groups(1, 3, |_| true).unwrap()));
         assert_eq!(three.groups_of(3, &[], true), [1, 2].map(RaftGroupId));

@@ -10,7 +10,6 @@ use super::Layout;
 use super::loads::Loads;
 use crate::metadata::placement::{ADDS_GROUPS, JOURNALS_PER_NODE, LED_MIN, REPLICAS_DEFAULT};
 use hutong_protocol::model::ids::NodeId;
-use hutong_protocol::model::release::FeatureLevel;
 
 #[cfg(test)]
 mod tests;
@@ -161,12 +160,10 @@ impl Layout {
         let grown = match given.obstacle(lacking) {
             Some(why) => Err(why),
             // Only `--groups 1` leaves the partitions of several nodes in group 0.
-            None if self.count_members() > 1 && !self.spares_catalog(FeatureLevel::FLOOR) => {
-                Err(format!(
-                    "the cluster was formed with --groups 1: run 'hutong cluster add-groups \
+            None if self.count_members() > 1 && !self.spares_catalog() => Err(format!(
+                "the cluster was formed with --groups 1: run 'hutong cluster add-groups \
                      {lacking}'"
-                ))
-            }
+            )),
             None => self.grown(lacking, given, loads),
         };
         match grown {
@@ -189,7 +186,7 @@ impl Layout {
 
     /// How many groups take the partitions of a new topic with the usual number of replicas.
     fn count_open(&self, journals: Option<usize>) -> u32 {
-        let spares_catalog = self.spares_catalog(FeatureLevel::FLOOR);
+        let spares_catalog = self.spares_catalog();
         let copies = self.copies_default(spares_catalog);
         let groups = self.groups_of(copies, &[], spares_catalog);
         let formed = groups.partition_point(|group| group.0 < self.formed_groups);

@@ -7,7 +7,7 @@
 //! `groups` finds or creates groups for topics, and `growth` adds groups for new shards. `balance`
 //! is the planner that they all use. Its searches are `weigh`, by the `loads` of groups, and
 //! `spread`, by their number. `overload` moves only the leaders that relieve a busy shard. `racks`
-//! keeps the replicas of a group apart, and `room` within the disks. `earlier` has the rules by
+//! keeps the replicas of a group apart, and `room` within the disks. `legacy` has the rules by
 //! which old commands are replayed. This file has the layout itself.
 //!
 //! [`Members`]: crate::replica::Members
@@ -22,9 +22,9 @@ use hutong_protocol::model::codec::{DecodeError, Reader, put_count, put_list, pu
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 
 pub mod balance;
-mod earlier;
 mod groups;
 pub mod growth;
+mod legacy;
 pub mod loads;
 pub(crate) mod overload;
 mod plan;
@@ -78,8 +78,7 @@ pub struct LayoutNode {
     pub address: Option<(String, u16)>,
     /// The random number of the node's data directory. 0 until the node was first seen.
     pub directory: u128,
-    /// The node's number of shards when it was last seen. It is 0 until then, and below
-    /// `FeatureLevel::SHARDS_IN_LAYOUT`.
+    /// The node's number of shards when it was last seen. It is 0 until then.
     pub shards: u16,
     /// The node's rack when it was last seen. It is empty if the node has none, and as long as
     /// `shards` is 0.

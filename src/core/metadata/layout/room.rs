@@ -20,9 +20,6 @@ const CROWDED_PERCENT: u64 = 85;
 /// replicas' journals, and for what producers write during the copy.
 pub(super) const FULL_PERCENT: u64 = 90;
 
-/// Part of the refusal of a change that doesn't fit on a disk.
-pub const NO_ROOM: &str = "has no room";
-
 /// How full a node's disk is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskUse {
@@ -66,7 +63,7 @@ impl Layout {
             let room = loads.room_of(node, FULL_PERCENT);
             if added > room {
                 return Err(format!(
-                    "node {node} {NO_ROOM} for the {} MiB that it would get, since more than {} \
+                    "node {node} has no room for the {} MiB that it would get, since more than {} \
                      MiB would fill its disk beyond {FULL_PERCENT} %: add a node, enlarge that \
                      disk, or keep fewer records, and try again",
                     added.div_ceil(1 << 20),

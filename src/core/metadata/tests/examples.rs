@@ -296,7 +296,7 @@ fn the_last_settings_without_effect_are_only_stored_from_the_third_level_on() {
 
 #[test]
 fn only_from_level_5_on_a_deletion_gives_later_partitions_a_base() {
-    for (level, bases) in [(FeatureLevel(4), [0, 0]), (FeatureLevel::EPOCH_BASES, [138, 100])] {
+    for (level, bases) in [(FeatureLevel(4), [0, 0]), (FeatureLevel(5), [138, 100])] {
         let mut catalog = Catalog::new(2, &[NodeId(0)], level);
         apply(&mut catalog, &create("old", 1, 2)).unwrap();
         apply(&mut catalog, &create("t", 2, 2)).unwrap();
@@ -310,6 +310,6 @@ fn only_from_level_5_on_a_deletion_gives_later_partitions_a_base() {
             Vec::from_iter(read.topic(name).unwrap().partitions.iter().map(|at| at.epoch_base))
         };
         assert_eq!((bases_of(b"old"), bases_of(b"t")), (vec![0, 0], bases.to_vec()));
-        assert_eq!((&read, stored[0] == 9), (&catalog, level == FeatureLevel::EPOCH_BASES));
+        assert_eq!((&read, stored[0] == 9), (&catalog, level == FeatureLevel(5)));
     }
 }

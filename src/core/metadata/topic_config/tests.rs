@@ -76,7 +76,7 @@ fn changes_build_on_what_is_set() {
     assert_eq!(reset.unwrap().retention_ms, Some(RETENTION_MS_DEFAULT));
     let append = |item: &str| ("cleanup.policy".to_owned(), ConfigChange::Append(item.to_owned()));
     assert!(before.changed(&[append("delete")], false, ForAllTopics::NOTHING).is_ok());
-    assert!(before.changed(&[append("compact")], false, ForAllTopics::NOTHING).is_err());
+    assert!(before.changed(&[append("shred")], false, ForAllTopics::NOTHING).is_err());
 }
 
 #[test]
@@ -93,7 +93,7 @@ fn description_tells_values_and_where_they_come_from() {
 #[test]
 fn what_is_set_for_all_topics_counts_where_a_topic_sets_nothing() {
     let defaults = [(RETENTION_MS, "5".to_owned()), (MAX_MESSAGE_BYTES, "100".to_owned())];
-    let all = ForAllTopics { level: FeatureLevel(2), defaults: &defaults.into() };
+    let all = ForAllTopics { level: FeatureLevel::NEWEST, defaults: &defaults.into() };
     let raw = [(RETENTION_MS.to_owned(), "7".to_owned())].into();
     let config = TopicConfig::from_map(&raw, all).unwrap();
     assert_eq!((config.retention_ms, config.max_message_bytes), (Some(7), 100));
@@ -110,16 +110,15 @@ fn what_is_set_for_all_topics_counts_where_a_topic_sets_nothing() {
 }
 
 #[test]
-fn a_later_level_keeps_what_does_nothing() {
+fn only_the_first_level_refuses_what_does_nothing() {
     let raw = [("compression.type".to_owned(), "zstd".to_owned())].into();
-    assert!(TopicConfig::from_map(&raw, ForAllTopics::NOTHING).is_err());
-    let all = ForAllTopics { level: FeatureLevel(2), ..ForAllTopics::NOTHING };
-    assert_eq!(TopicConfig::from_map(&raw, all).unwrap().raw, raw);
+    let first = ForAllTopics { level: FeatureLevel::FIRST, ..ForAllTopics::NOTHING };
+    assert!(TopicConfig::from_map(&raw, first).is_err());
+    assert_eq!(TopicConfig::from_map(&raw, ForAllTopics::NOTHING).unwrap().raw, raw);
 }
 
-fn at_level_two(pairs: &[(&str, &str)]) -> TopicConfig {
-    let all = ForAllTopics { level: FeatureLevel(2), ..ForAllTopics::NOTHING };
-    TopicConfig::from_map(&pairs.iter().map(|&(k, v)| (k.into(), v.into())).collect(), all).unwrap()
+fn valid(pairs: &[(&str, &str)]) -> TopicConfig {
+    config(pairs).unwrap()
 }
 
 #[test]
@@ -132,7 +131,7 @@ fn retention_acts_only_with_delete_in_the_policy() {
         ("", None, (None, None)),
     ] {
         let config =
-            at_level_two(&[(CLEANUP_POLICY, policy), (RETENTION_MS, "5"), (RETENTION_BYTES, "6")]);
+            valid(&[(CLEANUP_POLICY, policy), (RETENTION_MS, "5"), (RETENTION_BYTES, "6")]);
         assert_eq!(config.compaction, compaction, "{policy}");
         assert_eq!((config.retention_ms, config.retention_bytes), retention, "{policy}");
     }
@@ -140,7 +139,7 @@ fn retention_acts_only_with_delete_in_the_policy() {
 
 #[test]
 fn compaction_follows_its_settings() {
-    let config = at_level_two(&[
+    let config = valid(&[
         (CLEANUP_POLICY, "compact"),
         (DIRTY_RATIO, "1e-2"),
         (DELETE_RETENTION_MS, " 1"),
@@ -163,6 +162,6 @@ fn compaction_follows_its_settings() {
 /// The first level accepts such lags, and its catalogs must stay readable.
 #[test]
 fn lags_that_contradict_each_other_keep_records_for_the_longer_time() {
-    let config = at_level_two(&[(CLEANUP_POLICY, "compact"), (MIN_LAG_MS, "9"), (MAX_LAG_MS, "3")]);
+    let config = valid(&[(CLEANUP_POLICY, "compact"), (MIN_LAG_MS, "9"), (MAX_LAG_MS, "3")]);
     assert_eq!(config.compaction.map(|rules| (rules.min_lag_ms, rules.max_lag_ms)), Some((9, 9)));
 }

@@ -10,8 +10,7 @@ pub const SHARD_IN_HOST: &str = "{shard}";
 /// unless the host has [`SHARD_IN_HOST`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
-    /// The listener's name. It is empty for a node of release 0.1.0, which has a single listener
-    /// and doesn't tell its name.
+    /// The listener's name.
     pub listener: String,
     pub host: String,
     pub port: u16,
@@ -28,7 +27,7 @@ impl Endpoints {
         (1..=LISTENERS_MAX).contains(&endpoints.len()).then_some(Endpoints(endpoints))
     }
 
-    /// The single endpoint of a node that doesn't tell its listener's name.
+    /// The single endpoint of a tool or a test, whose listener needs no name.
     pub fn unnamed(host: impl Into<String>, port: u16) -> Endpoints {
         Endpoints(vec![Endpoint { listener: String::new(), host: host.into(), port }])
     }
@@ -49,11 +48,7 @@ impl Endpoints {
     }
 
     /// Where the clients of a listener reach the node. `None` if it has no listener of that name.
-    /// If either side doesn't tell a name, the first endpoint is as good as any.
     pub fn of(&self, listener: &str) -> Option<&Endpoint> {
-        match listener.is_empty() || self.first().listener.is_empty() {
-            true => Some(self.first()),
-            false => self.0.iter().find(|endpoint| endpoint.listener == listener),
-        }
+        self.0.iter().find(|endpoint| endpoint.listener == listener)
     }
 }

@@ -5,8 +5,7 @@ use hutong_protocol::model::ids::PartitionKey;
 /// Where a partition begins and ends, as far as this node knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionEnds {
-    /// The partition's first offset that still exists. Below feature level 4, nodes don't send it
-    /// to each other, so it is 0 in another node's report.
+    /// The partition's first offset that still exists.
     pub log_start: i64,
     /// The end of the partition's records, without the transaction markers at the very end. Many
     /// consumers commit the offset behind their last record, and their lag would otherwise never

@@ -4,7 +4,7 @@
 //! Each shard takes blocks of ids from the catalog and gives them to producers. If the node
 //! restarts, the rest of a block is never used.
 //!
-//! From feature level 4 on, a cluster's ids begin at a random high number. A producer that comes
+//! A cluster's ids begin at a random high number. A producer that comes
 //! from another cluster keeps its id. If a producer here had the same id, the batches of one would
 //! be taken for repetitions of the other's.
 
@@ -25,7 +25,6 @@ use crate::shard::cluster::catalog_control::{CatalogControl, CommandWaiter};
 use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::PRODUCER_IDS_PER_BLOCK;
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Time;
 
 /// How long a producer waits for the next block of ids. An election takes less time. After that the
@@ -104,13 +103,6 @@ impl ProducerIds {
         connections: &mut Connections,
         outputs: &mut VecDeque<Output>,
     ) {
-        let has_own = control.catalog.level() >= FeatureLevel::MOVES;
-        if self.has_one() && self.next < OWN_PRODUCER_IDS.start && has_own {
-            // The rest of this shard's range of producer ids is dropped. They are low ids from
-            // before the feature level rose, which another cluster may also have given out.
-            self.left = 0;
-            self.want_block();
-        }
         while self.has_one()
             && let Some((_, ticket)) = self.waiting.pop_front()
             && let Some(id) = self.take()
@@ -127,10 +119,7 @@ impl ProducerIds {
             // Two clusters that are restored from one backup have the same catalog, and would give
             // out the same producer ids. So a shard skips a random number of ids after each start.
             let random = if self.next < OWN_PRODUCER_IDS.start { self.random } else { 0 };
-            let command = match has_own {
-                true => Command::AllocateOwnProducerIds { count, random },
-                false => Command::AllocateProducerIds { count },
-            };
+            let command = Command::AllocateOwnProducerIds { count, random };
             control.propose(command, CommandWaiter::ProducerIds, cluster, groups, outputs);
         }
     }

@@ -63,6 +63,8 @@ pub enum CommandWaiter {
     FirstUser { at: Time },
     /// The node's first settings, which were proposed at this time.
     FirstSettings { at: Time },
+    /// The rise of old data to the lowest level that is served, which began at this time.
+    Floor { at: Time },
     /// The groups that the cluster adds by itself, for so many shards.
     Growth { added: u32, shards: u32 },
     /// The command with this number in the balancer's plan.

@@ -8,7 +8,7 @@
 //! A node that starts while a group has no leader asks the other nodes what they remember of the
 //! group. Such an answer has term 0. It may be out of date, so it only serves to tell clients.
 
-use crate::metadata::layout::{Layout, NodeState};
+use crate::metadata::layout::Layout;
 use crate::replica::Members;
 use crate::shard::boundary::news::MembersTold;
 use crate::shard::cluster::Cluster;
@@ -104,8 +104,7 @@ impl Cluster {
                 false => is_voter && self.waits_for(group, node),
             })
         };
-        let leaving = layout.nodes.iter().filter(|(_, node)| node.state == NodeState::Leaving);
-        let leaving = leaving.map(|(id, _)| *id).filter(|id| stays(*id));
+        let leaving = layout.leaving().filter(|id| stays(*id));
         layout.holders(CATALOG_GROUP).iter().copied().chain(leaving).collect()
     }
 

@@ -449,17 +449,15 @@ mod tests {
             let endpoints = Endpoints::new(endpoints).unwrap();
             cluster.learn_node(NodeId(id), Node { endpoints, ..node(id, 1) });
         }
-        // Node 3 has one unnamed listener for all clients.
-        cluster.learn_node(NodeId(3), node(3, 1));
         let told = |listener: u8| {
             let brokers = cluster.brokers(ListenerId(listener));
             brokers
                 .map(|broker| format!("{} {}:{}", broker.id, broker.host, broker.port))
                 .collect::<Vec<_>>()
         };
-        assert_eq!(told(0), ["0 0:9092", "1000 1:9092", "2000 2:9092", "3000 3:9092"]);
-        assert_eq!(told(1), ["0 0.example:443", "1000 1.example:444", "3000 3:9092"]);
-        assert_eq!(cluster.broker_ids().collect::<Vec<_>>(), [0, 1000, 2000, 3000]);
+        assert_eq!(told(0), ["0 0:9092", "1000 1:9092", "2000 2:9092"]);
+        assert_eq!(told(1), ["0 0.example:443", "1000 1.example:444"]);
+        assert_eq!(cluster.broker_ids().collect::<Vec<_>>(), [0, 1000, 2000]);
         assert!(cluster.hint(Some((2000, 1)), ListenerId(1)).is_none(), "it has no such listener");
         assert_eq!(cluster.own_listeners(), "INSIDE://0:9092,OUTSIDE://0.example:443");
     }

@@ -5,9 +5,8 @@
 //! nodes tell each other their time. The clock of a node that wasn't heard lately never counts as
 //! agreeing.
 //!
-//! A member of a cluster may hear no clock for a while: it is cut off, or the other nodes run an
-//! older release. It then gives no record a date far before the latest time that it has seen on any
-//! clock.
+//! A member of a cluster may hear no clock for a while, because it is cut off. It then gives no
+//! record a date far before the latest time that it has seen on any clock.
 //!
 //! A *reading* is the time that another node has told. A clock's *origin* is the time that it
 //! showed when this node's steady clock was at zero.

@@ -13,7 +13,6 @@ use crate::metadata::Catalog;
 use crate::moves;
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Position;
-use hutong_protocol::model::release::FeatureLevel;
 
 /// Whether this shard's catalog is known to have the `max.compaction.lag.ms` of all topics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -105,12 +104,8 @@ impl Erasures {
         }
         partitions.extend(self.left.iter().map(|key| (*key, Erasure::ByDeadline)));
         self.partitions = partitions.into_iter().collect();
-        let largest = self.partitions.values().copied().max();
-        let may_pad = catalog.level() >= FeatureLevel::ERASING_IN_PLACE;
-        self.largest = if may_pad { largest.unwrap_or_default() } else { Erasure::Never };
-        let is_on = self.trust == Trust::InDoubt
-            || (largest == Some(Erasure::ByDeadline)
-                && catalog.level() >= FeatureLevel::CLOSED_SEGMENTS);
+        self.largest = self.partitions.values().copied().max().unwrap_or_default();
+        let is_on = self.trust == Trust::InDoubt || self.has_deadline();
         (std::mem::replace(&mut self.forbids_spares, is_on) != is_on).then_some(is_on)
     }
 

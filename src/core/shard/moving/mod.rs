@@ -59,8 +59,6 @@ pub(crate) struct Moves {
     pub proposals: Vec<Command>,
     /// Until when no partition is sealed, because a backup is choosing where its journals end.
     pub held_until: Time,
-    /// The size of this node's disk, when it was last measured.
-    pub space: Option<DiskSpace>,
     next_measurement: Time,
     /// Since when each copy has waited for a disk that is too full.
     too_full_since: BTreeMap<PartitionKey, Time>,
@@ -79,6 +77,8 @@ pub(crate) struct Moves {
 /// The parts of the shard that moves need.
 pub(crate) struct Moving<'a> {
     pub now: Now,
+    /// The size of this node's disk, when it was last measured.
+    pub disk_space: Option<DiskSpace>,
     pub config: &'a ShardConfig,
     pub catalog: &'a Catalog,
     pub cluster: &'a Cluster,

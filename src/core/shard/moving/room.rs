@@ -65,7 +65,7 @@ impl Moving<'_> {
         };
         let spaces = &self.cluster.overview.spaces;
         let others = log.replica.voters().iter().filter_map(|node| spaces.get(node));
-        let spaces = others.chain(&self.state.space).copied();
+        let spaces = others.chain(&self.disk_space).copied();
         let once_passed = |space: DiskSpace| {
             let passing_bytes = log.settled_bytes_within(key, Offset(0)..upload_end);
             DiskSpace { free: space.free.saturating_add(passing_bytes), ..space }
@@ -123,7 +123,7 @@ impl Moving<'_> {
     pub(super) fn watch_room(&mut self) {
         let (catalog, groups) = (self.catalog, &mut *self.groups);
         self.state.too_full_since.retain(|copy, _| catalog.move_to(*copy).is_some());
-        let is_crowded = self.state.space.is_some_and(|space| exceeds(space, KEEPING_PERCENT_MAX));
+        let is_crowded = self.disk_space.is_some_and(|space| exceeds(space, KEEPING_PERCENT_MAX));
         let mut has_packed_copy = false;
         for moving in catalog.moves() {
             let Some(group) = groups.get_mut(moving.target) else { continue };

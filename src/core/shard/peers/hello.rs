@@ -13,10 +13,6 @@ use hutong_protocol::limits::{RACK_BYTES_MAX, SHARDS_MAX};
 use hutong_protocol::model::ids::{NodeId, ShardId};
 use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL_OLDEST, Release};
 
-/// The first version whose hello has the oldest version that a node speaks, its release and its
-/// levels.
-pub const RANGES_FROM: u16 = 8;
-
 /// The node id in the hello of a tool, or of a node that hasn't joined or isn't open yet. Such a
 /// sender may only send a `Visit`, ask about journals and the layout, and offer entries for damaged
 /// ones.

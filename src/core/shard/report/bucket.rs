@@ -4,7 +4,6 @@ use crate::metadata::{BucketConfig, Layout};
 use crate::shard::Shard;
 use crate::shard::peers::hello::Hello;
 use hutong_protocol::model::ids::CATALOG_GROUP;
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Time;
 
 /// The cluster as a shard sees it.
@@ -12,7 +11,6 @@ use hutong_protocol::model::time::Time;
 pub struct BucketFacts {
     pub hello: Hello,
     pub layout: Layout,
-    pub level: FeatureLevel,
     /// The settings may be out of date, so nothing may be deleted by them. See
     /// [`BucketFacts::confirmed_after`].
     pub config: BucketConfig,
@@ -42,7 +40,6 @@ impl Shard {
         self.control.has_catalog().then(|| BucketFacts {
             hello: self.peers.hello.clone(),
             layout: catalog.layout().clone(),
-            level: catalog.level(),
             config: catalog.broker_config().bucket,
             owner: first.and_then(|group| group.log.stores.packs.owner),
             is_controller: first.is_some_and(|group| group.log.is_serving()),

@@ -34,7 +34,6 @@ use hutong_protocol::limits::SEGMENTS_AHEAD;
 use hutong_protocol::model::failure::IoFailure;
 use hutong_protocol::model::ids::{DenseId, PartitionKey};
 use hutong_protocol::model::position::{Offset, Position};
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Time;
 
 /// The shortest time between two erasures of a journal. Each takes a new segment.
@@ -136,9 +135,7 @@ impl Eraser {
     /// Arranges for journal segments to be settled and removed, if they may have values that
     /// compaction has dropped. `last_pass_until` is the position at which the last pass was to end.
     pub fn erase_journal(&mut self, context: &mut Context<'_>, last_pass_until: Position) {
-        if context.allowed < Allowed::Compaction
-            || context.catalog.level() < FeatureLevel::CLOSED_SEGMENTS
-        {
+        if context.allowed < Allowed::Compaction {
             return;
         }
         let compacted = self.compacted_until(context, last_pass_until);

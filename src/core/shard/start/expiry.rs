@@ -4,15 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::dense::Manifest;
-use crate::metadata::broker_config::RETENTION_HOLD;
-use crate::metadata::{Catalog, Command, ConfigChange};
+use crate::metadata::Catalog;
 use crate::packs::PackList;
 use crate::partition::index::Retention;
 use crate::shard::log::checkpoint::Checkpoint;
 use crate::shard::log::packed::Packed;
 use crate::shard::log::retention::{finished_until, retained_from};
 use crate::shard::log::settled::Settled;
-use hutong_protocol::model::release::FeatureLevel;
 
 /// The topics and consumer groups of a backup that have passed their retention.
 #[derive(Debug, Default)]
@@ -57,20 +55,4 @@ impl Expired {
             }
         }
     }
-}
-
-/// Holds retention in the catalog of a backup. That raises its level if need be, so that an earlier
-/// release refuses the data instead of deleting it.
-///
-/// # Errors
-/// Why the catalog refuses it.
-pub fn hold_retention(catalog: &mut Catalog) -> Result<(), String> {
-    let changes = vec![(RETENTION_HOLD.to_owned(), ConfigChange::Set("true".into()))];
-    let commands = [
-        Command::RaiseLevel { to: FeatureLevel::SAFE_RESTORES, epoch: catalog.layout().epoch },
-        Command::AlterBrokerConfig { changes, replace_all: false },
-    ];
-    commands
-        .iter()
-        .try_for_each(|command| catalog.apply(command).map(drop).map_err(|why| why.to_string()))
 }

@@ -233,7 +233,7 @@ impl LastNode<'_> {
                 checkpoint.catalog = Some(catalog.clone());
             }
             let vote = vote_file(files.iter().find(|files| files.group == group), term);
-            let checkpoint = checkpoint.encode(catalog.level());
+            let checkpoint = checkpoint.encode();
             let is_new = new.contains(&group);
             alone.groups.push(GroupAlone { group, vote, checkpoint, is_new });
         }

@@ -537,7 +537,6 @@ mod tests {
     use hutong_protocol::duplex::Serial;
     use hutong_protocol::model::ids::ConnectionId;
     use hutong_protocol::model::position::LogIndex;
-    use hutong_protocol::model::release::FeatureLevel;
 
     /// A member that has lost its journal and knows of this term.
     fn emptied(term: Term) -> RaftGroup {
@@ -571,7 +570,7 @@ mod tests {
         assert!(matches!(&work[..], [work] if refused(work)), "{work:?}");
         let work = group.on_offer(NodeId(2), offer(9), reply, Time(0));
         assert!(work.is_empty(), "{work:?}");
-        let work = group.fill(FeatureLevel::NEWEST, Time(0));
+        let work = group.fill(Time(0));
         let taken = |work: &FillWork| match work {
             FillWork::Answer { standing: Standing::Filling(filled), .. } => {
                 filled.offer == offer(9)

@@ -17,7 +17,6 @@ use crate::shard::{Shard, State};
 use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::kafka::produce::PRODUCE_KEY;
 use hutong_protocol::model::ids::{CATALOG_SHARD, ConnectionId, ListenerId};
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::{Now, Time};
 use hutong_protocol::security::names::{ANONYMOUS, PeerSecurity, TlsPeer};
 
@@ -256,12 +255,7 @@ impl Shard {
         let access = catalog.access();
         let needs_certificates = self.has_acls_and_other_nodes() == Some(true);
         let has_users = !access.users.is_empty() || !config.super_users.is_empty();
-        if config.first_user.is_some() && catalog.level() < FeatureLevel::ACCESS {
-            Some(
-                "--bootstrap-user waits for cluster level 2: run 'hutong cluster upgrade' over a \
-                 listener without a login",
-            )
-        } else if needs_certificates && config.peers != PeerSecurity::Required {
+        if needs_certificates && config.peers != PeerSecurity::Required {
             Some(
                 "ACLs are on, so nodes without a certificate are refused: start this node with \
                  --peer-security required",
@@ -276,9 +270,7 @@ impl Shard {
     /// Whether the user of `--bootstrap-user` is about to be created.
     pub(crate) fn lacks_first_user(&self) -> bool {
         let catalog = &self.control.catalog;
-        self.config.access.first_user.is_some()
-            && catalog.access().users.is_empty()
-            && catalog.level() >= FeatureLevel::ACCESS
+        self.config.access.first_user.is_some() && catalog.access().users.is_empty()
     }
 
     fn create_first_user(&mut self, now: Now) {

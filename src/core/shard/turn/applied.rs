@@ -106,6 +106,7 @@ impl Shard {
                 CommandWaiter::Visitor(reply) => self.answer_visitor(reply, &done),
                 CommandWaiter::FirstUser { at } => self.on_first_user(at, &done.result),
                 CommandWaiter::FirstSettings { at } => self.on_first_settings(at, &done.result),
+                CommandWaiter::Floor { at } => self.on_floor_result(at, &done.result),
                 CommandWaiter::Growth { added, shards } => {
                     self.on_growth(added, shards, &done.result)
                 }

@@ -8,7 +8,6 @@ use crate::shard::log::packed::Loss;
 use crate::shard::peers::visit::Visit;
 use crate::shard::settle::Scheduler;
 use hutong_protocol::model::ids::{CATALOG_GROUP, ConnectionId};
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Now;
 
 /// The connection id under which the node's automatic backup makes its requests. No real connection
@@ -64,11 +63,9 @@ impl Shard {
                 }
             }
             BucketEvent::NewOwner(owner) => {
-                if self.control.catalog.level() >= FeatureLevel::BUCKETS {
-                    self.settle(CATALOG_GROUP, now, |scheduler, context| {
-                        scheduler.tiering.append(context, &Record::Owner(owner))
-                    });
-                }
+                self.settle(CATALOG_GROUP, now, |scheduler, context| {
+                    scheduler.tiering.append(context, &Record::Owner(owner))
+                });
             }
             BucketEvent::WantsEvidence => self.want_evidence(now.time),
             BucketEvent::Visit(bytes) => {

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use crate::metadata::Layout;
 use crate::metadata::layout::loads::Loads;
 use crate::metadata::layout::room::DiskUse;
-use crate::metadata::layout::{GroupState, NodeState, STILL_NEEDED};
+use crate::metadata::layout::{GroupState, STILL_NEEDED};
 use crate::shard::boundary::input::DiskSpace;
 use crate::shard::peers::visit::Change;
 use crate::shard::{Shard, State};
@@ -72,7 +72,7 @@ impl Shard {
     pub fn loads_for_replicas(&self) -> Loads {
         let catalog = &self.control.catalog;
         let mut loads = Loads { pinned: catalog.pinned_groups(), ..self.loads() };
-        let own = self.moves.space.iter().map(|space| (&self.config.node, space));
+        let own = self.disk_space.iter().map(|space| (&self.config.node, space));
         for (&node, &DiskSpace { total, free }) in self.cluster.overview.spaces.iter().chain(own) {
             let is_coming = |group: &RaftGroupId| {
                 let members = self.cluster.members_of(*group);
@@ -105,8 +105,7 @@ impl Shard {
             && self.cluster.last_term(group).is_none()
             && place.nodes.iter().any(|node| !place.born.contains(node))
             && place.nodes.iter().all(|node| self.cluster.is_up(*node));
-        let leaving = layout.nodes.iter().filter(|(_, node)| node.state == NodeState::Leaving);
-        let dead = leaving.map(|(id, _)| *id).filter(|id| !self.cluster.is_up(*id));
+        let dead = layout.leaving().filter(|id| !self.cluster.is_up(*id));
         dead.filter(|_| waits_for_others).collect()
     }
 

@@ -22,7 +22,7 @@ impl Shard {
             return;
         }
         let config = catalog.broker_config();
-        let asked = match first_settings::missing(wanted, config, catalog.level()) {
+        let asked = match first_settings::missing(wanted, config) {
             Ok(asked) => asked,
             Err(why) => return self.give_up_first_settings(&why.0),
         };

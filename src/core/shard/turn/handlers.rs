@@ -100,6 +100,7 @@ impl Shard {
     pub(crate) fn moving(&mut self, now: Now) -> Moving<'_> {
         Moving {
             now,
+            disk_space: self.disk_space,
             config: &self.config,
             catalog: &self.control.catalog,
             cluster: &self.cluster,
@@ -154,6 +155,7 @@ impl Shard {
         Balance {
             node: self.config.node,
             state: self.state,
+            is_held_up: self.is_floor_overdue(self.clocks.own.time),
             control: &self.control,
             cluster: &self.cluster,
             groups: &mut self.groups,

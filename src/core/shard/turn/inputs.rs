@@ -64,7 +64,7 @@ impl Shard {
                 self.upgrade().on_directory_marked(level, result)
             }
             Input::DiskMeasured { space } => {
-                self.moves.space = space;
+                self.disk_space = space;
                 self.admin(now).disk_measured(space);
             }
             Input::FilesRead { reply, result } => {

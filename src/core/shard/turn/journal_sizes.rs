@@ -15,7 +15,6 @@ use crate::shard::replication::groups::GroupIndex;
 use hutong_protocol::limits::SEGMENTS_AHEAD;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Time;
 
 /// A journal is idle if it has got less than `IDLE_BYTES` for this long.
@@ -29,6 +28,9 @@ const EMPTY_SHARD_BYTES: u64 = 224 << 20;
 impl Shard {
     /// Sets how much space a group's journal may take, and gives back what it has beyond that.
     pub(super) fn size_journal(&mut self, index: GroupIndex, now: Time) {
+        if self.is_unmarked() {
+            return;
+        }
         let (count, segment_bytes) = (self.groups.len() as u64, self.config.segment_bytes);
         let own_share = self.config.disk_bytes / count;
         let least_share = self.least_share(index).min(own_share);
@@ -66,10 +68,7 @@ impl Shard {
                 log.journal.prepare_segments();
             }
         }
-        if log.journal.is_due_to_close()
-            && log.is_serving()
-            && self.control.catalog.level() >= FeatureLevel::CLOSED_SEGMENTS
-        {
+        if log.journal.is_due_to_close() && log.is_serving() {
             // No log start lies before offset 0, so this item changes nothing.
             let (partition, offset) = (PartitionKey(0), Offset(0));
             group.close_segment(ControlItem::LogStart { partition, offset, request: None }, now);

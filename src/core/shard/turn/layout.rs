@@ -224,7 +224,7 @@ impl Holding<'_> {
         if is_wanted && self.groups.get(group).is_none() && self.holdings.creating.insert(group) {
             let born = layout.groups[group.0 as usize].born.clone();
             let checkpoint = Checkpoint::before_all(Members::formed(born));
-            let checkpoint = Bytes::from(checkpoint.encode(self.control.catalog.level()));
+            let checkpoint = Bytes::from(checkpoint.encode());
             self.outputs.push_back(Output::CreateGroup { group, checkpoint });
         }
     }

@@ -6,7 +6,7 @@
 //! stop transfers all its leaderships first, so that clients only have to retry once. A node also
 //! does that if its disk is full or hangs, because it can't append then. The others continue
 //! without it, as long as a majority of them has room. So does a node whose disk is much slower
-//! than theirs, or whose catalog is out of date.
+//! than theirs, whose catalog is out of date, or that waits for the cluster's level (`floor`).
 //!
 //! While links are down, a group goes to the replica that reaches the most nodes. So few
 //! records need a detour (`peers/relay`).
@@ -67,6 +67,8 @@ impl Leadership {
 pub(super) struct Balance<'a> {
     pub node: NodeId,
     pub state: State,
+    /// Whether this node can't serve because the cluster's level is too low.
+    pub is_held_up: bool,
     pub control: &'a CatalogControl,
     pub cluster: &'a Cluster,
     pub groups: &'a mut RaftGroups,
@@ -96,7 +98,7 @@ impl Balance<'_> {
         self.leadership.lacked_controller = !self.groups.hears_controller();
         for index in self.groups.indexes() {
             let group = self.groups.at(index);
-            if self.cluster.overview.own != Staleness::Current {
+            if self.cluster.overview.own != Staleness::Current || self.is_held_up {
                 // Each shard tells the voters itself that this node is unfit to lead. The news from
                 // shard 0 may not get through, and the group must not be handed back.
                 for node in group.log.replica.voters().iter().filter(|node| **node != self.node) {
@@ -127,7 +129,7 @@ impl Balance<'_> {
         let unreached = |node: &NodeId| overview.unreached_by(*node).len();
         let best_linked =
             |nodes: &[NodeId]| nodes.iter().copied().filter(is_able).min_by_key(unreached);
-        if overview.out_of_date.contains(&own) {
+        if overview.out_of_date.contains(&own) || self.is_held_up {
             return best_linked(replica.voters());
         }
         let layout = self.control.layout()?;

@@ -90,6 +90,11 @@ impl Upgrade<'_> {
         if let Some(why) = self.held_up(to) {
             return self.tell_risen(waiter, Err(CatalogError::HeldUp(why)));
         }
+        self.mark_all(to, waiter, now);
+    }
+
+    /// Asks all nodes to mark their data directories, and proposes the level once they have.
+    pub(super) fn mark_all(&mut self, to: FeatureLevel, waiter: CommandWaiter, now: Time) {
         let layout = self.control.catalog.layout();
         let epoch = layout.epoch;
         let is_same = |rise: &&mut Rise| rise.to == to && rise.epoch == epoch;

@@ -23,7 +23,6 @@
 //! - `timers`: the table of deadlines, which says when the next turn is due
 //! - `journal_sizes`: fits the journals to the disk, and lets idle ones give their space back
 //! - `lost_segments`: notices that the first segments of a journal are missing
-//! - `changes`: decides on an operator's change of the layout
 //! - `layout`: creates the groups that this node should hold, and deletes the others
 //! - `members`: asks other nodes for the members of groups, and answers their questions
 //! - `node_facts`: records each node's data directory and number of shards in the layout
@@ -31,6 +30,7 @@
 //! - `balancer`: moves leaders and partitions when a shard stays overloaded
 //! - `leaders`: moves the leadership of groups to the nodes that should lead them
 //! - `level`: raises the cluster level
+//! - `floor`: raises the level of old data by itself, before any client is served
 //! - `serving`: decides when a shard starts to serve clients, and when it has stopped
 //! - `visits`: answers `hutong cluster`, nodes that want to join, and nodes that collect metrics
 
@@ -48,6 +48,7 @@ mod changes;
 mod dispatch;
 mod evidence;
 mod first_settings;
+pub mod floor;
 mod groups;
 pub mod growth;
 mod handlers;

@@ -119,7 +119,7 @@ impl Shard {
             room: self.own_room(),
             reports: self.reports.own_groups(),
             partitions: self.reports.own_partitions().collect(),
-            space: self.moves.space,
+            space: self.disk_space,
         };
         self.reports.hear(&news.reports, now);
         self.links.keep_only(self.cluster.members());

@@ -4,17 +4,19 @@
 //! By the id, the others can tell if a node comes back with an empty directory. By the number, the
 //! planner knows on which shard a group runs, also while the node is down.
 
-use crate::metadata::Layout;
+use crate::metadata::{Layout, legacy};
 use crate::shard::Shard;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use hutong_protocol::model::ids::CATALOG_SHARD;
-use hutong_protocol::model::release::FeatureLevel;
 
 impl Shard {
     /// Proposes a layout with the facts that the present one lacks.
     pub(super) fn note_nodes(&mut self) {
-        if self.cluster.shard() != CATALOG_SHARD || !self.groups.leads_catalog() {
+        if self.cluster.shard() != CATALOG_SHARD
+            || !self.groups.leads_catalog()
+            || self.is_below_floor()
+        {
             return;
         }
         let with_shards = self.with_seen_shards();
@@ -38,14 +40,11 @@ impl Shard {
     /// Groups may move with it, so it waits until they have leaders.
     fn with_seen_shards(&mut self) -> Option<Layout> {
         let catalog = &self.control.catalog;
-        if catalog.level() < FeatureLevel::SHARDS_IN_LAYOUT {
-            return None;
-        }
         let seen = |node| match node == self.config.node {
             true => Some((self.config.shards, self.config.rack.as_str())),
             false => self.peers.facts_of(node),
         };
-        let is_formed_so = self.config.formed_level >= FeatureLevel::SHARDS_IN_LAYOUT;
+        let is_formed_so = legacy::is_balanced_at_first(self.config.formed_level);
         let next = catalog.layout().with_facts(seen, is_formed_so, || self.loads_for_replicas())?;
         let next = self.all_led(catalog.layout(), next).ok()?;
         if next

@@ -80,8 +80,9 @@ impl Shard {
     }
 
     fn start(&mut self, now: Now) {
-        let catalog = self.groups.iter().find(|group| group.log.id == CATALOG_GROUP);
-        if catalog.is_some_and(RaftGroup::is_current) && !self.control.has_catalog() {
+        self.rise_to_floor(now.time);
+        let is_current = self.groups.get(CATALOG_GROUP).is_some_and(RaftGroup::is_current);
+        if is_current && !self.control.has_catalog() && !self.is_below_floor() {
             self.control.publish(&self.cluster, &mut self.groups, &mut self.outputs);
             self.hurry_news();
             // The next turn creates the user of `--bootstrap-user`, and no event may be coming to
@@ -116,12 +117,14 @@ impl Shard {
 
     fn stop(&mut self) {
         let alone = !self.cluster.has_others();
+        let is_unmarked = self.is_unmarked();
         let done = self.groups.iter().all(|group| {
             let at_rest = if group.log.is_stuck() {
                 group.log.journal.writes_in_flight() == 0
             } else if alone {
                 group.is_drained()
-                    && (group.log.checkpoint.has_failed()
+                    && (is_unmarked
+                        || group.log.checkpoint.has_failed()
                         || group.log.applied().end <= group.log.checkpoint.position)
             } else {
                 // A node of a cluster doesn't wait for commits before it stops. It learns what the

@@ -9,7 +9,6 @@ use crate::shard::replication::groups::GroupIndex;
 use crate::shard::settle::{Allowed, Context, Scheduler, on_rotten};
 use crate::shard::{Shard, State};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Now;
 
 impl Shard {
@@ -71,8 +70,7 @@ impl Shard {
     }
 
     fn allowed_on_files(&self, has_evidence: bool) -> Allowed {
-        if self.state != State::Serving || self.control.catalog.level() < FeatureLevel::DENSE_FILES
-        {
+        if self.state != State::Serving {
             Allowed::Filling
         } else if has_evidence {
             Allowed::Compaction

@@ -58,7 +58,7 @@ impl Shard {
         if !self.groups.at(index).is_filling() {
             return false;
         }
-        let work = self.groups.at_mut(index).fill(self.config.marked_level, now.time);
+        let work = self.groups.at_mut(index).fill(now.time);
         self.do_fill(index, work, now);
         self.fail_if_deposed(index);
         self.groups.at_mut(index).log.give_out(&mut self.outputs);

@@ -18,7 +18,7 @@ impl Shard {
 
     /// The timers that exist once in a shard, and not once for each group.
     #[inline(always)]
-    fn timers(&self) -> [Option<Time>; 18] {
+    fn timers(&self) -> [Option<Time>; 19] {
         [
             // Clients
             self.connections.next_deadline(),
@@ -59,6 +59,7 @@ impl Shard {
             self.level.next_deadline(),
             // The start
             if self.state == State::Starting { self.serving.ready_by } else { None },
+            if self.state == State::Starting { self.floor.next_deadline() } else { None },
             self.serving.next_deadline(),
         ]
     }

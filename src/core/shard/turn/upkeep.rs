@@ -154,8 +154,9 @@ impl Shard {
 
     pub(crate) fn take_checkpoint(&mut self, index: GroupIndex) {
         let stopping = self.state == State::Stopping;
+        let is_unmarked = self.is_unmarked();
         let group = self.groups.at_mut(index);
-        if group.is_filling() || group.log.is_stuck() {
+        if group.is_filling() || group.log.is_stuck() || is_unmarked {
             return group.log.drop_checkpoint();
         }
         let applied = group.log.applied();

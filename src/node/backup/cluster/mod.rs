@@ -58,7 +58,6 @@ use hutong_core::shard::start::last_node::LastNode;
 use hutong_core::shard::start::moves::Unusable;
 use hutong_core::shard::start::progress::Progress;
 use hutong_protocol::model::ids::{CATALOG_GROUP, DenseId, RaftGroupId, SegmentId};
-use hutong_protocol::model::release::FeatureLevel;
 pub use place::Contents;
 use place::{BackupsDir, CONTENTS, GroupContents};
 use shards::{Replica, Shard, Survey};
@@ -132,8 +131,7 @@ pub fn back_up(order: &Order<'_>, progress: &mut dyn FnMut(u64)) -> Result<Made>
     let survey = || order.survey();
     let mut found = survey()?;
     let hello = found.leader(CATALOG_GROUP)?.shard.hello().clone();
-    let has_packs = hello.levels.marked >= FeatureLevel::BUCKETS
-        && found.claim().is_ok_and(|(_, claim)| claim.has_packs());
+    let has_packs = found.claim().is_ok_and(|(_, claim)| claim.has_packs());
     ensure!(!has_packs, HAS_PACKS);
     let place = BackupsDir::open(order.place)?;
     let mut shared = SharedFiles::default();
@@ -342,11 +340,9 @@ impl Backup<'_> {
         let json =
             serde_json::to_vec_pretty(contents).context("can't write the contents as JSON")?;
         self.target.write(self.target.path(), CONTENTS, &json)?;
-        if FeatureLevel(contents.level) >= FeatureLevel::SAFE_RESTORES {
-            let earlier = self.earlier.as_ref().map(|earlier| &earlier.stored);
-            let sums = earlier.and_then(|stored| Some((&*stored.dir, stored.sums.as_ref()?)));
-            Checksums::write(&self.target, sums)?;
-        }
+        let earlier = self.earlier.as_ref().map(|earlier| &earlier.stored);
+        let sums = earlier.and_then(|stored| Some((&*stored.dir, stored.sums.as_ref()?)));
+        Checksums::write(&self.target, sums)?;
         self.target.keep()
     }
 }

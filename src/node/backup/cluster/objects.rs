@@ -5,7 +5,7 @@
 //! The first claim holds everything that the backup may need while it is in progress. The second
 //! claim lists the uploaded files, and writing it completes the backup.
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 
 use super::last::LastBackup;
 use super::order::{BucketOrder, Maker};
@@ -22,8 +22,6 @@ use hutong_core::packs::claim_names::{ClaimKind, ClaimName, family};
 use hutong_core::packs::claims::Objects;
 use hutong_core::packs::collector;
 use hutong_protocol::limits::MemorySizes;
-use hutong_protocol::model::ids::CATALOG_GROUP;
-use hutong_protocol::model::release::FeatureLevel;
 
 /// Makes a manual backup in the bucket `place`, and deletes all but the newest `asked.keep` manual
 /// backups there. Unless a cluster uses `place` for tiered storage, the garbage there is deleted,
@@ -100,11 +98,6 @@ pub(crate) fn make(
     progress: &mut dyn FnMut(u64),
 ) -> Result<(ClaimName, Made)> {
     let found = (order.survey)()?;
-    let level = FeatureLevel::BUCKETS;
-    ensure!(
-        found.leader(CATALOG_GROUP)?.shard.hello().levels.marked >= level,
-        "a backup into a bucket needs cluster level {level}: run 'hutong cluster upgrade'"
-    );
     let (owner, mut claim) = found.claim()?;
     let all = claims::list(order.place)?;
     let last = LastBackup::find(order, &all, owner, &found);

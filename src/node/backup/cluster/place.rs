@@ -4,7 +4,7 @@
 //! PLACE/lock                 flock, so that only one backup is made at a time
 //! PLACE/partial/             the backup that is being made
 //! PLACE/000007/backup.json   what the seventh backup holds
-//! PLACE/000007/checksums     its files, from level 4 on
+//! PLACE/000007/checksums     its files
 //! PLACE/000007/group-N/      as in a data directory
 //! ```
 //!

@@ -13,7 +13,7 @@ use hutong_protocol::kafka::replica_fields::{REASSIGNMENT_TAG, factor_while_reas
 use hutong_protocol::model::ids::NodeId;
 use hutong_testkit::requests::{describe_partitions, metadata};
 
-/// What a node says of the partition `MOVED`.
+/// A node's Metadata of the partition `MOVED`.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Told {
     leader: i32,

@@ -6,7 +6,9 @@ use crate::clients::behaviour::{Behaviour, Link, Next};
 use crate::kafka::{Reply, What};
 use crate::machine::access::FIRST_LISTENER;
 use crate::world::World;
+use hutong_core::shard::peers::hello::Hello;
 use hutong_core::shard::peers::visit::{Change, Visit};
+use hutong_core::shard::peers::wire::Request;
 use hutong_protocol::duplex::{Kind, Serial, put};
 use hutong_protocol::security::names::TlsPeer;
 
@@ -52,16 +54,25 @@ impl Behaviour for Operator {
             world.prepare(node.0 as usize);
         }
         world.trace.event(world.now, &[21, id], || format!("{place:?} is asked for {visit:?}"));
-        let mut frame = Vec::new();
-        put(&mut frame, Kind::Request, Serial::default(), &visit.encode());
+        let mut hello = Vec::new();
+        Request::Hello(Hello::of_visitor("")).encode(&mut hello);
+        let asked = visit.encode();
         let what =
             if let Visit::Change(change) = visit { What::Change(change) } else { What::Raise };
-        world.ask_frame(id, FIRST_ANSWER, 0, what, None, frame.into());
+        for (serial, (what, payload)) in (0..).zip([(What::Hello, hello), (what, asked)]) {
+            let mut frame = Vec::new();
+            put(&mut frame, Kind::Request, Serial::new(serial), &payload);
+            world.ask_frame(id, FIRST_ANSWER + serial as i32, 0, what, None, frame.into());
+        }
         again
     }
 
     /// The change was made or refused.
-    fn told(&mut self, world: &mut World, _: Reply) {
+    fn told(&mut self, world: &mut World, reply: Reply) {
+        // Only the answer to the hello comes as a frame.
+        if matches!(reply, Reply::Frame(_)) {
+            return;
+        }
         self.waiting_since = None;
         if world.plan.has_changes() {
             self.next_at = world.now + world.random.around(world.plan.change_every);

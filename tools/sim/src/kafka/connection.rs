@@ -22,6 +22,8 @@ pub const EARLIEST: i64 = -2;
 /// The kind of a request, with the data that its response is checked against.
 #[derive(Clone, Debug)]
 pub enum What {
+    /// The hello that precedes an operator's request of the peer protocol.
+    Hello,
     Produce {
         acks: i16,
         batches: Vec<SentBatch>,

@@ -82,12 +82,12 @@ fn is_made(change: &Change, from: &Layout, to: &Layout) -> bool {
         // Which nodes take over the removed node's groups depends on the nodes that were reachable
         // at that time.
         Change::Remove { node } => {
-            let leaves = |layout: &Layout| in_state(layout, NodeState::Leaving).contains(node);
+            let leaves = |layout: &Layout| layout.leaving().any(|id| id == *node);
             let gives_up = from.group_ids().any(|id| to.is_given_up(id) && !from.is_given_up(id));
             leaves(to) && (!leaves(from) || gives_up)
         }
         Change::CancelRemoval { node } => {
-            in_state(from, NodeState::Leaving).contains(node) && to.is_member(*node)
+            from.leaving().any(|id| id == *node) && to.is_member(*node)
         }
         // The same applies to the nodes that get new groups.
         Change::AddGroups { count, .. } => {
@@ -230,7 +230,7 @@ impl World {
 
     /// The nodes that are being removed.
     pub fn leaving_nodes(&self) -> Vec<NodeId> {
-        in_state(self.layout(), NodeState::Leaving)
+        self.layout().leaving().collect()
     }
 
     /// The groups with a pinned partition.

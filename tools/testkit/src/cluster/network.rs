@@ -7,8 +7,10 @@ use bytes::Bytes;
 use super::{Cluster, Node};
 use hutong_core::shard::input::Input;
 use hutong_core::shard::output::ResponseSlice;
+use hutong_core::shard::peers::hello::{Hello, hello_answer};
 use hutong_core::shard::peers::kinds::RequestKind;
 use hutong_core::shard::peers::visit::{self, Change, Visit};
+use hutong_core::shard::peers::wire::Request;
 use hutong_protocol::duplex::{Frames, Kind, Serial, put};
 use hutong_protocol::kafka::frame::next_frame;
 use hutong_protocol::model::ids::{ConnectionId, ListenerId};
@@ -64,7 +66,12 @@ impl Cluster {
 
     /// The same on a connection that the test has opened.
     pub fn visit_on(&mut self, connection: ConnectionId, visit: &Visit) -> Result<(), String> {
-        let answer = self.ask_in_duplex(connection, Serial::default(), &visit.encode(), 2000);
+        let mut own = Vec::new();
+        Request::Hello(Hello::of_visitor("")).encode(&mut own);
+        let greeting = self.ask_in_duplex(connection, Serial::default(), &own, 2000);
+        let greeting = hello_answer(&greeting.ok_or("no answer")?).expect("an answer");
+        greeting.map_err(|refusal| refusal.why)?;
+        let answer = self.ask_in_duplex(connection, Serial::new(1), &visit.encode(), 2000);
         visit::answer(&answer.ok_or("no answer")?).expect("an answer").map(drop)
     }
 

@@ -35,7 +35,7 @@ fn grown(nodes: u32, shards: u16, room: Room, journals: Option<usize>) -> Layout
 
 /// How many shards lead the groups that a new topic gets.
 fn leading_shards(layout: &Layout, shards: u16) -> usize {
-    let spares_catalog = layout.spares_catalog(FeatureLevel::NEWEST);
+    let spares_catalog = layout.spares_catalog();
     let groups = layout.groups_of(layout.copies_usual(), &[], spares_catalog).into_iter();
     BTreeSet::from_iter(groups.map(|group| (layout.first(group), shard_of_group(group, shards))))
         .len()

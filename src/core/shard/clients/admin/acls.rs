@@ -25,7 +25,6 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::mirror_fields::MIRROR_TAG;
 use hutong_protocol::limits::{ACL_COMPARISONS_MAX, ACLS_PER_CHANGE_MAX};
 use hutong_protocol::model::codec::Reader;
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::security::acl::{
     Acl, AclFilter, Operation, Pattern, Permission, ResourceKind,
 };
@@ -79,7 +78,6 @@ impl Admin<'_> {
             let catalog = &self.control.catalog;
             match self.has_right().and(Reader::new(field).u64().or(Err(BAD_FIELD))) {
                 Err(refusal) => (response.error_code, response.error_message) = refused(refusal),
-                Ok(_) if catalog.level() < FeatureLevel::MOVES => {}
                 Ok(list) => {
                     let receipts = catalog.mirrored().receipts(list).flat_map(u64::to_le_bytes);
                     response.unknown_tagged_fields.insert(MIRROR_TAG, receipts.collect());
@@ -103,10 +101,10 @@ impl Admin<'_> {
             return self.change_receipts(ticket, field);
         }
         let allowed = self.may_use_acls(&request.unknown_tagged_fields);
-        let (mut acls, level) = (Vec::new(), self.control.catalog.level());
+        let mut acls = Vec::new();
         let results = request.creations.iter().map(|creation| {
             let mut result = AclCreationResult::default().with_error_code(PENDING);
-            match allowed.and_then(|()| acl_of(creation, level)) {
+            match allowed.and_then(|()| acl_of(creation)) {
                 Ok(acl) => acls.push(acl),
                 Err(refusal) => (result.error_code, result.error_message) = refused(refusal),
             }
@@ -187,7 +185,7 @@ fn refused((code, why): Refusal) -> (i16, Option<StrBytes>) {
     (code.code(), Some(StrBytes::from_static_str(why)))
 }
 
-fn acl_of(creation: &AclCreation, level: FeatureLevel) -> Result<Acl, Refusal> {
+fn acl_of(creation: &AclCreation) -> Result<Acl, Refusal> {
     let acl = Acl {
         principal: creation.principal.to_string(),
         kind: ResourceKind::from_code(creation.resource_type).ok_or(UNKNOWN_CODE)?,
@@ -197,7 +195,7 @@ fn acl_of(creation: &AclCreation, level: FeatureLevel) -> Result<Acl, Refusal> {
         operation: Operation::from_code(creation.operation).ok_or(UNKNOWN_CODE)?,
         permission: Permission::from_code(creation.permission_type).ok_or(UNKNOWN_CODE)?,
     };
-    acl.check_at(level).map(|()| acl).map_err(|why| (ErrorCode::INVALID_REQUEST, why))
+    acl.check_storable().map(|()| acl).map_err(|why| (ErrorCode::INVALID_REQUEST, why))
 }
 
 fn by_resource<'a>(acls: impl Iterator<Item = &'a Acl>) -> Vec<DescribeAclsResource> {

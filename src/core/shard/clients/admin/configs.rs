@@ -20,13 +20,12 @@ use crate::metadata::access::{AccessChange, settings};
 use crate::metadata::setting::SETTING_NAME_BYTES_MAX;
 use crate::metadata::{
     Asked, BalanceConfig, BrokerFacts, Command, ConfigChange, ConfigKind, ConfigSource,
-    DescribedConfig, GroupConfigs, Topic, TopicConfig, default_of_all,
+    DescribedConfig, Topic, TopicConfig, default_of_all,
 };
 use crate::shard::boundary::bucket::BucketState;
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::admin::{Admin, Refusal, Response, each_once, named_twice, split, text};
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::security::names::PeerSecurity;
 
 /// Kafka's numbers for the types of resources.
@@ -125,11 +124,8 @@ impl Admin<'_> {
             BROKER => {
                 self.check_broker(name)?;
                 let catalog = &self.control.catalog;
-                let mut all =
-                    catalog.broker_config().describe(&self.broker_facts(), catalog.level());
-                if catalog.level() >= FeatureLevel::ACCESS {
-                    all.extend(catalog.access().describe_settings(&self.config.access.super_users));
-                }
+                let mut all = catalog.broker_config().describe(&self.broker_facts());
+                all.extend(catalog.access().describe_settings(&self.config.access.super_users));
                 Ok(all)
             }
             // A consumer group or share group needn't exist, because its settings may be made
@@ -137,7 +133,7 @@ impl Admin<'_> {
             GROUP => {
                 check_group(name)?;
                 let catalog = &self.control.catalog;
-                Ok(catalog.group_configs().describe(name, catalog.broker_config(), catalog.level()))
+                Ok(catalog.group_configs().describe(name, catalog.broker_config()))
             }
             kind => Err(unknown_kind(kind)),
         }
@@ -257,14 +253,13 @@ impl Admin<'_> {
     ) -> Result<Option<Command>, Refusal> {
         self.may_use(kind, name)?;
         let mut changes = changes.collect::<Result<Vec<_>, _>>()?;
-        let level = self.control.catalog.level();
         let asked = match kind {
             TOPIC => {
                 let (own, blank) = (&self.topic_named(name)?.config, TopicConfig::default());
                 let config = if replace_all { &blank } else { own };
                 let all = self.control.catalog.for_all_topics();
                 Asked::of_topic(config, changes, all).and_then(|asked| {
-                    if self.config.bucket != BucketState::None && level >= FeatureLevel::BUCKETS {
+                    if self.config.bucket != BucketState::None {
                         own.check_tiering(&own.changed(&asked.changes, replace_all, all)?)?;
                     }
                     Ok(asked)
@@ -275,16 +270,11 @@ impl Admin<'_> {
                 if let Some(change) = self.access_change(&mut changes)? {
                     return Ok(Some(Command::Access(change)));
                 }
-                Asked::of_brokers(changes, level)
+                Asked::of_brokers(changes)
             }
             GROUP => {
                 check_group(name)?;
-                let sets = changes.iter().any(|(_, change)| *change != ConfigChange::Delete);
-                match GroupConfigs::check_level(level) {
-                    // At this level no group has settings, so there is nothing to delete.
-                    Err(_) if !sets => return Ok(None),
-                    allowed => allowed.and_then(|()| Asked::of_group(changes, level)),
-                }
+                Asked::of_group(changes)
             }
             kind => return Err(unknown_kind(kind)),
         };
@@ -326,8 +316,7 @@ impl Admin<'_> {
         let refused = |why: &str| (ErrorCode::INVALID_CONFIG, why.to_owned());
         let change = settings::change_of(changes).map_err(|error| refused(&error.0))?;
         let turns_on = matches!(change, AccessChange::Settings { authorizer: Some(true), .. })
-            && !catalog.access().authorizer
-            && catalog.level() >= FeatureLevel::ACCESS;
+            && !catalog.access().authorizer;
         if turns_on && !self.rights().is_super() {
             return Err(refused(
                 "Only a super user can turn ACLs on, since everybody else is locked out then: log \

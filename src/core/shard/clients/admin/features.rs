@@ -8,7 +8,7 @@ use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::update_features_response::UpdatableFeatureResult;
 use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
-use crate::metadata::{Catalog, Command, NO_QUEUES};
+use crate::metadata::{Catalog, Command};
 use crate::shard::boundary::config::ShardConfig;
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::admin::{Admin, Refusal, Response, each_once, named_twice, text};
@@ -122,21 +122,18 @@ impl Admin<'_> {
         let refused = |why: String| Err((ErrorCode::INVALID_UPDATE_VERSION, why));
         let (wanted, feature) = (update.max_version_level, update.feature.as_str());
         let (finalized, newest) = match feature {
-            LEVEL_FEATURE => (self.control.catalog.level(), self.config.release.level),
-            GROUP_VERSION => (FeatureLevel(1), FeatureLevel(1)),
-            SHARE_VERSION if self.control.catalog.level() < FeatureLevel::QUEUES => {
-                return refused(NO_QUEUES.to_owned());
-            }
-            SHARE_VERSION => (FeatureLevel(2), FeatureLevel(2)),
+            LEVEL_FEATURE => (self.control.catalog.level().0, self.config.release.level.0),
+            GROUP_VERSION => (1, 1),
+            SHARE_VERSION => (2, 2),
             _ => return refused(format!("there is no feature '{feature}'")),
         };
-        match u16::try_from(wanted).map(FeatureLevel) {
+        match u16::try_from(wanted) {
             Ok(to) if to == finalized => Ok(None),
             Ok(to) if to > newest => refused(format!(
                 "{feature} can be {newest} at most: this node runs {}",
                 self.config.release
             )),
-            Ok(to) if to > finalized && is_upgrade(update) => Ok(Some(to)),
+            Ok(to) if to > finalized && is_upgrade(update) => Ok(Some(FeatureLevel(to))),
             Ok(to) if to > finalized => refused(format!("{feature} {to} is an upgrade")),
             _ => refused(format!("{feature} is {finalized}, and never falls")),
         }
@@ -162,8 +159,8 @@ fn refuse_all_or_none(results: &mut [UpdatableFeatureResult]) -> bool {
     true
 }
 
-/// Which nodes keep the cluster from a level, as a sentence. `None` if all can follow.
-pub(crate) fn held_up(
+/// The nodes that keep the cluster from a level, each with its cause. `None` if all can follow.
+pub(crate) fn obstacles(
     config: &ShardConfig,
     catalog: &Catalog,
     peers: &Peers,
@@ -183,16 +180,24 @@ pub(crate) fn held_up(
             Some(_) => {}
         }
     }
-    (!reasons.is_empty()).then(|| {
-        format!(
-            "The cluster stays at level {}: {}. Level {to} needs release {} or a later one on \
-             every node. Start the nodes that are missing, or remove those that are gone for \
-             good with 'hutong cluster remove', and try again.",
-            catalog.level(),
-            reasons.join(", "),
-            to.release()
-        )
-    })
+    (!reasons.is_empty()).then(|| reasons.join(", "))
+}
+
+/// Why a request for a level is refused, with the cure. `None` if all nodes can follow.
+pub(crate) fn held_up(
+    config: &ShardConfig,
+    catalog: &Catalog,
+    peers: &Peers,
+    to: FeatureLevel,
+) -> Option<String> {
+    let obstacles = obstacles(config, catalog, peers, to)?;
+    Some(format!(
+        "The cluster stays at level {}: {obstacles}. Level {to} needs release {} or a later one on \
+         every node. Start the nodes that are missing, or remove those that are gone for good \
+         with 'hutong cluster remove', and try again.",
+        catalog.level(),
+        to.release()
+    ))
 }
 
 /// The response as a version has it.

@@ -456,7 +456,6 @@ pub fn error_code(error: &CatalogError) -> ErrorCode {
         CatalogError::InvalidReplicationFactor(_) => ErrorCode::INVALID_REPLICATION_FACTOR,
         CatalogError::InvalidConfig(_) => ErrorCode::INVALID_CONFIG,
         CatalogError::NoLeader => ErrorCode::NOT_CONTROLLER,
-        CatalogError::NoQueues => ErrorCode::UNSUPPORTED_VERSION,
         CatalogError::TooManyPartitions(_) | CatalogError::TooManyQueues(_) => {
             ErrorCode::POLICY_VIOLATION
         }
@@ -464,7 +463,6 @@ pub fn error_code(error: &CatalogError) -> ErrorCode {
         CatalogError::NoSuchMove => ErrorCode::NO_REASSIGNMENT_IN_PROGRESS,
         CatalogError::Throttled => ErrorCode::THROTTLING_QUOTA_EXCEEDED,
         CatalogError::Access(fault, _) => match fault {
-            AccessFault::Level => ErrorCode::UNSUPPORTED_VERSION,
             AccessFault::Invalid => ErrorCode::INVALID_REQUEST,
             AccessFault::Credential => ErrorCode::UNACCEPTABLE_CREDENTIAL,
             AccessFault::Duplicate => ErrorCode::DUPLICATE_RESOURCE,

@@ -57,7 +57,7 @@ struct QuorumRequest {
     missing: usize,
 }
 
-/// Who gets the answer to a request.
+/// The client, shard or node that gets the answer to a request.
 #[derive(Clone, Copy, Debug)]
 enum Asker {
     Client(Ticket),

@@ -128,13 +128,12 @@ impl Admin<'_> {
 
     fn proposed(&self) -> Vec<Row<'_>> {
         let catalog = &self.control.catalog;
-        let may_move = catalog.level() >= FeatureLevel::PARTITION_MOVES;
-        let room = if may_move { MOVES_MAX - catalog.moves().len() } else { 0 };
+        let room = MOVES_MAX - catalog.moves().len();
         let row = |Proposed { topic, partition, target, motive }| {
             let from = place(topic, partition)?.group;
             Some(Row::new(topic, partition, Listed::Proposed { from, to: target, motive }))
         };
-        let staying = catalog.topics().filter(|_| may_move).flat_map(|topic| {
+        let staying = catalog.topics().flat_map(|topic| {
             (0..).zip(&topic.partitions).filter_map(move |(number, placement)| {
                 Some(Row::new(topic, number, Listed::Stays(catalog.stay_of(topic, placement)?)))
             })

@@ -15,6 +15,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
+use crate::metadata::legacy;
 use crate::metadata::name::is_reserved;
 use crate::metadata::{Applied, Asked, CatalogError, Command, ForAllTopics, TopicConfig};
 use crate::shard::boundary::output::{LogLevel, Output};
@@ -25,7 +26,6 @@ use crate::shard::clients::admin::{
 };
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::TopicId;
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::security::acl::ResourceKind;
 
 /// The first version of CreateTopics whose response has the topic's settings.
@@ -150,10 +150,9 @@ impl Admin<'_> {
     }
 
     /// Whether the cluster was formed at a feature level at which a replication factor of 2 gives
-    /// two replicas. It keeps that rule, since an upgrade must not change how much room topics
-    /// take.
+    /// two replicas.
     pub(super) fn was_formed_with_exact_factors(&self) -> bool {
-        self.config.formed_level < FeatureLevel::THIRD_REPLICA
+        legacy::has_older_defaults(self.config.formed_level)
     }
 
     /// The number of replicas for an explicit assignment: the length of its longest list of
@@ -260,8 +259,7 @@ impl Admin<'_> {
             Some(topic) => (None, topic.id.0),
             None => (name.clone(), id.0),
         });
-        let has_bases = self.control.catalog.level() >= FeatureLevel::EPOCH_BASES;
-        let terms = if has_bases { self.cluster.terms() } else { Vec::new() };
+        let terms = self.cluster.terms();
         let mut results = Vec::new();
         let mut commands = Vec::new();
         for ((topic, name, id, is_allowed), again) in found {

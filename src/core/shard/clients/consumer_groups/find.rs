@@ -5,7 +5,6 @@ use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinator
 use kafka_protocol::protocol::StrBytes;
 
 use super::{Coordination, text};
-use crate::metadata::NO_TRANSACTIONS;
 use crate::shard::boundary::request_ids::Ticket;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::ListenerId;
@@ -44,10 +43,6 @@ impl Coordination<'_> {
         };
         let (code, why) = match (allowed.map(|()| key_type), self.coordinator_of(key, listener)) {
             (Err(code), _) => (code, "no ACL allows this client to describe it"),
-            // librdkafka treats any other error as temporary, and would ask forever.
-            (Ok(TRANSACTION), Some(_)) if !self.catalog.offers_transactions() => {
-                (ErrorCode::CLUSTER_AUTHORIZATION_FAILED, NO_TRANSACTIONS)
-            }
             (Ok(CONSUMER_GROUP | TRANSACTION), Some((id, host, port))) => {
                 return found.with_node_id(BrokerId(id)).with_host(text(host)).with_port(port);
             }

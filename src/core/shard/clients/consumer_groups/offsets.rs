@@ -33,15 +33,13 @@ use hutong_protocol::limits::{
     COMMIT_METADATA_BYTES_MAX, COORDINATOR_UNAPPLIED_BYTES_MAX, OFFSET_METADATA_CHARS_MAX,
 };
 use hutong_protocol::model::ids::{FirstKey, RaftGroupId, TopicId};
-use hutong_protocol::model::release::FeatureLevel;
 
 impl Coordination<'_> {
     /// Handles an OffsetCommit request.
     pub(crate) fn commit_offsets(&mut self, ticket: Ticket, request: &OffsetCommitRequest) {
         let by_id = ticket.version() >= TOPIC_IDS_FROM;
         let allowed = self.rights.group(&request.group_id);
-        let is_copy = request.unknown_tagged_fields.contains_key(&MIRROR_TAG)
-            && self.catalog.level() >= FeatureLevel::MOVES;
+        let is_copy = request.unknown_tagged_fields.contains_key(&MIRROR_TAG);
         let mut offsets = Vec::new();
         let topics = request.topics.iter().map(|topic| {
             let partitions = topic.partitions.iter().map(|partition| {

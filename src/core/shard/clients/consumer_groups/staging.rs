@@ -38,10 +38,6 @@ impl Coordination<'_> {
         let raft_group =
             self.route_recorded(&request.group_id).map_err(|code| in_version(code, version))?;
         let catalog = self.catalog;
-        if !catalog.offers_transactions() {
-            // A producer that has come this far knows more than this node's catalog.
-            return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
-        }
         let member = MemberRef {
             group: request.group_id.to_string(),
             generation: request.generation_id,

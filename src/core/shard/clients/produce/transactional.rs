@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::Produce;
-use crate::metadata::{NO_TRANSACTIONS, PartitionPlacement};
+use crate::metadata::PartitionPlacement;
 use crate::shard::boundary::request_ids::RequestId;
 use crate::shard::clients::transactions::admitted;
 use crate::shard::clients::transactions::codes::{code_of, protocol_of, sentence_of};
@@ -55,9 +55,6 @@ impl Produce<'_> {
         group: GroupIndex,
         placement: &PartitionPlacement,
     ) -> Result<Pass, ProduceOutcome> {
-        if !self.catalog.offers_transactions() {
-            return Err(Refused(ErrorCode::INVALID_REQUEST, NO_TRANSACTIONS));
-        }
         let id = request.transactional_id_text();
         let id = id.as_deref().filter(|_| batch.is_transactional()).ok_or(MISMATCH)?;
         if request.acks == 0 {

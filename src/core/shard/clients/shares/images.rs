@@ -17,7 +17,6 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::mirror_fields::{Image, Images, Import, Wanted};
 use hutong_protocol::kafka::share_offsets::images_response;
 use hutong_protocol::limits::QUEUE_IMAGE_BYTES_MAX;
-use hutong_protocol::model::release::FeatureLevel;
 
 const NOT_YET: Refusal = (ErrorCode::LEADER_NOT_AVAILABLE, "The queue isn't ready: try again.");
 const INVALID: Refusal = (ErrorCode::INVALID_REQUEST, "The queue doesn't fit its partition.");
@@ -106,8 +105,8 @@ impl Sharing<'_> {
         let spot = Spot::find(self.catalog, group, import.partition).ok_or(NOT_YET)?;
         let allowed = self.rights().for_api(ApiKey::AlterConfigs).topic(&spot.topic.name);
         allowed.map_err(|code| (code, "A mirror needs ALTER_CONFIGS on the topic."))?;
-        if !spot.topic.config.is_mirror || self.catalog.level() < FeatureLevel::MOVES {
-            return Err((ErrorCode::POLICY_VIOLATION, "Only a copy at level 4 takes a queue."));
+        if !spot.topic.config.is_mirror {
+            return Err((ErrorCode::POLICY_VIOLATION, "Only a mirrored copy takes a queue."));
         }
         let print = self.image(&spot).or(Err(NOT_YET))?.map(|image| image.print);
         if print != import.replaces || self.state.lines.get_mut(spot.named(), group).is_some() {

@@ -26,7 +26,6 @@ use hutong_protocol::kafka::share_offsets::{
 };
 use hutong_protocol::limits::SHARE_OFFSETS_PER_REQUEST_MAX;
 use hutong_protocol::model::ids::{RaftGroupId, TopicId, shard_of_group};
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Time;
 use hutong_protocol::security::acl::ResourceKind;
 
@@ -217,7 +216,7 @@ impl Sharing<'_> {
                 && let Some(leader) = self.cluster.leading(group)
                 && let Ok(message) = Message::decode(&bytes)
             {
-                self.peers.tell_queues(leader.node, group, &message.encode(self.catalog.level()));
+                self.peers.tell_queues(leader.node, group, &message.encode());
             }
         }
     }
@@ -238,7 +237,7 @@ impl Sharing<'_> {
 
     fn send(&mut self, group: RaftGroupId, message: &Message) {
         let to = shard_of_group(group, self.config.shards);
-        let message = message.encode(FeatureLevel::NEWEST).into();
+        let message = message.encode().into();
         match to == self.config.shard {
             true => self.state.on_message(group, message, true),
             false => self.outputs.push_back(Output::SendShard {

@@ -100,8 +100,7 @@ impl Transacting<'_> {
         parts: &Parts,
         wait_ms: u32,
     ) -> bool {
-        let is_valid = self.catalog.offers_transactions() && id.len() <= TRANSACTIONAL_ID_BYTES_MAX;
-        if !is_valid || resumed.is_some() {
+        if id.len() > TRANSACTIONAL_ID_BYTES_MAX || resumed.is_some() {
             return true;
         }
         let (now, coordinator) = (self.now, self.catalog.coordinator_of(id));

@@ -53,12 +53,6 @@ impl Transacting<'_> {
     /// is checked here.
     fn route(&mut self, id: &str) -> Result<RaftGroupId, ErrorCode> {
         self.rights.transactional_id(id)?;
-        if !self.catalog.offers_transactions() {
-            // The cluster doesn't offer transactions. FindCoordinator gives the same error for
-            // that, together with the reason. After most other errors, clients would ask again for
-            // ever.
-            return Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
-        }
         if id.is_empty() || id.len() > TRANSACTIONAL_ID_BYTES_MAX {
             return Err(ErrorCode::INVALID_REQUEST);
         }

@@ -21,8 +21,7 @@ const ITEM_BYTES: usize = 192;
 
 impl Log {
     /// Takes a checkpoint after the last applied entry. If the group has more than `step_items`
-    /// partitions and items of consumer groups, `step_checkpoint` encodes them later. The untagged
-    /// format of clusters below level 3 is always encoded at once.
+    /// partitions and items of consumer groups, `step_checkpoint` encodes them later.
     pub(crate) fn take_checkpoint(
         &mut self,
         catalog: Option<&Catalog>,
@@ -35,8 +34,8 @@ impl Log {
         let groups = &self.stores.consumer_groups;
         let count = self.partitions.len();
         let items: usize = groups.groups().map(|(_, group)| group.items()).sum();
-        if level < FeatureLevel::CHECKPOINT_SECTIONS || count + items <= step_items {
-            let bytes = content.encode(level);
+        if count + items <= step_items {
+            let bytes = content.encode();
             return self.checkpoint.take(applied, bytes.into());
         }
         let mut out = content.header();
@@ -91,7 +90,7 @@ impl Log {
             }
         } else if let Some(mut draft) = self.checkpoint.draft.take() {
             draft.out.append(&mut draft.tail);
-            self.checkpoint.take(draft.applied, seal(draft.out, sections::VERSION).into());
+            self.checkpoint.take(draft.applied, seal(draft.out).into());
         }
     }
 

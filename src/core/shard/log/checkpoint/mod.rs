@@ -11,7 +11,7 @@
 //! - `schedule`: when the next checkpoint is taken and written
 //! - `draft`: encodes a checkpoint in steps
 //! - `sections`: the body of a checkpoint, in tagged sections
-//! - `untagged`: the body in clusters below level 3
+//! - `legacy`: reads the body of older releases
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,6 @@ use crate::metadata::Catalog;
 use crate::packs::adoption::KeptRecords;
 use crate::partition::Partition;
 use crate::replica::Members;
-use crate::replicated::Store;
 use crate::shard::log::Log;
 use crate::shard::log::marker::is_marker;
 use crate::shard::log::partitions::Partitions;
@@ -32,9 +31,9 @@ use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
 use hutong_protocol::model::release::FeatureLevel;
 
 mod draft;
+mod legacy;
 mod schedule;
 mod sections;
-mod untagged;
 
 pub use schedule::CheckpointState;
 
@@ -99,12 +98,12 @@ impl Checkpoint {
         known.collect()
     }
 
-    /// Encodes the checkpoint for a cluster of this level.
-    pub fn encode(&self, level: FeatureLevel) -> Vec<u8> {
+    /// Encodes the checkpoint, without an owner.
+    pub fn encode(&self) -> Vec<u8> {
         let Checkpoint { applied, partitions, stores, members, catalog } = self;
         let (unapplied, catalog) = (BTreeMap::new(), catalog.as_ref());
         Content { applied: *applied, partitions, unapplied, stores, members, catalog, owner: None }
-            .encode(level)
+            .encode()
     }
 
     fn decode_partitions(&mut self, reader: &mut Reader<'_>) -> Result<(), String> {
@@ -132,12 +131,12 @@ impl Checkpoint {
 
 /// Encodes a checkpoint of a group's state after the last applied entry, all at once.
 pub fn encode(log: &Log, catalog: Option<&Catalog>, level: FeatureLevel) -> Vec<u8> {
-    Content::of(log, catalog, level).encode(level)
+    Content::of(log, catalog, level).encode()
 }
 
 /// Fills in the version and the checksum in the header of an encoded checkpoint.
-fn seal(mut out: Vec<u8>, version: u32) -> Vec<u8> {
-    out[8..12].copy_from_slice(&version.to_le_bytes());
+fn seal(mut out: Vec<u8>) -> Vec<u8> {
+    out[8..12].copy_from_slice(&sections::VERSION.to_le_bytes());
     let crc = checksum(&out[8..]);
     out[4..8].copy_from_slice(&crc.to_le_bytes());
     out
@@ -162,18 +161,10 @@ impl<'a> Content<'a> {
         out
     }
 
-    fn encode(&self, level: FeatureLevel) -> Vec<u8> {
+    fn encode(&self) -> Vec<u8> {
         let mut out = self.header();
-        // Queues, packs and moves only exist at feature levels whose checkpoints have tagged
-        // sections. So a group that has any uses that format, even if this node's catalog doesn't
-        // know of such a level yet.
-        let Stores { queues, packs, moves, .. } = self.stores;
-        let is_proven = !queues.is_empty() || !packs.is_empty() || !moves.is_empty();
-        let version = match level >= FeatureLevel::CHECKPOINT_SECTIONS || is_proven {
-            true => sections::encode(self, &mut out),
-            false => untagged::encode(self, &mut out),
-        };
-        seal(out, version)
+        sections::encode(self, &mut out);
+        seal(out)
     }
 
     fn encode_partitions(&self, out: &mut Vec<u8>) {
@@ -249,10 +240,10 @@ pub fn decode(bytes: &[u8]) -> Result<Checkpoint, String> {
     let body = Reader::new(&bytes[HEADER_BYTES..]);
     match u32_at(bytes, 8) {
         sections::VERSION => sections::decode(body, &mut checkpoint)?,
-        untagged::VERSION => untagged::decode(body, false, &mut checkpoint)?,
-        untagged::VERSION_WITH_TRANSACTIONS => untagged::decode(body, true, &mut checkpoint)?,
+        legacy::VERSION => legacy::decode(body, false, &mut checkpoint)?,
+        legacy::VERSION_WITH_TRANSACTIONS => legacy::decode(body, true, &mut checkpoint)?,
         version => {
-            let (oldest, newest) = (untagged::VERSION, sections::VERSION);
+            let (oldest, newest) = (legacy::VERSION, sections::VERSION);
             return Err(format!(
                 "it has version {version}, and this program reads {oldest} to {newest}"
             ));

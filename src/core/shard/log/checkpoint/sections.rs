@@ -1,4 +1,4 @@
-//! The body of a checkpoint from cluster level 3 on. Each section is its tag as u32, its length as
+//! The body of a checkpoint. Each section is its tag as u32, its length as
 //! u64, and its bytes. The sections are sorted by their tags. A new kind of state adds a tag, and
 //! changes no other section.
 
@@ -20,12 +20,11 @@ const CATALOG: u32 = 3;
 const PARTITION_TRANSACTIONS: u32 = 4;
 const OWNER: u32 = 5;
 
-/// Appends the body, and returns its version. An empty store has no section.
-pub(super) fn encode(content: &Content<'_>, out: &mut Vec<u8>) -> u32 {
+/// Appends the body. An empty store has no section.
+pub(super) fn encode(content: &Content<'_>, out: &mut Vec<u8>) {
     put(out, PARTITIONS, |out| content.encode_partitions(out));
     encode_middle(content, out);
     encode_stores(content, &StateKind::ALL, out);
-    VERSION
 }
 
 /// Appends the sections of a checkpoint that lie between the partitions and the replicated stores,
@@ -130,12 +129,10 @@ mod tests {
     use hutong_protocol::model::release::FeatureLevel;
     use hutong_protocol::model::time::Wallclock;
 
-    const LEVEL: FeatureLevel = FeatureLevel(3);
-
     /// A checkpoint that needs each section.
     fn whole() -> Checkpoint {
         let mut checkpoint = Checkpoint::before_all(Members::formed(vec![NodeId(1)]));
-        checkpoint.catalog = Some(Catalog::new(1, &[NodeId(1)], LEVEL));
+        checkpoint.catalog = Some(Catalog::new(1, &[NodeId(1)], FeatureLevel::NEWEST));
         let mut partition = Partition::new(PartitionKey(4));
         let (offset, entry) = (Offset(0), Position(4096));
         let (base_offset, last_offset) = (offset, offset);
@@ -165,7 +162,7 @@ mod tests {
 
     /// Why a file with a right checksum is refused after this change of its sections.
     fn refusal(change: impl FnOnce(&mut Vec<(u32, Vec<u8>)>)) -> String {
-        let mut file = whole().encode(LEVEL);
+        let mut file = whole().encode();
         let mut sections = sections_of(&file);
         change(&mut sections);
         file.truncate(HEADER_BYTES);
@@ -176,15 +173,12 @@ mod tests {
     }
 
     #[test]
-    fn both_bodies_hold_the_same_state_and_the_level_chooses() {
-        let tagged = whole().encode(LEVEL);
-        let untagged = whole().encode(FeatureLevel(2));
-        assert_eq!((tagged[8], untagged[8]), (5, 4));
+    fn a_checkpoint_has_the_sections_that_it_needs() {
+        let tagged = whole().encode();
         let tags = |file: &[u8]| Vec::from_iter(sections_of(file).into_iter().map(|(tag, _)| tag));
         assert_eq!(tags(&tagged), [1, 2, 3, 4, 16, 17]);
-        assert_eq!(tags(&Checkpoint::before_all(Members::default()).encode(LEVEL)), [1, 2]);
-        assert_eq!(decode(&tagged).unwrap().encode(FeatureLevel(2)), untagged);
-        assert_eq!(decode(&untagged).unwrap().encode(LEVEL), tagged);
+        assert_eq!(tags(&Checkpoint::before_all(Members::default()).encode()), [1, 2]);
+        assert_eq!(decode(&tagged).unwrap().encode(), tagged);
     }
 
     #[test]

@@ -23,7 +23,6 @@ use hutong_protocol::limits::{DENSE_BLOCK_BYTES, SMALL_RUN_BYTES};
 use hutong_protocol::model::failure::IoFailure;
 use hutong_protocol::model::ids::SegmentId;
 use hutong_protocol::model::position::{Offset, Position};
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Time;
 
 /// Once copies have fallen far behind, no segment is copied for this long.
@@ -69,8 +68,7 @@ impl Choice {
     ) -> Option<Keeping> {
         // In a kept segment, a damaged entry would spoil the whole blocks to which it belongs.
         let start = Position(stretch.until.0 - stretch.segment_bytes);
-        if context.catalog.level() < FeatureLevel::KEPT_SEGMENTS
-            || context.repairs.knows_damage(context.group.log.id, start..stretch.until)
+        if context.repairs.knows_damage(context.group.log.id, start..stretch.until)
             || stretch.until == self.refused_until
         {
             return None;
@@ -172,8 +170,7 @@ impl Keeping {
         let unknown =
             settlers.iter().filter(|settler| context.storage_settings(settler.key).is_none());
         partitions.extend(unknown.map(|settler| (settler.key, Erasure::ByDeadline)));
-        let may_copy =
-            context.catalog.level() >= FeatureLevel::ERASING_IN_PLACE && !partitions.is_empty();
+        let may_copy = !partitions.is_empty();
         let settled = &mut context.group.log.settled;
         let copied = may_copy.then(|| (self.copied_from, settled.manifest.next_file()));
         settled.is_keeping = true;

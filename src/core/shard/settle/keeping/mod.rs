@@ -31,7 +31,6 @@ use crate::shard::settle::pauses::{PAUSE, WARNING_PAUSE};
 use hutong_protocol::limits::JOURNAL_TIMES_MAX;
 use hutong_protocol::model::failure::IoFailure;
 use hutong_protocol::model::position::{Offset, Position};
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Time;
 
 /// A pass is urgent once its journal has this many times its size. During a shorter burst,
@@ -188,9 +187,7 @@ impl Keeper {
         let is_urgent = is_urgent(context);
 
         // On a full disk, a copy gives back the padding and all deleted records.
-        let must_copy = lacks_room
-            || oldest < must_go.damaged_until
-            || (segment_must_go && context.catalog.level() < FeatureLevel::ERASING_IN_PLACE);
+        let must_copy = lacks_room || oldest < must_go.damaged_until;
         let is_whole_segment = later_bytes > 0 && stretch.until == segment_end;
         let keeping = if is_early {
             self.choice.pick_out(context, stretch, &settlers)

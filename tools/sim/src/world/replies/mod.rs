@@ -128,7 +128,9 @@ impl World {
                 self.altered(asked, &response(version, frame)?)
             }
             What::Change(change) => self.changed(asked.place.node, change, frame),
-            What::Access | What::Subscribe | What::Reuse => Ok(Reply::Frame(frame.clone())),
+            What::Hello | What::Access | What::Subscribe | What::Reuse => {
+                Ok(Reply::Frame(frame.clone()))
+            }
             What::Reassign => Ok(Reply::Done),
             What::Share(ask) => self.read_share_reply(asked, ask, frame),
             What::Transaction(question) => {

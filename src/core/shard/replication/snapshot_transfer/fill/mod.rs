@@ -23,7 +23,6 @@ use crate::shard::replication::snapshot_transfer::helps;
 use hutong_protocol::limits::SNAPSHOT_CHECKPOINT_BYTES_MAX;
 use hutong_protocol::model::ids::{NodeId, SegmentId};
 use hutong_protocol::model::position::{Chain, LogIndex, Position};
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Time;
 
 mod elections;
@@ -337,12 +336,12 @@ impl RaftGroup {
         FillWork::Note(LogLevel::Warn, line)
     }
 
-    /// Takes a turn of a group that is being filled. `level` is that of the data directory.
-    pub fn fill(&mut self, level: FeatureLevel, now: Time) -> Vec<FillWork> {
+    /// Takes a turn of a group that is being filled.
+    pub fn fill(&mut self, now: Time) -> Vec<FillWork> {
         let mut work = Vec::new();
         match self.filling_mut().stage {
             Stage::Waiting | Stage::Marking | Stage::Finishing => {}
-            Stage::Resting => self.rest(level, now, &mut work),
+            Stage::Resting => self.rest(now, &mut work),
             Stage::Taking => self.take(now, &mut work),
         }
         self.vote(&mut work);
@@ -388,7 +387,7 @@ impl RaftGroup {
     }
 
     /// Waits until nothing is under way, then writes the marker.
-    fn rest(&mut self, level: FeatureLevel, now: Time, work: &mut Vec<FillWork>) {
+    fn rest(&mut self, now: Time, work: &mut Vec<FillWork>) {
         let is_closed = self.following.is_closed();
         let filling = self.filling_mut();
         let is_marked = filling.marked;
@@ -404,9 +403,7 @@ impl RaftGroup {
         let given_up = filling.given_up;
         self.log.checkpoint.begin();
         let mut bytes = marker(self.log.id, given_up.map(|entry| entry.index));
-        if level >= FeatureLevel::MARKER_TERMS
-            && let Some(term) = given_up.and_then(|entry| entry.term)
-        {
+        if let Some(term) = given_up.and_then(|entry| entry.term) {
             add_term(&mut bytes, term);
         }
         let position = self.log.checkpoint.position;
