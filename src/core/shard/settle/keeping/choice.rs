@@ -38,6 +38,8 @@ pub(super) struct Choice {
     no_copies_until: Time,
     /// The end of the last segment that couldn't be kept.
     refused_until: Position,
+    /// Whether the file system has refused the last attempt to keep a segment.
+    pub has_failed: bool,
     warnings: LogLimiter,
 }
 
@@ -143,6 +145,7 @@ impl Choice {
         failure: Option<IoFailure>,
     ) {
         self.refused_until = until;
+        self.has_failed = failure.is_some();
         if let Some(failure) = failure
             && self.warnings.allows(context.now.time, WARNING_PAUSE)
         {

@@ -186,8 +186,12 @@ impl Keeper {
         context.group.log.settled.reading = Some(stretch.from);
         let is_urgent = is_urgent(context);
 
+        let is_overlong = later_bytes / JOURNAL_TIMES_MAX > intended_size(context);
+        // Only copies slow the producers. Without hard links, an attempt to keep each segment
+        // would let them go at full speed in between.
+        let must_slow = is_overlong && self.choice.has_failed;
         // On a full disk, a copy gives back the padding and all deleted records.
-        let must_copy = lacks_room || oldest < must_go.damaged_until;
+        let must_copy = lacks_room || must_slow || oldest < must_go.damaged_until;
         let is_whole_segment = later_bytes > 0 && stretch.until == segment_end;
         let keeping = if is_early {
             self.choice.pick_out(context, stretch, &settlers)
@@ -198,11 +202,11 @@ impl Keeper {
         };
         if let Some(keeping) = keeping {
             let stretch = keeping.stretch;
+            self.choice.has_failed = false;
             self.last_pass = Some(LastPass { stretch, is_early, copy_began: None });
             return Some(keeping.propose(context, settlers, is_urgent));
         }
         self.last_pass = Some(LastPass { stretch, is_early, copy_began: Some(context.now.time) });
-        let is_overlong = later_bytes / JOURNAL_TIMES_MAX > intended_size(context);
         if let Some(speed) = self.copy_speed.take().filter(|_| is_overlong) {
             self.slow_producers(context, speed);
         }
