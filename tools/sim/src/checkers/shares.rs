@@ -40,6 +40,8 @@ pub struct Shares {
     pub with_due_times: BTreeSet<[u8; 16]>,
     /// The last term in which each node has led each Raft group.
     pub terms: BTreeMap<(usize, u32), u64>,
+    /// When each Raft group last got a new leader.
+    pub elected_at: BTreeMap<u32, u64>,
     /// The latest time that any node's wall clock has shown.
     pub latest_clock: i64,
     /// For each share group and topic, when a leader last reported that the queue is stalled at one
@@ -365,7 +367,12 @@ impl Checker<'_> {
         let key = self.checks.consensus.placement.keys[&ask.partition];
         let Some((topic, history)) = self.history(key) else { return Ok(()) };
         let stalled_at = shares.stalled_at.get(&(group.name(), topic.name.clone()));
+        // A new leader holds back the records that its predecessor has locked. No consumer has seen
+        // those of a fetch that the change of leader has failed.
+        let raft_group = self.checks.consensus.group_of(&ask.partition);
+        let elected_at = raft_group.and_then(|id| shares.elected_at.get(&id));
         if self.now < healed_at + CALM + TURN + slack_ms as u64 * MS
+            || elected_at.is_some_and(|at| self.now < at + group.lock_ms * MS + TURN)
             || stalled_at.is_some_and(|at| *at >= asked.sent_at)
             || self.plan.transactions.is_some()
         {
@@ -385,7 +392,10 @@ impl Checker<'_> {
                 .filter(|earlier| group.is_ordered && earlier.offset < *offset);
             !may_wait(record) && !before.any(may_wait)
         });
-        late.map_or(Ok(()), |offset| Err(format!("shares: {ask:?} waits in vain beside {offset}")))
+        let Some(offset) = late else { return Ok(()) };
+        let (record, fate) =
+            (&history.records[offset as usize], fates.and_then(|it| it.get(&offset)));
+        Err(format!("shares: {ask:?} waits in vain beside {offset}: {record:?}, {fate:?}"))
     }
 
     /// Says which record is still owed to a group, if any is.
