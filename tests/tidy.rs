@@ -50,6 +50,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
             "metadata::Catalog",
             "metadata::first_settings",
             "metadata::layout",
+            "metadata::legacy",
             "metadata::placement",
             "model",
             "packs",

@@ -60,8 +60,8 @@ impl AccessSettings {
     pub fn check_changeable(&self) -> Result<()> {
         ensure!(
             self.are_known(),
-            "the cluster has no setting {AUTHORIZER}: run 'hutong cluster upgrade' first or, in \
-             Apache Kafka, set authorizer.class.name and {SUPER_USERS} in each broker's file"
+            "the cluster has no setting {AUTHORIZER}: in Apache Kafka, set \
+             authorizer.class.name and {SUPER_USERS} in each broker's file"
         );
         Ok(())
     }

@@ -216,7 +216,7 @@ pub fn without_effect<'a>(
                 is_idle(setting)
                     .then(|| (name, why.map(|(_, why)| why.trim_end_matches('.').into())))
             }
-            // Below feature level 3, Hutong doesn't store some of the settings that it ignores.
+            // Hutong doesn't describe all of the settings that it ignores.
             None => is_hutong.then_some((name, None)),
         });
     Ok(idle.collect())

@@ -39,8 +39,10 @@ pub fn newcomer(nodes: &Nodes) -> Broker {
 
 #[test]
 fn a_balance_shows_what_it_moves() {
-    let nodes = Nodes::start(3, &[]);
+    let nodes = Nodes::start(3, &["--groups", "3"]);
     let all = nodes.all[0].address();
+    // This waits for the new cluster's own first plan, which would undo the transfer.
+    changed(&all, &["balance"]);
     changed(&all, &["transfer", "1", "1", "--wait", "0"]);
     let moves = "GROUP  LEADING NODE  NODES WITH A REPLICA\n\
                  1      1 -> 2        1, 2, 3\n\n1 leader and 0 replicas";

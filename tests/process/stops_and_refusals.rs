@@ -89,7 +89,7 @@ fn a_cluster_level_below_5_is_refused_for_a_new_directory() {
     let dir = Scratch::new();
     let data = dir.path.join("data");
     let said =
-        refusal(serve(&data, free_ports(1), 1).args(["--no-pin", "--cluster-level", "4"]), 1);
+        refusal(serve(&data, free_ports(1), 1).args(["--no-pin", "--cluster-level", "4"]), 2);
     assert!(["--cluster-level 4", "at least 5"].iter().all(|it| said.contains(it)), "{said}");
     assert!(!data.exists());
 }

@@ -40,7 +40,7 @@ enum Creation<'a> {
 impl Catalog {
     /// Whether [`Catalog::apply`] would carry out the command now.
     pub fn check(&self, command: &Command) -> Result<(), CatalogError> {
-        legacy::check_command(command, self.level)?;
+        legacy::commands::check(command, self.level)?;
         match command {
             Command::CreateTopic { name, id, partitions, replication_factor, config, down } => self
                 .checked_creation(name, id, *partitions, *replication_factor, config, down)
@@ -81,7 +81,7 @@ impl Catalog {
     /// The result depends on nothing but the catalog and the command.
     pub fn apply(&mut self, command: &Command) -> Result<Applied, CatalogError> {
         self.version += 1;
-        legacy::check_command(command, self.level)?;
+        legacy::commands::check(command, self.level)?;
         match command {
             Command::CreateTopic { name, id, partitions, replication_factor, config, down } => {
                 let (partitions, factor) = (*partitions, *replication_factor);

@@ -22,7 +22,7 @@ use crate::config::SHARDS_DEFAULT_MAX;
 use crate::data_dir::{DirFacts, NEW_COPY, group_dir, group_files, mark, vote_copies};
 use crate::disk::segment_source::DirSource;
 use hutong_core::dense::Manifest;
-use hutong_core::metadata::legacy::hold_retention;
+use hutong_core::metadata::legacy::commands::hold_retention;
 use hutong_core::replica::members::Members;
 use hutong_core::shard::log::checkpoint::Checkpoint;
 pub use hutong_core::shard::log::retention::HELD;

@@ -402,8 +402,8 @@ fn refusal(config: &Config) -> String {
 }
 
 #[test]
-fn a_data_dir_stores_the_shards_that_limits_gave_it_if_the_cluster_s_level_allows() {
-    for (level, stored) in [(FeatureLevel(2), None), (FeatureLevel(3), Some(2))] {
+fn a_data_dir_stores_the_shards_that_limits_gave_it_whatever_level_the_cluster_began_at() {
+    for level in [FeatureLevel(2), FeatureLevel::NEWEST] {
         let dir = TempDir::default();
         let raw = RawConfig { data_dir: Some(dir.to_path_buf()), ..RawConfig::default() };
         let free = Config::new(raw, &[0, 1, 2, 3]).unwrap();
@@ -413,7 +413,7 @@ fn a_data_dir_stores_the_shards_that_limits_gave_it_if_the_cluster_s_level_allow
         let own = NodeAddress { node: NodeId(0), host: "a".into(), port: 9092, directory: 7 };
         let joining = Config { join: true, limits, ..free.clone() };
         drop(DataDir::open(&joining, |_| Ok((formation, vec![own]))).unwrap());
-        assert_eq!(open_dir(&free).unwrap().facts().shards.map(u16::from), stored);
+        assert_eq!(open_dir(&free).unwrap().facts().shards.map(u16::from), Some(2));
     }
 }
 
@@ -437,7 +437,7 @@ fn a_data_dir_that_joins_has_the_catalog_s_group_and_what_it_is_given() {
     let facts = joined.facts();
     assert_eq!((facts.node_id, &facts.nodes[..], facts.groups), (4, &[1, 2, 3][..], 3));
     assert_eq!((facts.segment_bytes, facts.directory == 0), (64 << 20, false));
-    assert_eq!((facts.formed_level(), facts.level()), (FeatureLevel(2), FeatureLevel(2)));
+    assert_eq!((facts.formed_level(), facts.level()), (FeatureLevel(2), FeatureLevel::FLOOR));
     assert_eq!(joined.groups_here().unwrap(), [RaftGroupId(0)]);
     group_dirs::create(joined.path(), RaftGroupId(2), b"checkpoint").unwrap();
     assert_eq!(joined.groups_here().unwrap(), [0, 2].map(RaftGroupId));

@@ -94,7 +94,6 @@ impl QueueState {
             stalled: reader.i64()?,
             key_backlog: reader.i64()?,
             key_offset: reader.i64()?,
-            ..QueueState::default()
         })
     }
 }

@@ -74,19 +74,18 @@ fn a_stranger_is_only_heard_on_the_first_listener_of_an_open_node() {
         if acls {
             node.enable_acls();
         }
-        for request in [visitor(), ends()] {
-            for listener in [PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL] {
-                let client = node.connect(listener);
-                let expected = is_open && listener == PLAINTEXT;
-                assert_eq!(
-                    takes(&mut node, client, 0, &request),
-                    expected,
-                    "{peers:?} {listener:?}"
-                );
-            }
-            let other_node = node.open(0, PLAINTEXT, HOST, Some(TlsPeer::Node));
-            assert!(takes(&mut node, other_node, 0, &request));
+        for listener in [PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL] {
+            let client = node.connect(listener);
+            let expected = is_open && listener == PLAINTEXT;
+            assert_eq!(takes(&mut node, client, 0, &visitor()), expected, "{peers:?} {listener:?}");
+            assert!(!expected || takes(&mut node, client, 1, &ends()));
+            let abrupt = node.connect(listener);
+            node.send(abrupt, &peer_frame(0, &ends()));
+            assert!(node.receive(abrupt).is_none(), "a visit needs a hello");
         }
+        let other_node = node.open(0, PLAINTEXT, HOST, Some(TlsPeer::Node));
+        assert!(takes(&mut node, other_node, 0, &visitor()));
+        assert!(takes(&mut node, other_node, 1, &ends()));
         let denial = node.cluster.audit.iter().find(|event| event.kind == "denial").unwrap();
         assert!(denial.failure.as_ref().unwrap().contains("a node's certificate"), "{denial:?}");
     }

@@ -4,7 +4,7 @@ use hutong_core::metadata::Layout;
 use hutong_core::metadata::layout::loads::Loads;
 use hutong_core::shard::output::Output;
 use hutong_core::shard::peers::visit::Change;
-use hutong_protocol::model::ids::{NodeId, RaftGroupId};
+use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::Cluster;
 
@@ -21,34 +21,25 @@ fn balance(cluster: &mut Cluster) -> Result<(), String> {
     cluster.change(1, Change::BalanceLoads { epoch, loads: Loads::default() })
 }
 
-fn leads(cluster: &Cluster) -> [usize; 3] {
-    [0, 1, 2].map(|node| cluster.snapshot(node).groups.iter().filter(|it| it.leads).count())
-}
-
 #[test]
 fn an_older_cluster_is_balanced_after_its_upgrade_and_only_when_asked() {
-    let mut cluster = Cluster::boot(3, |_, config| {
-        (config.groups, config.formed_level, config.marked_level) =
-            (3, FeatureLevel(2), FeatureLevel(2));
+    let mut cluster = Cluster::boot(4, |node, config| {
+        (config.groups, config.rack) = (4, ["a", "a", "b", "c"][node].into());
+        (config.formed_level, config.marked_level) = (FeatureLevel(2), FeatureLevel(2));
     });
-    // The rise waits until one node leads all groups.
-    cluster.hang(2, |output| matches!(output, Output::MarkDirectory { .. }));
-    cluster.run_ms(5000);
-    for group in [1, 2].map(RaftGroupId) {
-        cluster.change(0, Change::Transfer { group, to: NodeId(0) }).expect("it may lead");
-    }
-    cluster.run_ms(4000);
-    cluster.hang(2, |_| false);
-    cluster.run_until(|cluster| cluster.ready == 3);
-    cluster.run_ms(4000);
-    assert_eq!((shards(&layout(&mut cluster)), leads(&cluster)), (vec![1; 3], [3, 0, 0]));
+    cluster.run_ms(9000);
+    // The groups were placed without a look at the racks, and stay there.
+    let formed = Layout::formed(4, &[0, 1, 2, 3].map(NodeId)).groups;
+    let risen = layout(&mut cluster);
+    assert_eq!((shards(&risen), &risen.groups), (vec![1; 4], &formed));
+    assert_eq!(cluster.said(0, "run 'hutong cluster balance' once"), 1);
     assert_eq!(cluster.said(0, "'hutong cluster balance' spreads them"), 1);
     let refused =
         cluster.change(1, Change::BalanceLoads { epoch: 0, loads: Loads::default() }).unwrap_err();
     assert!(refused.contains("changed by somebody else"), "{refused}");
     balance(&mut cluster).expect("it is made");
     cluster.run_ms(4000);
-    assert_eq!(leads(&cluster), [1; 3]);
+    assert_ne!(layout(&mut cluster).groups, formed);
 
     cluster.kill(2);
     cluster.run_ms(2000);

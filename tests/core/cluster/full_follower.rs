@@ -256,6 +256,11 @@ fn a_follower_hears_of_a_deleted_topic_in_one_group_though_group_0_is_full_too()
             (0..60).for_each(|_| _ = put(&mut cluster, "other", 0));
         }
         fill(&mut cluster, 0, |it| put(it, "t", 0));
+        // Group 1 may have got space that group 0 had taken ahead.
+        if is_stuck_in_both {
+            fill(&mut cluster, 1, |it| put(it, "other", 0));
+        }
+        assert!(!has_all(&cluster, RaftGroupId(0)));
         assert_eq!(has_all(&cluster, RaftGroupId(1)), !is_stuck_in_both);
         // Group 0's snapshot doesn't fit into the space of its old journal.
         (0..16).for_each(|_| _ = put(&mut cluster, "t", 0));

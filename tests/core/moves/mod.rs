@@ -153,7 +153,7 @@ fn send(
     producer: Producer,
     value: &str,
 ) -> Result<i64, ErrorCode> {
-    let batch = build_batch(&[(None, value.as_bytes())], 0, producer);
+    let batch = build_batch(&[(None, value.as_bytes())], cluster.clocks().wallclock.0, producer);
     produced(&cluster.call(node, 11, &produce_batch(topic, number, batch)))
 }
 

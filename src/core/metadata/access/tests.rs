@@ -76,7 +76,7 @@ fn the_first_level_takes_none_of_it() {
     let mut catalog = Catalog::new(1, &[NodeId(0)], FeatureLevel::FIRST);
     for command in commands() {
         let refusal = catalog.apply(&command).unwrap_err().to_string();
-        assert!(refusal.contains("hutong cluster upgrade"), "{refusal}");
+        assert!(refusal.contains("needs level"), "{refusal}");
     }
     assert_eq!(snapshot(&catalog)[0], 2);
 }

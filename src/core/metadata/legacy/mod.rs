@@ -4,18 +4,15 @@
 //! each command must have the result that it had then. So these rules never change.
 //! `layout/legacy` has the rules by which such commands placed partitions.
 //!
+//! - `commands`: the commands that each of these levels accepts
 //! - `settings`: the settings that each of these levels stores
 //! - `rise`: what an operator must know when a cluster has left these levels
 
-use super::access::AccessChange;
-use super::broker_config::RETENTION_HOLD;
-use super::{Catalog, CatalogError, Command, ConfigChange};
 use hutong_protocol::model::release::FeatureLevel;
 
-mod rise;
+pub mod commands;
+pub(crate) mod rise;
 pub(super) mod settings;
-
-pub(crate) use rise::notes_of_rise;
 
 /// Brought dense files, transactions, users, ACLs and quotas.
 const LEVEL_2: FeatureLevel = FeatureLevel(2);
@@ -26,30 +23,8 @@ const LEVEL_4: FeatureLevel = FeatureLevel(4);
 /// Brought moves, leader epochs that never fall, and other defaults for new clusters.
 const LEVEL_5: FeatureLevel = FeatureLevel(5);
 
-/// The level of a catalog or a data directory that names none.
+/// The level of a catalog, a data directory or a hello that names none.
 pub const UNNAMED_LEVEL: FeatureLevel = FeatureLevel::FIRST;
-
-/// Refuses a command that didn't exist at this level.
-pub(super) fn check_command(command: &Command, level: FeatureLevel) -> Result<(), CatalogError> {
-    let needed = match command {
-        Command::Access(AccessChange::CreateAcls(acls) | AccessChange::DeleteAcls(acls))
-            if acls.iter().any(|acl| acl.has_host_name()) =>
-        {
-            LEVEL_3
-        }
-        Command::Access(_) | Command::SetTransactionVersion(_) => LEVEL_2,
-        Command::AlterGroupConfig { .. }
-        | Command::ChangeShareGroup { .. }
-        | Command::AddPartitionIn { .. } => LEVEL_3,
-        Command::ChangeReceipts(_) => LEVEL_4,
-        Command::Move(_) | Command::Assigned { .. } => LEVEL_5,
-        _ => return Ok(()),
-    };
-    if level < needed {
-        return Err(CatalogError::HeldUp(format!("This needs level {needed} of the cluster.")));
-    }
-    Ok(())
-}
 
 /// Whether new partitions may stay out of Raft group 0 at this level.
 pub(super) fn may_spare_catalog(level: FeatureLevel) -> bool {
@@ -87,20 +62,4 @@ pub(crate) fn has_older_defaults(formed_level: FeatureLevel) -> bool {
 /// Whether a backup at this level may lack the list of its files' checksums.
 pub fn may_lack_checksums(level: FeatureLevel) -> bool {
     level < LEVEL_4
-}
-
-/// Holds retention in the catalog of a backup. A lower level rises to the first one that stores the
-/// setting.
-///
-/// # Errors
-/// Why the catalog refuses it.
-pub fn hold_retention(catalog: &mut Catalog) -> Result<(), String> {
-    let changes = vec![(RETENTION_HOLD.to_owned(), ConfigChange::Set("true".into()))];
-    let commands = [
-        Command::RaiseLevel { to: LEVEL_4, epoch: catalog.layout().epoch },
-        Command::AlterBrokerConfig { changes, replace_all: false },
-    ];
-    commands
-        .iter()
-        .try_for_each(|command| catalog.apply(command).map(drop).map_err(|why| why.to_string()))
 }

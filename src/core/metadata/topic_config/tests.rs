@@ -53,9 +53,8 @@ fn acks_settings_take_every_level_with_a_response() {
 
 #[test]
 fn refusals_say_why() {
-    assert!(refusal("cleanup.policy", "compact").contains("hutong cluster upgrade"));
-    assert!(refusal("cleanup.policy", "compact,delete").contains("hutong cluster upgrade"));
-    assert!(refusal("compression.type", "zstd").contains("as their producer compressed them"));
+    assert!(refusal("cleanup.policy", "shred").contains("compact"));
+    assert!(refusal("compression.type", "lzma").contains("zstd"));
     assert!(refusal("retention.ms", "-2").contains("at least -1"));
     assert!(refusal("retention.msec", "1").contains("retention.msec"));
     let too_large = (RECORD_BATCH_BYTES_MAX + 1).to_string();

@@ -4,6 +4,7 @@
 //! sides use the newest version that both know (`handshake`). Fields that a later version adds come
 //! last.
 
+use crate::metadata::legacy::UNNAMED_LEVEL;
 use crate::shard::boundary::endpoints::Endpoints;
 use crate::shard::peers::fields::{
     NotUnderstood, PROTOCOL_VERSION, PeerFields, PeerReads, endpoints, nodes, put_endpoints,
@@ -69,11 +70,11 @@ pub struct FeatureLevels {
 
 impl FeatureLevels {
     /// The levels in a hello that tells none, such as a visitor's.
-    pub const FIRST: FeatureLevels = FeatureLevels {
-        known: FeatureLevel::FIRST,
-        formed: FeatureLevel::FIRST,
-        marked: FeatureLevel::FIRST,
-        current: FeatureLevel::FIRST,
+    pub const UNNAMED: FeatureLevels = FeatureLevels {
+        known: UNNAMED_LEVEL,
+        formed: UNNAMED_LEVEL,
+        marked: UNNAMED_LEVEL,
+        current: UNNAMED_LEVEL,
     };
 }
 
@@ -94,7 +95,7 @@ impl Hello {
             formed: Vec::new(),
             oldest: PEER_PROTOCOL_OLDEST,
             release: Release::this().name,
-            levels: FeatureLevels::FIRST,
+            levels: FeatureLevels::UNNAMED,
             rack: String::new(),
             origin: 0,
         }
@@ -150,7 +151,7 @@ impl Hello {
             formed: Vec::new(),
             oldest: version,
             release: String::new(),
-            levels: FeatureLevels::FIRST,
+            levels: FeatureLevels::UNNAMED,
             rack: String::new(),
             origin: 0,
         };

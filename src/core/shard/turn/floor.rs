@@ -130,7 +130,8 @@ impl Shard {
              open its data any more",
             floor.release()
         );
-        let lines = [line].into_iter().chain(legacy::notes_of_rise(&self.control.catalog, from));
+        let lines =
+            [line].into_iter().chain(legacy::rise::notes_of_rise(&self.control.catalog, from));
         self.outputs.extend(lines.map(|line| Output::Log { level: LogLevel::Info, line }));
     }
 }

@@ -25,6 +25,7 @@
 //! - `lost_segments`: notices that the first segments of a journal are missing
 //! - `layout`: creates the groups that this node should hold, and deletes the others
 //! - `members`: asks other nodes for the members of groups, and answers their questions
+//! - `changes`: decides on an operator's change of the layout
 //! - `node_facts`: records each node's data directory and number of shards in the layout
 //! - `growth`: adds groups when the cluster has more shards than groups
 //! - `balancer`: moves leaders and partitions when a shard stays overloaded

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use hutong_core::metadata::layout::growth::Room;
 use hutong_core::shard::boundary::access::AccessConfig;
+use hutong_core::shard::output::Output;
 use hutong_core::shard::peers::visit::Visit;
 use hutong_core::shard::{Endpoints, NodeAddress, Shard, ShardConfig};
 use hutong_protocol::limits::{
@@ -64,19 +65,24 @@ impl Cluster {
         let mut cluster = Cluster::boot(count, |_, config| {
             change(config);
             set_level(config, FeatureLevel::FLOOR);
-            config.checkpoint_bytes = CHECKPOINT_JOURNAL_BYTES;
         });
+        // A checkpoint would have the places of level 5.
+        let is_checkpoint = |output: &Output| matches!(output, Output::WriteCheckpoint { .. });
+        (0..count).for_each(|node| cluster.hang(node, is_checkpoint));
         cluster.run_until(|cluster| cluster.ready == count);
         for (name, partitions) in topics {
             let leader = cluster.leader_of_group(CATALOG_GROUP);
             cluster.create_topic_at(leader, name, *partitions);
         }
         cluster.run_ms(10);
-        (0..count).for_each(|node| cluster.kill(node));
+        for node in 0..count {
+            cluster.take_hanging(node);
+            cluster.hang(node, |_| false);
+            cluster.kill(node);
+        }
         for node in &mut cluster.nodes {
-            assert!(node.disk.checkpoint.is_none(), "a checkpoint would have the places");
+            assert!(node.disk.checkpoint.is_none());
             set_level(&mut node.config, FeatureLevel(2));
-            node.config.checkpoint_bytes = config.checkpoint_bytes;
             node.more.clear();
             node.log.clear();
         }
@@ -84,7 +90,11 @@ impl Cluster {
         cluster.restart_all();
         cluster.run_until(|cluster| cluster.ready == count);
         // The layout learns the nodes' shards now, and a rise fails if the layout changes.
-        cluster.run_ms(2000);
+        cluster.run_until(|cluster| {
+            let mut nodes = cluster.catalog().layout().nodes.values();
+            nodes.all(|node| node.shards > 0 && node.directory > 0)
+        });
+        cluster.run_ms(10);
         let leader = cluster.leader_of_group(CATALOG_GROUP);
         cluster.visit(leader, &Visit::Raise { to }).expect("the level rises");
         cluster
