@@ -53,7 +53,7 @@ mod cluster {
 
     #[test]
     fn acknowledging_before_the_flush() {
-        breaks(large_journals(3), Lie::AcknowledgesEarly, 9, LOST);
+        breaks(large_journals(3), Lie::AcknowledgesEarly, 2, LOST);
     }
 
     #[test]
@@ -70,7 +70,7 @@ mod cluster {
     #[test]
     #[ignore = "takes long"]
     fn forgetting_the_vote() {
-        breaks(large_journals(3), Lie::ForgetsVote, 1, "both lead group");
+        breaks(large_journals(3), Lie::ForgetsVote, 3, "both lead group");
     }
 
     #[test]
@@ -112,7 +112,7 @@ mod membership {
     #[test]
     #[ignore = "takes long"]
     fn taking_the_catalog_from_a_node_with_the_only_replica() {
-        breaks(lasting(4, "removals"), Lie::TakesCatalogFromLeaver, 36, "takes no record");
+        breaks(lasting(4, "removals"), Lie::TakesCatalogFromLeaver, 3, "takes no record");
     }
 }
 
@@ -134,7 +134,7 @@ mod groups {
     #[test]
     #[ignore = "takes long"]
     fn never_telling_a_member_to_join_again() {
-        breaks(large_journals(3), Lie::SaysAllIsWell, 30, "belongs to");
+        breaks(large_journals(3), Lie::SaysAllIsWell, 5, "belongs to");
     }
 }
 
@@ -184,13 +184,13 @@ mod dense {
     #[test]
     #[ignore = "takes long"]
     fn erasing_too_little() {
-        breaks(nodes(1), Lie::ErasesTooLittle, 10, "has the removed value");
+        breaks(nodes(1), Lie::ErasesTooLittle, 8, "has the removed value");
     }
 
     #[test]
     #[ignore = "takes long"]
     fn noting_an_erasure_before_it_is_done() {
-        breaks(nodes(1), Lie::ErasesHeaderFirst, 10, "has the removed value");
+        breaks(nodes(1), Lie::ErasesHeaderFirst, 8, "has the removed value");
     }
 
     #[test]
@@ -278,7 +278,7 @@ mod transactions {
     #[test]
     #[ignore = "takes long"]
     fn a_decision_that_is_answered_before_it_is_durable() {
-        breaks(transactions(1), Lie::DecidesEarly, 3, "commits by an answer, aborts by a marker");
+        breaks(transactions(1), Lie::DecidesEarly, 2, "commits by an answer, aborts by a marker");
     }
 
     #[test]
@@ -306,7 +306,7 @@ mod queues {
 
     #[test]
     fn an_accept_that_is_confirmed_and_not_written() {
-        breaks(queues(1), Lie::ForgetsAccept, 1, "comes again after");
+        breaks(queues(1), Lie::ForgetsAccept, 7, "comes again after");
     }
 
     #[test]
@@ -341,13 +341,13 @@ mod queues {
     #[ignore = "takes long"]
     fn a_record_that_overtakes_another_with_its_key() {
         breaks(queues(1), Lie::IgnoresKeys, 1, "out of order");
-        breaks(queues(1), Lie::FreesKeyAtRelease, 1, "out of order");
+        breaks(queues(1), Lie::FreesKeyAtRelease, 7, "out of order");
     }
 
     #[test]
     #[ignore = "takes long"]
     fn a_lost_wake_up() {
-        breaks(queues(1), Lie::LosesWakeUp, 1, "waits in vain");
+        breaks(queues(1), Lie::LosesWakeUp, 2, "waits in vain");
     }
 }
 
@@ -365,19 +365,19 @@ mod alone {
     #[test]
     #[ignore = "takes long"]
     fn acknowledging_before_the_flush() {
-        breaks(large_journals(1), Lie::AcknowledgesEarly, 5, REPLACED);
+        breaks(large_journals(1), Lie::AcknowledgesEarly, 3, REPLACED);
     }
 
     #[test]
     #[ignore = "takes long"]
     fn a_written_entry_that_is_gone() {
-        breaks(large_journals(1), Lie::DropsWritten, 2, REPLACED);
+        breaks(large_journals(1), Lie::DropsWritten, 1, REPLACED);
     }
 
     #[test]
     #[ignore = "takes long"]
     fn a_written_entry_that_is_torn() {
-        breaks(large_journals(1), Lie::TearsWritten, 2, REPLACED);
+        breaks(large_journals(1), Lie::TearsWritten, 1, REPLACED);
     }
 
     #[test]
@@ -547,7 +547,7 @@ mod while_faults_last {
         breaks(
             Options { settles: false, ..lasting(3, "writes") },
             Lie::SkipsRepair,
-            3,
+            2,
             "doesn't hold Written",
         );
     }
@@ -555,7 +555,7 @@ mod while_faults_last {
     #[test]
     #[ignore = "takes long"]
     fn losing_more_than_the_damaged_entry() {
-        breaks(lasting(1, "sectors"), Lie::LosesNeighbour, 5, "the intact offset");
+        breaks(lasting(1, "sectors"), Lie::LosesNeighbour, 4, "the intact offset");
     }
 
     #[test]
