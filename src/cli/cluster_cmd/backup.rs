@@ -24,6 +24,7 @@ use hutong_node::config::peers::{self, PeerList};
 use hutong_node::data_dir::read_facts;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::position::{LogIndex, Term};
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::text::printable;
 
 #[derive(Debug, Args)]
@@ -255,7 +256,7 @@ pub fn run_restore(args: &RestoreArgs) -> anyhow::Result<()> {
 }
 
 /// The lines that name the restored records and offsets which have passed their retention, and say
-/// whether they will be deleted.
+/// whether they will be deleted. A last line tells of a level that must rise first.
 fn of_retention(stored: &Stored, restored: &Restored) -> String {
     let topics = restored.expired.topics.iter().filter(|(_, records)| records.expired > 0);
     let topics = topics.map(|(name, records)| {
@@ -277,9 +278,13 @@ fn of_retention(stored: &Stored, restored: &Restored) -> String {
         text += "they are deleted seconds after the start: to keep them, restore all nodes again \
                  with --hold-retention\n";
     }
-    if restored.level > stored.level {
-        let (level, release) = (restored.level, restored.level.release());
-        text += &format!("the cluster is now at level {level}, which needs release {release}\n");
+    if stored.level < FeatureLevel::FLOOR {
+        text += &format!(
+            "the backup has level {}: the cluster rises to level {} once all of its nodes run, and \
+             serves no clients before\n",
+            stored.level,
+            FeatureLevel::FLOOR
+        );
     }
     text
 }

@@ -84,7 +84,8 @@ pub enum ClientError {
     /// The broker closed the connection before it said anything. A node does that while it doesn't
     /// serve yet.
     #[error(
-        "{at} closed the connection at once: it is starting, or reaches no majority of its cluster"
+        "{at} closed the connection at once: it is starting, or reaches no majority of its \
+         cluster. Its log says what it waits for"
     )]
     Starting { at: Endpoint },
     /// The connection broke.

@@ -170,6 +170,7 @@ impl Shard {
         if config.shard == CATALOG_SHARD {
             peers.at_level(level_on_disk(&catalog, &groups));
         }
+        let floor = turn::floor::FloorRise::new(&catalog, config.node, now.time);
         let scrub_seed = Random::new(config.seed).next_u64();
         Ok(Shard {
             cluster: Cluster::new(&config),
@@ -215,7 +216,7 @@ impl Shard {
             backups: Default::default(),
             holdings,
             level: LevelChanges::default(),
-            floor: turn::floor::FloorRise::new(now.time),
+            floor,
             serving: Serving::default(),
             events: Vec::new(),
             intake: Intake::default(),

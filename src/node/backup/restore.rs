@@ -54,8 +54,6 @@ pub struct Restored {
     pub own_groups: usize,
     /// How many Raft groups the backup has.
     pub all_groups: usize,
-    /// The level at which the cluster will serve.
-    pub level: FeatureLevel,
     /// The records and committed offsets in the whole backup that are older than their retention.
     pub expired: Expired,
     /// Whether retention is suspended, so that the expired records and offsets stay.
@@ -109,13 +107,7 @@ impl Stored {
         self.write_facts(order, &formation, &target)?;
         target.keep()?;
         let holds_retention = catalog.broker_config().holds_retention;
-        Ok(Restored {
-            own_groups: own.len(),
-            all_groups: all.len(),
-            level: level.max(FeatureLevel::FLOOR),
-            expired,
-            holds_retention,
-        })
+        Ok(Restored { own_groups: own.len(), all_groups: all.len(), expired, holds_retention })
     }
 
     /// The checkpoint of group 0, with the catalog of the new cluster.

@@ -3,6 +3,7 @@
 
 use hutong_core::shard::Shard;
 use hutong_core::shard::output::Output;
+use hutong_core::shard::report::readiness::Uncounted;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::{Cluster, Outcome};
@@ -81,6 +82,8 @@ fn a_node_that_is_down_holds_the_rise_up_before_anything_has_changed() {
         cluster.run_ms(5000);
         cluster.run_coarsely_ms(60_000);
         assert_serves_nobody(cluster, level);
+        let why = cluster.shard(0).unwrap().readiness().uncounted;
+        assert_eq!(why, [(RaftGroupId(0), Uncounted::BelowFloor)]);
         // A clean stop usually writes a checkpoint.
         cluster.stop(1);
         for node in 0..3 {
@@ -126,6 +129,7 @@ fn a_crash_at_any_step_of_the_rise_only_delays_it() {
             cluster.run_ms(100);
             victims.clone().for_each(|node| cluster.restart(node));
             assert_rises_and_serves(cluster);
+            assert!((0..nodes).all(|node| cluster.said(node, "has risen from level 1") > 0));
         }
     }
 }

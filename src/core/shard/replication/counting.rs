@@ -42,6 +42,7 @@ pub enum Uncounted {
     Unlinked,
     DiskHangs,
     OutOfDate,
+    BelowFloor,
 }
 
 impl fmt::Display for Uncounted {
@@ -56,6 +57,7 @@ impl fmt::Display for Uncounted {
             Uncounted::Unlinked => "has no link to another replica that runs",
             Uncounted::DiskHangs => "is on a disk that finishes no write or no read",
             Uncounted::OutOfDate => "lacks changes that other nodes have",
+            Uncounted::BelowFloor => "waits for the cluster's level to rise; the log says why",
         })
     }
 }

@@ -1,5 +1,6 @@
 //! Whether a shard is ready, for `/ready`.
 
+use crate::shard::replication::RaftGroup;
 pub use crate::shard::replication::counting::Uncounted;
 use crate::shard::{Shard, State};
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId, shard_of_group};
@@ -42,8 +43,12 @@ impl Shard {
     pub fn readiness(&self) -> Readiness {
         let config = &self.config;
         let mut uncounted = Vec::new();
-        // A shard without a layout doesn't serve.
-        if let Some(layout) = self.control.layout() {
+        // A shard without a layout doesn't serve, so it needs no further reason.
+        if self.groups.get(CATALOG_GROUP).is_some_and(RaftGroup::is_current)
+            && self.is_below_floor()
+        {
+            uncounted.push((CATALOG_GROUP, Uncounted::BelowFloor));
+        } else if let Some(layout) = self.control.layout() {
             for id in (0..layout.groups.len() as u32).map(RaftGroupId) {
                 if shard_of_group(id, config.shards) == config.shard
                     && layout.holders(id).contains(&config.node)

@@ -9,13 +9,13 @@
 
 use std::time::Duration;
 
-use crate::metadata::{Applied, CatalogError, legacy};
+use crate::metadata::{Applied, Catalog, CatalogError, legacy};
 use crate::shard::Shard;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::clients::admin::features::obstacles;
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use crate::shard::replication::RaftGroup;
-use hutong_protocol::model::ids::CATALOG_GROUP;
+use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId};
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Time;
 
@@ -31,7 +31,7 @@ const RESULT_MAX: Duration = Duration::from_secs(10);
 pub(crate) struct FloorRise {
     /// From then on, the node no longer expects to rise at once.
     overdue_at: Time,
-    /// The level at which this node has waited.
+    /// The last level below the floor that this node was a member at, until the rise is logged.
     from: Option<FeatureLevel>,
     /// When the level is asked for next.
     next_try: Option<Time>,
@@ -40,9 +40,12 @@ pub(crate) struct FloorRise {
 }
 
 impl FloorRise {
-    pub(crate) fn new(now: Time) -> FloorRise {
-        let overdue_at = now + CONNECTING;
-        FloorRise { overdue_at, from: None, next_try: None, logged: String::new() }
+    /// `stored` is the catalog of the checkpoint. If a crash has left it below the floor, the rise
+    /// is logged again, since its notes may never have reached the log.
+    pub(crate) fn new(stored: &Catalog, node: NodeId, now: Time) -> FloorRise {
+        let is_member = stored.layout().nodes.contains_key(&node);
+        let from = Some(stored.level()).filter(|level| is_member && *level < FeatureLevel::FLOOR);
+        FloorRise { overdue_at: now + CONNECTING, from, next_try: None, logged: String::new() }
     }
 
     pub(super) fn next_deadline(&self) -> Option<Time> {
@@ -52,7 +55,7 @@ impl FloorRise {
 
 impl Shard {
     /// Whether the cluster is below the floor, as far as this shard knows.
-    pub(super) fn is_below_floor(&self) -> bool {
+    pub(crate) fn is_below_floor(&self) -> bool {
         self.control.catalog.level() < FeatureLevel::FLOOR
     }
 
@@ -89,7 +92,8 @@ impl Shard {
             if self.is_floor_overdue(now) {
                 self.log_delay(format!(
                     "{missing}. Start the nodes that are missing, with release {0} or a later \
-                     one. To remove a node that is gone for good, go back to release {0} first",
+                     one. To remove a node that is gone for good, first go back to release {0} \
+                     on all others. If most nodes are gone, use 'hutong cluster recover'",
                     FeatureLevel::FLOOR.release()
                 ));
             }
