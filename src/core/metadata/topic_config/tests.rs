@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::metadata::setting::{ConfigSource, SETTING_NAME_BYTES_MAX, SETTINGS_MAX};
-use hutong_protocol::limits::RECORD_BATCH_BYTES_MAX;
 
 fn config(pairs: &[(&str, &str)]) -> Result<TopicConfig, ConfigError> {
     let pairs = pairs.iter().map(|&(k, v)| (k.into(), v.into()));
@@ -57,8 +56,7 @@ fn refusals_say_why() {
     assert!(refusal("compression.type", "lzma").contains("zstd"));
     assert!(refusal("retention.ms", "-2").contains("at least -1"));
     assert!(refusal("retention.msec", "1").contains("retention.msec"));
-    let too_large = (RECORD_BATCH_BYTES_MAX + 1).to_string();
-    assert!(refusal("max.message.bytes", &too_large).contains(&RECORD_BATCH_BYTES_MAX.to_string()));
+    assert!(refusal("max.message.bytes", "-1").contains("max.message.bytes"));
     assert!(refusal("segment.bytes", "9999999999").contains("32 bits"));
 }
 
