@@ -21,9 +21,14 @@ const FAST: [&str; 2] = ["--disk-iops", "100000"];
 
 /// The brokers that lead the partitions of a topic.
 fn leaders(node: &Broker, topic: &str) -> BTreeSet<i32> {
+    told_leaders(node, topic).into_iter().filter(|id| *id >= 0).collect()
+}
+
+/// The same with -1 for partitions whose leader the node doesn't know.
+fn told_leaders(node: &Broker, topic: &str) -> BTreeSet<i32> {
     let topics = node.client().call(9, &MetadataRequest::default().with_topics(None)).topics;
     let topic = topics.iter().find(|told| told.name.as_ref().unwrap().as_str() == topic).unwrap();
-    topic.partitions.iter().map(|partition| partition.leader_id.0).filter(|id| *id >= 0).collect()
+    topic.partitions.iter().map(|partition| partition.leader_id.0).collect()
 }
 
 #[test]
@@ -75,7 +80,7 @@ fn balance_across_a_failed_link() {
     changed(&all, &["balance"]);
     network.cut(0, 2);
     network.cut(2, 0);
-    wait_until("node 2 leads all", LONG_PATIENCE, || leaders(middle, "t") == [2000].into());
+    wait_until("node 2 leads all", LONG_PATIENCE, || told_leaders(middle, "t") == [2000].into());
     let waiting = "not led by the planned node yet: group ";
     let shown = changed(&middle.address(), &["balance", "--dry-run"]);
     assert!(shown.starts_with(waiting) && !shown.contains("nothing to move"), "{shown}");
