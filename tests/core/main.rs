@@ -11,6 +11,7 @@ mod bucket;
 mod cluster;
 mod consumer_groups;
 mod consumer_protocol;
+mod defaults;
 mod moves;
 mod queues;
 mod shard;

@@ -39,6 +39,7 @@ mod console;
 mod consumer_groups;
 mod crowds;
 mod damage;
+mod defaults;
 mod epoll;
 mod file_systems;
 mod footprint;

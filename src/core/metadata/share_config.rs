@@ -40,12 +40,11 @@ pub(super) const SHARE_SETTINGS: &[Setting] = &[
     ),
     between(LOCKS, 2_000, 1, 100_000)
         .about("How many records of one partition all consumers together may have at a time."),
-    text(RESET, "latest", Rule::Any).about(
-        "Where a share group begins to read a topic: latest, earliest, or by_duration:PT1H for \
-         the records of the last hour. If it isn't set, the first group of a topic with \
-         hutong.retention.queues=follow begins at the earliest record.",
+    text(RESET, "earliest", Rule::Any).about(
+        "Where a share group begins to read a topic: earliest, latest, or by_duration:PT1H for \
+         the records of the last hour.",
     ),
-    text(ISOLATION, "read_uncommitted", Rule::OneOf(&["read_uncommitted", READ_COMMITTED]))
+    text(ISOLATION, READ_COMMITTED, Rule::OneOf(&["read_uncommitted", READ_COMMITTED]))
         .about("Whether a share group gets the records of open and aborted transactions."),
     boolean(RENEW, true).about("Whether consumers may renew their locks."),
     between(SESSION_MS, 45_000, 1_000, 3_600_000)
@@ -57,11 +56,11 @@ pub(super) const SHARE_SETTINGS: &[Setting] = &[
     ),
     text(LETTER_TOPIC, "", Rule::Any).about(
         "The topic for a dead letter about each record that is rejected, or delivered too often. \
-         Its name must begin with 'dlq.'. Without one, such records are passed over.",
+         Its name must begin with 'dlq.'. Without one, the broker makes such a topic.",
     ),
-    boolean(LETTER_COPY, false)
+    boolean(LETTER_COPY, true)
         .about("Whether a dead letter has the key, the value and the headers of its record."),
-    int(BACKOFF_MS, 0, 0).about(
+    int(BACKOFF_MS, 2_000, 0).about(
         "How long a record waits after its first failed delivery. The time doubles with each \
          further one.",
     ),
@@ -102,7 +101,8 @@ pub struct ShareConfig {
     pub session_ms: u32,
     pub heartbeat_ms: u32,
     pub letter_topic: Option<String>,
-    pub letters_copy: bool,
+    /// Whether dead letters have copies of their records. `None` if the settings don't say.
+    pub letters_copy: Option<bool>,
     pub backoff_ms: u32,
     pub backoff_max_ms: u32,
     pub delay_ms: u32,
@@ -160,7 +160,7 @@ impl ShareConfig {
             session_ms,
             heartbeat_ms,
             letter_topic,
-            letters_copy: is_on(LETTER_COPY),
+            letters_copy: own.contains_key(LETTER_COPY).then(|| is_on(LETTER_COPY)),
             backoff_ms: number(BACKOFF_MS),
             backoff_max_ms: number(BACKOFF_MAX_MS),
             delay_ms: number(DELAY_MS),

@@ -34,6 +34,8 @@ impl FeatureLevel {
     pub const SOURCE_ENDS: FeatureLevel = FeatureLevel(6);
     /// The first level at which files name their cluster, and a checkpoint its group.
     pub const FILE_OWNERS: FeatureLevel = FeatureLevel(6);
+    /// The first level with the safe defaults that change replicated state or create topics.
+    pub const SAFE_DEFAULTS: FeatureLevel = FeatureLevel(6);
 
     /// The lowest level at which a node serves clients: the newest one of the previous release. A
     /// cluster that is below it rises by itself.

@@ -101,7 +101,7 @@ impl Sharing<'_> {
             self.warn(&spot, &format!("has records that wait for their dead letters: {}", cure?));
             return None;
         }
-        if !spot.config.letters_copy {
+        if spot.config.letters_copy != Some(true) {
             return Some(Some(Ok(Found::nothing(offsets))));
         } else if offsets.start < log_start {
             return Some(Some(Ok(Found::nothing(offsets.start..offsets.end.min(log_start)))));

@@ -1,0 +1,1 @@
+//! Tests of how old records count as for retention.

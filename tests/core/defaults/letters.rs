@@ -1,0 +1,1 @@
+//! Tests of the dead letters of queues without settings.

@@ -1,0 +1,1 @@
+//! Tests of where consumer groups go on, and for how long.

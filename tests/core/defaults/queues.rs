@@ -1,0 +1,1 @@
+//! Tests of what a queue without settings delivers and keeps.

@@ -1,0 +1,1 @@
+//! Tests of retention with a wrong clock, old timestamps and restores.

@@ -1,0 +1,1 @@
+//! Tests of what a node opens to the network and to local users.

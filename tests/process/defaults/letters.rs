@@ -1,0 +1,1 @@
+//! Tests of dead letters of a worker without settings.

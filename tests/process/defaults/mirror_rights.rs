@@ -1,0 +1,1 @@
+//! Tests of the rights that a mirror gives and takes.

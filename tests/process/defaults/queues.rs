@@ -1,0 +1,1 @@
+//! Tests of queues that hold records back.

@@ -1,0 +1,1 @@
+//! Tests of options that change between two starts, and files of settings.

@@ -1,0 +1,1 @@
+//! Tests of what workers and pipes count as done, and what they show.
