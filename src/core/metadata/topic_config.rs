@@ -174,7 +174,7 @@ impl Default for TopicConfig {
             append_time: false,
             timestamp_before_max_ms: i64::MAX,
             timestamp_after_max_ms: TIMESTAMP_AFTER_MAX_MS_DEFAULT,
-            acks_one: AckLevel::Flushed,
+            acks_one: AckLevel::Durable,
             acks_all: AckLevel::Durable,
             check_compressed: true,
             delay_ms: 0,

@@ -257,7 +257,7 @@ pub(super) const TOPIC_SETTINGS: &[Setting] = &[
     TIMESTAMP_TYPE_SETTING,
     TIMESTAMP_BEFORE_SETTING,
     TIMESTAMP_AFTER_SETTING,
-    text(ACKS_ONE, "flushed", Rule::OneOf(LEVELS)).about(
+    text(ACKS_ONE, "durable", Rule::OneOf(LEVELS)).about(
         "What acks=1 means: received (in the leader's memory), flushed (on the leader's disk), \
          replicated (in the memory of a majority) or durable (on the disks of a majority).",
     ),
