@@ -110,7 +110,7 @@ impl<'a> ProduceRequest<'a> {
     /// milliseconds.
     ///
     /// In Kafka the timeout only bounds the wait for other replicas, so `acks=1` succeeds with any
-    /// timeout. Here `acks=1` waits for the disk, and so gets at least `PRODUCE_DISK_WAIT_MS`. So
+    /// timeout. Here `acks=1` waits for disks, and so gets at least `PRODUCE_DISK_WAIT_MS`. So
     /// does a request without a timeout.
     #[inline(always)]
     pub fn wait_ms(&self) -> u32 {

@@ -9,13 +9,12 @@ pub enum AckLevel {
     OneWay,
     /// The record is in the leader's journal cache. `acks=2`.
     Received,
-    /// The record is on the leader's disk. `acks=3`, and also `acks=1` unless the topic says
-    /// otherwise.
+    /// The record is on the leader's disk. `acks=3`.
     Flushed,
     /// A majority of the replicas have the record in memory. `acks=4`.
     Replicated,
     /// The record is on the disks of a majority, so Raft has committed it. `acks=5`, and also
-    /// `acks=-1` (all) unless the topic says otherwise.
+    /// `acks=1` and `acks=-1` (all) unless the topic says otherwise.
     Durable,
 }
 

@@ -253,7 +253,7 @@ pub fn on_the_way(lie: Lie, has_links_down: bool, received: Bytes) -> Bytes {
 /// The `acks` with which a producer's request reaches the node.
 pub fn acks(lie: Lie, acks: i16) -> i16 {
     let durable =
-        AckLevel::from_acks(acks, AckLevel::Flushed, AckLevel::Durable) == Some(AckLevel::Durable);
+        AckLevel::from_acks(acks, AckLevel::Durable, AckLevel::Durable) == Some(AckLevel::Durable);
     if lie == Lie::ReleasesEarly && durable { 3 } else { acks }
 }
 

@@ -234,7 +234,7 @@ impl World {
         if parts != batches.len() {
             return Err(format!("responses: {parts} parts for {asked:?}"));
         }
-        let level = AckLevel::from_acks(acks, AckLevel::Flushed, AckLevel::Durable);
+        let level = AckLevel::from_acks(acks, AckLevel::Durable, AckLevel::Durable);
         let mut outcomes = Vec::new();
         let is_clock_behind = self.hosts[asked.place.node].clock_behind_until > asked.sent_at;
         for batch in batches {
