@@ -60,16 +60,6 @@ impl DataDir {
                 prepare_group(&self.path, *group)?;
             }
         }
-        let is_ahead = |group: &RaftGroupId| {
-            let copy = copies.of(*group).unwrap_or_default();
-            own_vote(&self.path, *group).is_some_and(|own| copy.is_older_than(&own))
-        };
-        // A failure to copy the votes is only a warning, because a node must start on a full disk
-        // too.
-        if let Err(error) = vote_copies::renew(&self.path, groups.iter().copied().filter(is_ahead))
-        {
-            tracing::warn!("{}: {error}", failed());
-        }
         Ok(())
     }
 }

@@ -16,6 +16,7 @@ use super::files::{group_dir, replace_file};
 use super::salvage;
 use crate::disk::failure::is_bad_sector;
 use crate::os::aligned::sync_dir;
+use hutong_core::journal::source::GroupFiles;
 use hutong_core::replica::vote::{VOTE_COPY_BYTES, VoteFile};
 use hutong_protocol::limits::GROUPS_MAX;
 use hutong_protocol::model::ids::RaftGroupId;
@@ -115,4 +116,18 @@ pub fn write(data_dir: &Path, votes: &[(RaftGroupId, VoteFile)]) -> io::Result<(
 pub(crate) fn renew(data_dir: &Path, groups: impl Iterator<Item = RaftGroupId>) -> io::Result<()> {
     let votes = groups.filter_map(|group| Some((group, own_vote(data_dir, group)?)));
     write(data_dir, &votes.collect::<Vec<_>>())
+}
+
+/// Brings the copies up to date that lag behind the votes of these Raft groups. The groups must
+/// have been opened: the vote of a misplaced folder would make the right folder look old.
+pub(crate) fn catch_up(data_dir: &Path, opened: &[GroupFiles]) {
+    let ahead = opened.iter().filter_map(|files| {
+        let copy = VoteFile::of_copy(&files.vote_copy).unwrap_or_default();
+        let own = VoteFile::decode(&files.vote).ok()?;
+        copy.is_older_than(&own).then_some((files.group, own))
+    });
+    // A failure is only a warning, because a node must start on a full disk too.
+    if let Err(error) = write(data_dir, &Vec::from_iter(ahead)) {
+        tracing::warn!("can't write {}: {error}", data_dir.join(NAME).display());
+    }
 }

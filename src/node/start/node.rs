@@ -25,7 +25,7 @@ use crate::config::peers::Peer;
 use crate::config::settling::Settling;
 use crate::config::{ByteSize, Config, CpuPlacement, Timings};
 use crate::data_dir::unused::Unused;
-use crate::data_dir::{DataDir, known_nodes, random, read_facts};
+use crate::data_dir::{DataDir, known_nodes, random, read_facts, vote_copies};
 use crate::disk::disk_room;
 use crate::disk::journal_files::{Durability, JournalFiles};
 use crate::disk::ring::Ring;
@@ -428,6 +428,7 @@ fn open_shard(start: &mut ShardStart) -> Result<Option<Shard>, String> {
         let mut source = DirSource::new(data_dir);
         let opened = Shard::open(config.clone(), groups.clone(), &mut source, clock.now());
         if opened.is_ok() {
+            vote_copies::catch_up(data_dir, groups);
             return opened.map(Some);
         }
         match repair_at_start(config, &security.tls, groups, data_dir, sockets, running) {

@@ -10,6 +10,7 @@ use crate::disk::{copy, numbered_files, remove, segment_path, segments};
 use crate::program::{ask, hutong};
 use crate::raw::batch_of;
 use crate::waiting::wait_until;
+use hutong_core::replica::vote::VoteFile;
 use hutong_protocol::kafka::error_code::ErrorCode;
 
 /// A number of records that fills more than two segments.
@@ -107,6 +108,30 @@ fn a_node_refuses_the_segments_checkpoints_and_folders_of_others() {
     node.kill_and_restart();
     assert_eq!(node.client().offset(TOPICS[1], 0, -1), end);
     assert_serves_its_own(&mut node, 11, 0..end);
+}
+
+#[test]
+fn the_votes_of_a_misplaced_folder_dont_outlast_it() {
+    let [mut node, mut twin] = [(); 2].map(|()| Broker::start(1, &["--groups", "2"]));
+    // Each start is an election, so the twin's vote file gets ahead.
+    for _ in 0..4 {
+        twin.kill_and_restart();
+    }
+    let mut client = node.with_topic("orders", 1, &[]);
+    assert_eq!(client.produce("orders", 0, batch_of(b"order")), (0, 0));
+    node.stop_cleanly();
+    twin.stop_cleanly();
+    let (dir, foreign) = (node.data_dir(), twin.data_dir().join("group-0"));
+    let vote = |folder: &Path| VoteFile::decode(&fs::read(folder.join("vote")).unwrap()).unwrap();
+    assert!(vote(&dir.join("group-1")).is_older_than(&vote(&foreign)));
+
+    with_copy(&foreign, &dir.join("group-1"), || {
+        assert_refused(&mut node, "belongs to");
+        let recover = ["cluster", "recover", dir.to_str().unwrap(), "--give-up-lost-records"];
+        hutong(&recover).expect(1, "belongs to");
+    });
+    node.restart();
+    assert_eq!(node.client().offset("orders", 0, -1), 1);
 }
 
 #[test]
