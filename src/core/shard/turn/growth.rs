@@ -9,7 +9,6 @@ use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::cluster::catalog_control::CommandWaiter;
 use crate::shard::{Shard, State};
 use hutong_protocol::model::ids::NodeId;
-use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Time;
 
 /// How long the layout and the nodes must have stayed as they are before groups are added. A node
@@ -115,7 +114,6 @@ impl Shard {
         // The first settings may limit the journals.
         let decides = self.groups.leads_catalog()
             && self.control.has_catalog()
-            && self.control.catalog.level() >= FeatureLevel::FLOOR
             && self.config.first_settings.is_empty()
             && matches!(self.state, State::Starting | State::Serving);
         if !decides {

@@ -15,6 +15,7 @@ use crate::shard::peers::visit::{
 };
 use crate::shard::peers::wire::PROTOCOL_VERSION;
 use crate::shard::repair::BackupRead;
+use crate::shard::replication::RaftGroup;
 use hutong_protocol::limits::{CUT_HOLD_MS_MAX, FILE_PARTS_IN_FLIGHT_MAX};
 use hutong_protocol::limits::{PIN_MS_MAX, PINS_MAX};
 use hutong_protocol::model::ids::{CATALOG_GROUP, ConnectionId, NodeId};
@@ -44,16 +45,6 @@ impl Shard {
 
     fn take_visit(&mut self, visit: Visit, reply: ReplyTo, now: Now) {
         let answer = match visit {
-            Visit::Change(_)
-            | Visit::LostTopics { .. }
-            | Visit::Cut { .. }
-            | Visit::Files { .. }
-            | Visit::Pin { .. }
-            | Visit::Lost { .. }
-                if self.below_floor().is_some() =>
-            {
-                self.below_floor().map(Err)
-            }
             Visit::Join { cluster_id, node, level } => Some(self.joining(&cluster_id, node, level)),
             Visit::Raise { to } => {
                 self.upgrade().raise_level(to, CommandWaiter::Visitor(reply), now.time);
@@ -235,9 +226,6 @@ impl Shard {
         if !self.control.has_catalog() {
             return Ok(Joining::NotYet(self.starting()).encode());
         }
-        if let Some(why) = self.below_floor() {
-            return Ok(Joining::NotYet(why).encode());
-        }
         let level = self.control.catalog.level();
         let layout = self.control.catalog.layout();
         let joining = match layout.nodes.get(&node) {
@@ -279,17 +267,16 @@ impl Shard {
             && members.is_some_and(|members| !members.voters.contains(&node))
     }
 
-    /// Why this node refuses changes and backups, if its cluster is still below the floor. The
-    /// catalog of a checkpoint may be old, so only a complete one counts.
-    fn below_floor(&self) -> Option<String> {
-        let level = self.control.has_catalog().then(|| self.control.catalog.level())?;
-        visit::below_floor(self.config.node, level)
-    }
-
+    /// Why this node has no catalog to answer from. The catalog of a checkpoint may be old, so its
+    /// level only counts once group 0 is current.
     fn starting(&self) -> String {
-        format!(
-            "node {} was just started and doesn't know its cluster yet: ask another, or try again",
-            self.config.node
-        )
+        let (node, level) = (self.config.node, self.control.catalog.level());
+        let is_current = self.groups.get(CATALOG_GROUP).is_some_and(RaftGroup::is_current);
+        visit::below_floor(node, level).filter(|_| is_current).unwrap_or_else(|| {
+            format!(
+                "node {node} was just started and doesn't know its cluster yet: ask another, or \
+                 try again"
+            )
+        })
     }
 }
