@@ -57,6 +57,7 @@ impl Recovery {
     pub fn carry_out(&self) -> Result<()> {
         let path = self.dir.path();
         let Some((last, others)) = self.alone.groups.split_last() else { return Ok(()) };
+        mark_for_checkpoints(path)?;
         others.iter().try_for_each(|group| write_group(path, group))?;
         let known = self.dir.known_nodes().unwrap_or_default();
         // The node's own address comes from its command line.
@@ -92,6 +93,7 @@ pub(crate) fn fence_copy(dir: &DataDir) -> Result<()> {
     if !alone.losses.is_empty() {
         return Ok(());
     }
+    mark_for_checkpoints(dir.path())?;
     alone.groups.iter().try_for_each(|group| write_group(dir.path(), group))
 }
 
@@ -111,11 +113,16 @@ fn begin_anew(
     alone.map_err(|why| anyhow!("{}: {why}", dir.path().display()))
 }
 
+/// Keeps releases from before the floor out of a data directory, since they can't read today's
+/// checkpoints.
+fn mark_for_checkpoints(data_dir: &Path) -> Result<()> {
+    mark(data_dir, FeatureLevel::FLOOR)
+        .with_context(|| format!("can't write {}/hutong.json", data_dir.display()))
+}
+
 fn write_group(data_dir: &Path, group: &GroupAlone) -> Result<()> {
     let dir = group_dir(data_dir, group.group);
     let write = || -> Result<()> {
-        // Releases before that level can't read the checkpoint.
-        mark(data_dir, FeatureLevel::FLOOR)?;
         if group.is_new {
             fs::create_dir_all(&dir)?;
             // The group counts as missing until all its files are complete.

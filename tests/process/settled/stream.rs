@@ -21,7 +21,7 @@ pub const PER_BATCH: i64 = 50;
 pub const SEGMENT: i64 = 170;
 /// The words of a value in a batch of 7.5 kB, which takes 8 KiB of the journal.
 const SMALL_WORDS: usize = 7;
-/// So many of those batches are a little more than a segment.
+/// The number of those batches that take a little more than a segment.
 const SMALL_SEGMENT: i64 = 4200;
 /// The settings with which a topic is compacted as soon and as wholly as can be.
 pub const COMPACTED: [(&str, &str); 4] = [

@@ -1,4 +1,4 @@
-//! What the log tells an operator when a cluster has risen to the floor.
+//! The lines that the log has for an operator when a cluster has risen to the floor.
 
 use super::{LEVEL_2, LEVEL_3, LEVEL_4};
 use crate::metadata::topic_settings::{RETENTION_BYTES, RETENTION_MS};
@@ -8,7 +8,7 @@ use hutong_protocol::model::release::FeatureLevel;
 /// How many topics a line names at most.
 const NAMES_MAX: usize = 20;
 
-/// What a rise from this level has started, and the steps that it leaves to the operator.
+/// The log lines of a rise from this level: the work that it starts, and the operator's steps.
 pub fn notes_of_rise(catalog: &Catalog, from: FeatureLevel) -> Vec<String> {
     let (config, is_cluster) = (catalog.broker_config(), catalog.layout().nodes.len() > 1);
     let mut notes = Vec::new();

@@ -42,11 +42,7 @@ impl Checker<'_> {
     /// joined since it was cut off, as it does any stranger. It learns of it over any other link.
     fn are_linked(&self, one: usize, other: usize) -> bool {
         let hears = |host: &Host, from: usize| {
-            let known = host.disk.known_nodes();
-            let knows = match known.is_empty() {
-                true => from < self.plan.nodes,
-                false => known.iter().any(|address| address.node.0 as usize == from),
-            };
+            let knows = host.known_nodes(self.plan).iter().any(|node| node.0 as usize == from);
             host.is_up() && knows && !host.unheard.contains(&from)
         };
         hears(&self.hosts[one], other) && hears(&self.hosts[other], one)

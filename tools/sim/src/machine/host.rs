@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use crate::base::{MS, PartitionId, SECOND};
+use crate::base::{MS, PartitionId, Plan, SECOND};
 use crate::disk::Disk;
 use crate::disk::dense::Name;
-use crate::machine::node::{Node, Running};
+use crate::machine::node::{Node, Running, node_ids};
 use hutong_core::dense::{Job, Report};
 use hutong_core::metadata::PartitionPlacement;
 use hutong_core::shard::replication::RaftGroup;
-use hutong_protocol::model::ids::{RaftGroupId, TopicId, WriteId};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId, TopicId, WriteId};
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::{Now, Time, Wallclock};
 
@@ -181,6 +181,15 @@ impl Host {
     /// Whether a journal or a dense file may be damaged.
     pub fn is_damaged(&self) -> bool {
         !self.rotten.is_empty() || !self.disk.dense.damaged.is_empty()
+    }
+
+    /// The nodes of the cluster, as this host's disk names them.
+    pub fn known_nodes(&self, plan: &Plan) -> Vec<NodeId> {
+        let known = self.disk.known_nodes();
+        match known.is_empty() {
+            true => node_ids(plan),
+            false => known.iter().map(|known| known.node).collect(),
+        }
     }
 
     /// Whether the process runs and wasn't told to stop.

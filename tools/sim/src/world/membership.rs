@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use crate::base::{Event, Lie, SECOND};
 use crate::kafka::{Reply, What};
-use crate::machine::{BASE_PORT, Host, Replica, holds, node_ids};
+use crate::machine::{BASE_PORT, Host, Replica, holds};
 use crate::world::World;
 use hutong_core::metadata::layout::loads::Loads;
 use hutong_core::metadata::layout::{GroupState, NodeState, OVERTAKEN, STILL_NEEDED};
@@ -307,13 +307,9 @@ impl World {
         };
         let mut others = self.layout().nodes.keys().filter(|node| **node != removed);
         others.any(|node| {
-            let Host { disk, is_used_up, .. } = &self.hosts[node.0 as usize];
-            let known = disk.known_nodes();
-            let known: Vec<NodeId> = match known.is_empty() {
-                true => node_ids(&self.plan),
-                false => known.iter().map(|known| known.node).collect(),
-            };
-            !is_used_up && !known.iter().any(|known| known != node && stays(known))
+            let host = &self.hosts[node.0 as usize];
+            let known = host.known_nodes(&self.plan);
+            !host.is_used_up && !known.iter().any(|known| known != node && stays(known))
         })
     }
 
