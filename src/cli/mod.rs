@@ -184,6 +184,14 @@ pub fn main() -> ExitCode {
 }
 
 fn run(command: Command) -> anyhow::Result<()> {
+    // These commands write a node's files. The others keep the umask, which a worker's commands
+    // inherit.
+    if matches!(
+        command,
+        Command::Serve(_) | Command::Cluster(_) | Command::Backup(_) | Command::Bucket(_)
+    ) {
+        hutong_node::data_dir::private::close_new_files();
+    }
     match command {
         Command::Serve(args) => serve::run(*args),
         Command::Produce(args) => produce::run(args),

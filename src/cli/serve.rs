@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use crate::page;
 use hutong_node::config::{Config, ServeArgs};
-use hutong_node::data_dir::ephemeral;
+use hutong_node::data_dir::{ephemeral, mount_note};
 use hutong_node::os::logging;
 use hutong_node::start::node;
 
@@ -25,6 +25,9 @@ pub fn run(args: ServeArgs) -> anyhow::Result<()> {
     }
     let config = Config::from_args(&args)?;
     logging::start(config.log_format, config.log_level);
+    if let Some(service_dir) = &config.service_dir {
+        mount_note::check_and_renew(&config.data_dir, service_dir)?;
+    }
     let ended =
         ephemeral::around(config, |config| node::run(config, |node| page::start(config, node)));
     logging::close();

@@ -72,6 +72,7 @@ part_rights() {
     follow said 'user create' ann <<<another-password
     refuses 'ann exists' user create ann <secret
     follow said 'user password' ann <secret
+    hutong acl disable
     has t 1 10 "${ann[@]}"
 
     says 'ACLs are off' acl list

@@ -333,7 +333,7 @@ test("a listener with SASL asks for a login, also with TLS", async () => {
   await see("SCRAM-SHA-512");
   await look("users");
   await click("link", "ACLs");
-  await see("ACLs are off");
+  await see("There are no ACLs");
   await page.reload();
   await click("button", "Log out");
   await see("Log in", "form");

@@ -77,7 +77,6 @@ log_in() {
         ((SECONDS < end)) || { tail -n 20 "$1/status" "$1"/*.log >&2 && return 1; }
         sleep 0.3
     done
-    "$hutong" acl enable >/dev/null
 }
 
 # scram_properties DIR MECHANISM USER PASSWORD: prints a client's properties for that broker.

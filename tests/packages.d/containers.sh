@@ -19,9 +19,13 @@ stop_broker() {
 
 test_image() {
     local volume=(--volume hutong:/var/lib/hutong)
-    step "image: a plain run under the default seccomp profile"
+    step "image: a new volume needs a login or --insecure"
     load_image
-    start_broker -p 127.0.0.1:9092:9092 -p 127.0.0.1:8088:9088 "${volume[@]}" "$image"
+    fails podman run --name refused "${volume[@]}" "$image"
+    says 'say with --insecure' podman logs refused
+
+    step "image: a plain run under the default seccomp profile"
+    start_broker -p 127.0.0.1:9092:9092 -p 127.0.0.1:8088:9088 "${volume[@]}" "$image" serve --insecure
     says epoll podman logs broker
     says '--insecure: ' podman logs broker
     prints 9092 stat -c %u "/proc/$(podman inspect --format '{{.State.Pid}}' broker)"
@@ -35,7 +39,7 @@ test_image() {
     (cd "$work" && sed -n '/^jq /,+1p' "$OLDPWD/docs/start/containers.md" | bash)
     podman network create shop >/dev/null
     start_broker --network shop --security-opt "seccomp=$work/hutong-seccomp.json" \
-        "${volume[@]}" "$image" serve --insecure --advertise broker
+        "${volume[@]}" "$image" serve --advertise broker
     says io_uring ls -l "/proc/$(podman inspect --format '{{.State.Pid}}' broker)/fd"
     # This user isn't in the image's /etc/passwd.
     prints $'one\ntwo' podman run --rm --network shop --user 12345 "$image" \

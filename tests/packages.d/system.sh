@@ -50,16 +50,20 @@ check_confinement() {
 
 # The manual's service copies a topic from a second broker, and ends with the promotion.
 test_mirror() {
-    local source=127.0.0.1:19092
+    local process source=127.0.0.1:19092
     step "mirror: as a service"
     boot
     on 'apt-get install -y /packages/1/*.deb' >/dev/null
     on "systemd-run --quiet --unit source hutong serve --dev --no-page --listen $source
         cd /etc/hutong && echo bootstrap.servers=$source >source.properties && touch target.properties
-        chgrp hutong source.properties && chmod 640 source.properties"
+        chgrp hutong-mirror source.properties && chmod 640 source.properties
+        install -m 640 -g hutong /dev/null admin.password"
     eventually on "echo far | hutong produce remote --bootstrap $source"
     on "$(sed -n '/^cat .*mirror.env/,/^systemctl/p' docs/operate/mirror.md)" 2>/dev/null
     eventually prints far on 'hutong consume remote --from beginning --until-end'
+    process=/proc/$(on 'systemctl show --value --property MainPID hutong-mirror')
+    prints hutong-mirror on "stat -c %U $process"
+    fails on "grep -w '^Groups:.*'\$(stat -c %g /etc/hutong/admin.password) $process/status"
     says 'promoted 1 topic' on "hutong mirror promote --all --from $source"
     eventually prints inactive on 'systemctl show --value --property ActiveState hutong-mirror'
 }
@@ -173,6 +177,14 @@ test_settings() {
     prints inactive unit ActiveState
     on 'apt-get remove -y hutong; apt-get install -y /packages/2/*.deb' >/dev/null
     has_orders
+    step "settings: the broker waits for a mount that it has had"
+    on 'systemctl stop hutong; mkdir /disk; mount -t tmpfs disk /disk; cp -a /var/lib/hutong/data /disk
+        mount --bind /disk/data /var/lib/hutong/data; systemctl start hutong
+        systemctl stop hutong; umount /var/lib/hutong/data'
+    fails on 'systemctl start hutong'
+    eventually says 'nothing is mounted there' on 'journalctl --unit hutong'
+    on 'mount --bind /disk/data /var/lib/hutong/data'
+    eventually has_orders
     step "settings: a mistake fails the start for good"
     on "systemctl reset-failed; echo 'shardz = 1' >>$settings"
     fails on 'systemctl restart hutong'

@@ -26,6 +26,8 @@ impl Shop {
             dir.path.display()
         );
         let shop = Shop { broker: Broker::small(1, &Vec::from_iter(flags.split(' '))), dir };
+        // The file turns ACLs on again.
+        shop.run("hutong acl disable").ok();
         let ran = shop.run(&first_block("docs/operate/apply.md"));
         ran.expect(0, "8 changes would be made");
         ran.expect(0, "8 changes made");

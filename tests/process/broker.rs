@@ -168,6 +168,7 @@ impl Broker {
         let flags = ["--no-pin", "--segment-bytes", "32MiB", "--cluster-id", "test", "--node-id"];
         let mut flags: Vec<String> = flags.map(str::to_string).to_vec();
         flags.extend([node, "--peers".to_string(), peers.join(",")]);
+        flags.extend((!addresses[number].ip().is_loopback()).then(|| "--insecure".to_string()));
         Broker::new(addresses[number], Scratch::new(), flags)
     }
 

@@ -7,6 +7,7 @@ use crate::program::ask;
 use crate::waiting::{PATIENCE, wait_until};
 
 const WAITS_FOR_OTHERS: &str = "it serves once a majority";
+const DOES_NOT_WAIT: [&str; 1] = ["--wait-for-first-peer=false"];
 
 /// A lone node with the topic `orders`, and two that were not started. They name all three.
 fn lone_and_two() -> (Broker, [Broker; 2]) {
@@ -49,7 +50,8 @@ fn empty_nodes_beside_a_lone_one_wait_to_be_added_even_while_it_is_away() {
 
 #[test]
 fn a_node_that_was_quicker_than_its_cluster_ends_and_then_joins() {
-    let (mut lone, [mut new, _]) = lone_and_two();
+    let (mut lone, [new, _]) = lone_and_two();
+    let mut new = new.with_flags(&DOES_NOT_WAIT);
     lone.kill();
     new.spawn();
     new.wait_for_line(WAITS_FOR_OTHERS, PATIENCE);
@@ -61,7 +63,8 @@ fn a_node_that_was_quicker_than_its_cluster_ends_and_then_joins() {
 
 #[test]
 fn a_late_node_without_peers_ends_no_cluster_that_serves_and_status_names_it() {
-    let (mut lone, mut new) = lone_and_two();
+    let (mut lone, new) = lone_and_two();
+    let mut new = new.map(|node| node.with_flags(&DOES_NOT_WAIT));
     lone.kill();
     new.iter_mut().for_each(Broker::spawn);
     wait_until("they are a cluster", PATIENCE, || {
@@ -93,7 +96,7 @@ fn a_node_without_its_disk_takes_a_new_id_though_it_started_first() {
         all.iter().all(|node| known(node).is_ok_and(|it| !it.contains("00000000-0000")))
     });
     all.iter_mut().for_each(Broker::kill);
-    let mut pod = all.remove(2);
+    let mut pod = all.remove(2).with_flags(&DOES_NOT_WAIT);
     pod.lose_disk(Scratch::new());
     pod.spawn();
     wait_until("it has a directory", PATIENCE, || pod.data_dir().join("hutong.json").exists());
@@ -118,9 +121,8 @@ fn a_mistake_in_the_first_options_needs_no_new_directory() {
 }
 
 #[test]
-fn nodes_that_wait_for_the_first_one_found_nothing_and_a_list_adds_them_by_address() {
-    let (mut lone, new) = lone_and_two();
-    let mut new = new.map(|node| node.with_flags(&["--wait-for-first-peer"]));
+fn empty_nodes_found_nothing_while_the_first_one_is_away_and_a_list_adds_them_by_address() {
+    let (mut lone, mut new) = lone_and_two();
     lone.kill();
     new.iter_mut().for_each(Broker::spawn);
     new.iter().for_each(|node| node.wait_for_line("waits for node 1@", PATIENCE));

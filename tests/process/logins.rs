@@ -197,7 +197,10 @@ fn an_open_listener_is_warned_of_at_each_start() {
         "--advertised-listeners",
         "PLAINTEXT://127.0.0.1:{port}",
     ];
-    let mut broker = Broker::start(1, &[&SMALL[..], &open].concat());
+    let mut broker = Broker::start(1, &[&SMALL[..], &open, &["--insecure"]].concat());
+    broker.kill();
+    // An existing node starts without `--insecure`.
+    broker.restart_with_flags(&[&SMALL[..], &["--no-pin"], &open].concat());
     for part in ["PLAINTEXT needs no login", "hutong cert create-ca", "PLAINTEXT:SASL_SSL"] {
         assert!(broker.said().contains(part), "{part}");
     }

@@ -105,7 +105,8 @@ fn the_first_lines_of_the_security_page_work_as_written() {
     // Unless the page says otherwise, the broker takes a port for each CPU.
     let port = free_ports(std::thread::available_parallelism().unwrap().get() as u16);
     let block = block.replace("9093", &port.to_string());
-    let script = format!("trap 'kill $(jobs -p); wait' EXIT\n{block}hutong user list\n");
+    let script =
+        format!("trap 'kill $(jobs -p); wait' EXIT\n{block}hutong user list\ncat node.log\n");
     let said = Ran::of(&mut shell(&script, &Scratch::new())).expect(0, "ACLs are on");
     assert!(said.contains("ACLs added"), "{said}");
     let ordinary = said.lines().filter(|line| line.contains("  no  "));
@@ -198,6 +199,7 @@ fn users_are_made_changed_and_deleted() {
     admin.ok("user super ann --undo");
     admin.fails("user super admin --undo", "last super user");
     admin.fails("user delete admin", "last super user");
+    admin.ok("acl allow ann alter --cluster");
     ann.ok("user password ann --new-password-file admin.txt --mechanism scram-sha-512");
     ann.fails("topic list", "is refused");
     let renewed = "--ssl-ca ca.crt --user ann --password-file admin.txt";
@@ -225,6 +227,7 @@ fn acls_take_effect_as_they_are_explained() {
     let site = Site::start("SASL_SSL", "");
     let (admin, ann) = (site.tool(ADMIN), site.tool(ANN));
     admin.ok("user create ann");
+    admin.ok("acl disable");
     admin.fails("acl produce ann --topic t", "hutong acl enable");
     admin.says("acl explain ann read --topic t", "ACLs are off");
     admin.ok("acl enable");
@@ -314,7 +317,6 @@ fn a_worker_keeps_its_lock_when_it_must_log_in_again() {
 fn a_worker_that_may_not_read_its_groups_settings_skips_no_job() {
     let site = Site::start("SASL_SSL", "");
     for line in [
-        "acl enable",
         "user create ann",
         "acl consume ann --topic jobs --group workers",
         "group alter workers --config share.auto.offset.reset=earliest",

@@ -18,6 +18,7 @@ use crate::config::Config;
 use crate::config::security::exposure::Exposure;
 use crate::config::security::{BootstrapUser, Security};
 use crate::data_dir::random;
+use crate::data_dir::read_facts;
 use crate::mail::Mailbox;
 use hutong_core::shard::Shard;
 use hutong_core::shard::boundary::access::{AccessConfig, FirstUser, ListenerAccess};
@@ -164,10 +165,13 @@ impl AccessHelpers {
 /// The security settings of each shard. Each shard gets a random secret of its own.
 ///
 /// # Errors
-/// If the system gives no random bytes.
+/// If the system gives no random bytes, or if `hutong.json` can't be read.
 pub(crate) fn of_shards(config: &Config) -> Result<Vec<AccessConfig>> {
     let security = &config.security;
     let first_user = security.bootstrap_user.as_ref().map(first_user).transpose()?;
+    let facts = read_facts(&config.data_dir)?;
+    let begins_with_acls =
+        security.wants_acls() && facts.is_some_and(|facts| facts.founded_with_logins);
     let listeners = security.listeners.iter().map(|listener| ListenerAccess {
         protocol: listener.protocol,
         mechanisms: listener.mechanisms.clone(),
@@ -179,6 +183,7 @@ pub(crate) fn of_shards(config: &Config) -> Result<Vec<AccessConfig>> {
             super_users: security.super_users.clone(),
             peers: security.peers,
             first_user: first_user.clone(),
+            begins_with_acls,
             secret: Secret::new(random::<32>()?),
             audit: security.audit_log.is_some(),
             connections_per_address_max: security.connections_per_address_max,

@@ -9,7 +9,7 @@ use nix::errno::Errno;
 use nix::unistd::Uid;
 
 use crate::config::ByteSize;
-use crate::data_dir::{group_dir, group_files, names_in, replace_file};
+use crate::data_dir::{group_dir, group_files, names_in, private, replace_file};
 use crate::disk::failure::is_full;
 use crate::os::aligned::sync_dir;
 use crate::os::process::disk;
@@ -127,7 +127,7 @@ impl Target {
     /// If the file system reports an error.
     pub fn group(&self, group: RaftGroupId) -> Result<PathBuf> {
         let dir = group_dir(&self.path, group);
-        fs::create_dir_all(&dir).map_err(|error| self.failed(&error))?;
+        private::create_folder(&dir).map_err(|error| self.failed(&error))?;
         Ok(dir)
     }
 
@@ -175,7 +175,7 @@ impl Target {
                 .map_err(|error| self.failed(&error))?;
         }
         if self.is_new {
-            fs::set_permissions(&self.path, original.permissions())
+            fs::set_permissions(&self.path, private::without_others(original.permissions()))
                 .map_err(|error| self.failed(&error))?;
         }
         self.keep()

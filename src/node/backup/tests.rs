@@ -216,6 +216,7 @@ fn facts() -> DirFacts {
         shards: None,
         started_as: None,
         origin: None,
+        founded_with_logins: false,
         levels: None,
     }
 }

@@ -75,6 +75,8 @@ pub use options::{Io, JournalSync, LogFormat, LogLevel, RawConfig, ServeArgs};
 pub use page::{PORT_DEFAULT as PAGE_PORT_DEFAULT, PageConfig, SchemaRegistry};
 pub use timings::Timings;
 
+/// The unit of the systemd service sets this variable.
+const SERVICE_DIR_VARIABLE: &str = "HUTONG_SERVICE_DIR";
 /// The default for the most clients of a shard.
 const CONNECTIONS_MAX_DEFAULT: u32 = 20_000;
 /// The default for how long a client may be silent, as with Kafka.
@@ -101,6 +103,8 @@ pub struct Config {
     /// The node's rack or zone. Empty if it has none.
     pub rack: String,
     pub data_dir: PathBuf,
+    /// Where the systemd service keeps its notes. `None` if the node isn't run by that service.
+    pub service_dir: Option<PathBuf>,
     /// Whether the data goes into a new directory below `data_dir`, which is deleted at the end.
     pub ephemeral: bool,
     /// Where the node listens, and which addresses clients are told. Other nodes use the first
@@ -172,7 +176,9 @@ impl Config {
         }
         let timings = Timings::parse(&std::env::var(timings::VARIABLE).unwrap_or_default())?;
         let limits = ContainerLimits::of_process();
-        Ok(Config { limits, timings, ..Config::new(raw, &allowed_cpus()?)? })
+        let service_dir = std::env::var_os(SERVICE_DIR_VARIABLE).filter(|dir| !dir.is_empty());
+        let service_dir = service_dir.map(PathBuf::from);
+        Ok(Config { limits, timings, service_dir, ..Config::new(raw, &allowed_cpus()?)? })
     }
 
     /// Validates settings. `allowed` are the CPUs that this process may use.
@@ -206,12 +212,13 @@ impl Config {
             node_id,
             cluster_id: peers::cluster_id(raw.cluster_id, &peers)?,
             join: joins(raw.join, &peers)?,
-            waits_for_first_peer: raw.wait_for_first_peer == Some(true),
+            waits_for_first_peer: raw.wait_for_first_peer.unwrap_or(raw.join != Some(true)),
             started_as: None,
             rack: rack(raw.rack)?,
             security,
             peers,
             data_dir: raw.data_dir.unwrap_or_else(|| data_dir_default(ephemeral)),
+            service_dir: None,
             ephemeral,
             listeners,
             shards,

@@ -72,8 +72,8 @@ pub struct RawConfig {
           value_name = "BOOL", hide_possible_values = true)]
     pub join: Option<bool>,
 
-    /// Found no cluster before the lowest node of --peers has answered. Then the same options are
-    /// safe for the nodes of a new cluster, and for those that it gets later
+    /// Found no cluster before the lowest node of --peers has answered, since that node may have
+    /// one already. With false, any majority of --peers founds one [default: true]
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
           value_name = "BOOL", hide_possible_values = true)]
     pub wait_for_first_peer: Option<bool>,

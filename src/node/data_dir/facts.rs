@@ -50,6 +50,10 @@ pub struct DirFacts {
     /// The random number of the backup that the directory was restored from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<u64>,
+    /// Whether the directory was made for a new cluster, by a node whose listeners all need a
+    /// login. Only such a cluster turns ACLs on by itself.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub founded_with_logins: bool,
     /// The directory's feature levels. They are missing in a directory that releases without
     /// feature levels can open.
     #[serde(flatten, default, skip_serializing_if = "Option::is_none")]
@@ -103,6 +107,7 @@ impl DirFacts {
             shards: None,
             started_as: None,
             origin: None,
+            founded_with_logins: false,
             levels,
         })
     }
@@ -225,6 +230,7 @@ pub(super) fn make_facts(
         Some(id) => id.clone(),
         None => drawn()?.to_string(),
     };
+    let founded_with_logins = joins.is_none() && config.security.needs_logins();
     let formation = joins.unwrap_or_else(|| Formation {
         nodes: named(config).into_iter().map(NodeId).collect(),
         groups: config.groups_of_new_dir(),
@@ -234,6 +240,7 @@ pub(super) fn make_facts(
     let facts = DirFacts {
         shards: config.shards_of_new_dir(),
         started_as: config.started_as.map(|node| node.0),
+        founded_with_logins,
         ..DirFacts::new(cluster_id, config.node_id, &formation)?
     };
     // This check comes first, because the number of groups can't be reduced later.

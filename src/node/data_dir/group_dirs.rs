@@ -11,7 +11,7 @@ use std::path::Path;
 use anyhow::{Context, Result};
 
 use super::files::{GONE, group_dir, names_in, remove_if_there, replace_file};
-use super::{group_files, prepare_group};
+use super::{group_files, prepare_group, private};
 use crate::disk::failure::failure;
 use crate::os::aligned::sync_dir;
 use hutong_core::journal::source::GroupFiles;
@@ -30,7 +30,7 @@ pub fn create(
 ) -> Result<GroupFiles, IoFailure> {
     let dir = group_dir(data_dir, group);
     let made = || -> std::io::Result<()> {
-        fs::create_dir_all(&dir)?;
+        private::create_folder(&dir)?;
         replace_file(&dir, GONE, b"")?;
         sync_dir(data_dir)?;
         prepare_group(data_dir, group).map_err(std::io::Error::other)?;

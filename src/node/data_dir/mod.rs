@@ -54,6 +54,8 @@ pub(crate) mod files;
 pub(crate) mod folders;
 pub mod group_dirs;
 pub mod known_nodes;
+pub mod mount_note;
+pub mod private;
 mod salvage;
 pub(crate) mod unused;
 pub mod vote_copies;
@@ -107,6 +109,9 @@ impl DataDir {
             .with_context(|| format!("can't resolve the data directory {shown}"))?;
         let lock = lock(&path, "stop that one, or choose another directory with --data-dir")?;
         let found = read_facts(&path)?;
+        if found.is_some() {
+            private::close_existing(&path);
+        }
         check_file_system(&path, &lock, config.ephemeral)?;
         let facts = match found {
             Some(facts) => {
@@ -246,10 +251,12 @@ pub(crate) fn prepare_group(data_dir: &Path, group: RaftGroupId) -> Result<()> {
     let dir = group_dir(data_dir, group);
     let shown = dir.display();
     if !dir.exists() {
-        // The catalog's directory is private: it holds the users' credentials, and the operator may
-        // have made the data directory readable for others.
-        let mode = if group == CATALOG_GROUP { MODE_PRIVATE } else { MODE_USUAL };
-        let made = fs::DirBuilder::new().mode(mode).create(&dir);
+        // The catalog's directory holds the users' credentials, so it is closed to the owning
+        // group, too.
+        let made = match group {
+            CATALOG_GROUP => fs::DirBuilder::new().mode(MODE_PRIVATE).create(&dir),
+            _ => private::create_folder(&dir),
+        };
         made.with_context(|| format!("can't make {shown}"))?;
         sync_dir(data_dir).with_context(|| format!("can't sync {}", data_dir.display()))?;
     }

@@ -55,6 +55,7 @@ impl Unused {
         !config.join
             && facts.node_id == config.node_id.0
             && facts.nodes == named(config)
+            && facts.founded_with_logins == config.security.needs_logins()
             && config.cluster_id.as_ref().is_none_or(|id| *id == facts.cluster_id)
             && config.groups.is_none_or(|groups| groups == facts.groups)
             && config.segment_bytes.is_none_or(|bytes| bytes == facts.segment_bytes)

@@ -1,8 +1,9 @@
 //! Decides whether a node with an empty data directory founds a cluster, or joins one.
 //!
 //! Nodes with empty directories can be a majority of their `--peers`. If their cluster exists
-//! already, they would found a second one with the same id. So a node asks the others first. If
-//! none answers yet, a later handshake with the existing cluster ends the node before it votes
+//! already, they would found a second one with the same id. So a node asks the others first, and
+//! waits for the first node in `--peers`, from which a cluster usually grows. If another node has
+//! the cluster and is away, a handshake with it ends the new node, unless that has already voted
 //! (`shard/peers/refusal`).
 
 use std::time::Duration;
@@ -12,6 +13,7 @@ use anyhow::{Context, Error, Result, bail, ensure};
 use super::successor::{self, Identity};
 use crate::config::Config;
 use crate::config::peers::Peer;
+use crate::config::security::exposure::check_new_node;
 use crate::data_dir::read_facts;
 use crate::data_dir::unused::{self, Unused};
 use crate::net::node_connection::{Dialer, NodeConnection};
@@ -48,7 +50,8 @@ impl Existing {
 /// data directory. They may have `--join` added, or a new node id.
 ///
 /// # Errors
-/// If the cluster knows the node with another data directory, or if `keep_waiting` returns false.
+/// If a new node would be open by accident, if the cluster knows the node with another data
+/// directory, or if `keep_waiting` returns false.
 pub(super) fn decide(
     mut config: Config,
     dialer: &Dialer,
@@ -58,6 +61,10 @@ pub(super) fn decide(
     let unused = Unused::lock(path);
     if unused.is_none() && !matches!(read_facts(path), Ok(None)) {
         return Ok(config);
+    }
+    if unused.is_none() {
+        // Nothing is written before this check, so the next try is a first start, too.
+        check_new_node(&config)?;
     }
     let existing = find(&config, dialer, &mut keep_waiting)?;
     let may_found = existing.as_ref().is_none_or(|cluster| cluster.awaits(&config));
@@ -77,6 +84,7 @@ pub(super) fn decide(
         if known == Some(unused.directory()) || (may_found && unused.fits(&config)) {
             return Ok(config);
         }
+        check_new_node(&config)?;
         tracing::info!("{} has never had an entry, and is made anew", path.display());
         unused.clear()?;
     }
@@ -94,7 +102,7 @@ pub(super) fn decide(
     wait_for_id(config, dialer, existing, keep_waiting)
 }
 
-/// Asks the other nodes for an existing cluster. With `--wait-for-first-peer`, waits until a
+/// Asks the other nodes for an existing cluster. A node that might found one waits until a
 /// cluster is found or the first node in `--peers` answers.
 fn find(
     config: &Config,
@@ -102,10 +110,11 @@ fn find(
     mut keep_waiting: impl FnMut() -> bool,
 ) -> Result<Option<Existing>> {
     let first = config.peers.first().filter(|first| first.node != config.node_id);
+    let waits = config.waits_for_first_peer && !unused::must_join(&config.data_dir);
     let mut logged = String::new();
     loop {
         let existing = ask_others(config, dialer);
-        if existing.is_some() || !config.waits_for_first_peer {
+        if existing.is_some() || !waits {
             return Ok(existing);
         }
         let Some(first) = first else { return Ok(None) };
@@ -115,7 +124,10 @@ fn find(
             Err(why) => format!("{why:#}"),
         };
         if why != logged {
-            tracing::info!("waits for node {first}: {why}");
+            tracing::info!(
+                "waits for node {first}: {why}. That node may have a cluster already. If it has \
+                 none, --wait-for-first-peer=false founds one without it"
+            );
             logged = why;
         }
         ensure!(keep_waiting(), "stopped before it has joined the cluster");

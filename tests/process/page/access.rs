@@ -186,7 +186,7 @@ fn visit_from_afar(network: &Network) {
     wait_until("the login works", PATIENCE, || Browser::at(&meant).log_in("admin", "pw") == 200);
     drop(meant);
 
-    let open = start("--super-users User:ANONYMOUS");
+    let open = start("--super-users User:ANONYMOUS --insecure");
     hutong(&open, "acl enable");
     assert_eq!(Browser::at(&open).status("topics"), 200);
     hutong(&open, &format!("acl allow * read --topic t --from {ip}"));

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use crate::metadata::Catalog;
 pub use hutong_protocol::security::names::TlsPeer;
 use hutong_protocol::security::names::{Mechanism, PeerSecurity, Protocol};
 use hutong_protocol::security::scram::Credential;
@@ -19,6 +20,8 @@ pub struct AccessConfig {
     pub peers: PeerSecurity,
     /// The user to create while the cluster has none.
     pub first_user: Option<FirstUser>,
+    /// Whether ACLs are turned on before that user is created, if nobody has used the cluster yet.
+    pub begins_with_acls: bool,
     /// Random bytes from the system, different for each shard and start. Nonces are made from them.
     /// The seed wouldn't do, because hellos tell it.
     pub secret: Secret,
@@ -28,6 +31,14 @@ pub struct AccessConfig {
     pub connections_per_address_max: Option<u32>,
     /// The operator has said that secrets may travel in plain text (`--insecure`).
     pub insecure: bool,
+}
+
+impl AccessConfig {
+    /// Whether ACLs have yet to be turned on. No client gets in until then. A founding node that
+    /// starts late may find a cluster in use, which stays as it is.
+    pub(crate) fn awaits_acls(&self, catalog: &Catalog) -> bool {
+        self.begins_with_acls && catalog.access().version == 0 && catalog.topics().next().is_none()
+    }
 }
 
 /// How the clients of one listener log in.

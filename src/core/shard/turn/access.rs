@@ -32,6 +32,8 @@ pub(crate) struct AccessUpkeep {
     warning: Option<&'static str>,
     /// The first user isn't proposed before this time.
     first_user_from: Time,
+    /// Whether the last proposal for `--bootstrap-user` was to turn ACLs on.
+    has_proposed_acls: bool,
     /// When there is something to do without an event.
     pub deadline: Option<Time>,
     pub login_checks: Checks,
@@ -286,13 +288,23 @@ impl Shard {
             return;
         }
         let Some(user) = &self.config.access.first_user else { return };
-        let command = Command::Access(AccessChange::User(UserChange {
-            name: user.name.clone(),
-            set: user.credentials.clone(),
-            delete: Vec::new(),
-            is_first: true,
-            random: self.sessions.random(),
-        }));
+        // ACLs come first, so nobody can log in while they are off. Releases before level 6 know
+        // both commands.
+        self.access.has_proposed_acls = self.config.access.awaits_acls(&self.control.catalog);
+        let command = Command::Access(match self.access.has_proposed_acls {
+            true => AccessChange::Settings {
+                authorizer: Some(true),
+                open_without_acl: None,
+                super_users: None,
+            },
+            false => AccessChange::User(UserChange {
+                name: user.name.clone(),
+                set: user.credentials.clone(),
+                delete: Vec::new(),
+                is_first: true,
+                random: self.sessions.random(),
+            }),
+        });
         self.access.first_user_from = Time::NEVER;
         if let Err(error) = self.control.catalog.check(&command) {
             let reason = format!("--bootstrap-user can't be created: {error}");
@@ -319,12 +331,18 @@ impl Shard {
         self.again = true;
     }
 
-    /// The first user, proposed at this time, was created or refused.
+    /// The proposal for `--bootstrap-user` that was made at this time was carried out or refused.
     pub(crate) fn on_first_user(&mut self, at: Time, result: &Result<Applied, CatalogError>) {
-        self.access.first_user_from = at + FIRST_USER_PAUSE;
-        if result.is_ok() {
-            let line = "the user of --bootstrap-user was created, as a super user".into();
-            self.outputs.push_back(Output::Log { level: LogLevel::Info, line });
+        if result.is_err() {
+            self.access.first_user_from = at + FIRST_USER_PAUSE;
+            return;
         }
+        self.access.first_user_from = at;
+        self.again = true;
+        let line = match self.access.has_proposed_acls {
+            true => "ACLs are on: except for super users, clients need an ACL for everything",
+            false => "the user of --bootstrap-user was created, as a super user",
+        };
+        self.outputs.push_back(Output::Log { level: LogLevel::Info, line: line.into() });
     }
 }

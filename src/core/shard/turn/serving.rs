@@ -89,7 +89,7 @@ impl Shard {
             // cause that turn.
             self.again |= self.lacks_first_user();
         }
-        if !self.control.has_catalog() {
+        if !self.control.has_catalog() || self.config.access.awaits_acls(&self.control.catalog) {
             return;
         }
         self.propose_first_settings(now);

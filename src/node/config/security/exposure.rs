@@ -1,10 +1,11 @@
 //! Finds what the settings leave open to other machines, and the two command lines that close it.
-//! The log, the metrics and `hutong doctor` all report these findings.
+//! The log, the metrics and `hutong doctor` all report these findings. A new node refuses the
+//! worst of them.
 
 use serde::{Deserialize, Serialize};
 
-use crate::config::Config;
 use crate::config::listeners::{Listener, protocol_option};
+use crate::config::{Config, ConfigError};
 use hutong_protocol::security::names::{PeerSecurity, Protocol};
 
 /// A protection that a listener beyond loopback lacks.
@@ -87,6 +88,32 @@ impl Exposure {
         });
         findings.reduce(|all, next| format!("{all}; {next}"))
     }
+}
+
+/// Refuses the settings with which a new data directory would be open by accident. An existing one
+/// only gets a warning, or an upgrade would stall.
+pub(crate) fn check_new_node(config: &Config) -> Result<(), ConfigError> {
+    let Exposure { listeners, is_meant, cure } = Exposure::of(config);
+    let open = listeners.iter().find(|(_, risks)| risks.contains(&Risk::NoLogin));
+    if let Some((name, _)) = open.filter(|_| !is_meant) {
+        return Err(ConfigError(format!(
+            "the listener {name} would let other machines read and delete records without a login: \
+             say with --insecure that this is meant, or add a login with: {}",
+            cure.join(" && ")
+        )));
+    }
+    let founds_with_others = config.peers.len() > 1 && !config.join;
+    if founds_with_others
+        && config.security.wants_acls()
+        && config.security.peers != PeerSecurity::Required
+    {
+        return Err(ConfigError(
+            "a new cluster with --bootstrap-user has ACLs on, so its nodes must prove who they \
+             are: start them with --peer-security required."
+                .into(),
+        ));
+    }
+    Ok(())
 }
 
 fn cure(config: &Config, open: &[&Listener]) -> Vec<String> {

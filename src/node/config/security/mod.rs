@@ -71,6 +71,17 @@ impl Security {
         ListenerId(self.listeners.len() as u8)
     }
 
+    /// Whether all listeners need a login.
+    pub(crate) fn needs_logins(&self) -> bool {
+        self.listeners.iter().all(ListenerSecurity::needs_login)
+    }
+
+    /// Whether a new cluster with these settings begins with ACLs on. A client of a listener
+    /// without a login would be locked out.
+    pub(crate) fn wants_acls(&self) -> bool {
+        self.bootstrap_user.is_some() && self.needs_logins()
+    }
+
     /// The settings about TLS, for all listeners, the web UI and the other nodes.
     pub fn tls(&self) -> settings::Settings {
         let listeners = self.listeners.iter().map(|listener| settings::Listener {

@@ -109,7 +109,8 @@ pub struct SecurityOptions {
     #[arg(long, value_name = "MODE")]
     pub peer_security: Option<String>,
 
-    /// Create this super user if the cluster has no user yet
+    /// Create this super user if the cluster has no user yet. A new cluster then begins with ACLs
+    /// on, if all its listeners need a login
     #[arg(long, value_name = "NAME")]
     pub bootstrap_user: Option<String>,
 
@@ -122,8 +123,8 @@ pub struct SecurityOptions {
     #[serde(skip)]
     pub bootstrap_password: Option<Secret>,
 
-    /// Listeners without a login or without TLS are meant: shorten the warning, and let passwords
-    /// travel in plain text
+    /// Listeners without a login or without TLS are meant: start a new node that is open to other
+    /// machines, shorten the warning, and let passwords travel in plain text
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
           value_name = "BOOL", hide_possible_values = true)]
     pub insecure: Option<bool>,
