@@ -40,6 +40,11 @@ const CONSUMER_SIZE_MAX: &str = "group.consumer.max.size";
 const CONSUMER_ASSIGNORS: &str = "group.consumer.assignors";
 const CONSUMER_MIGRATION: &str = "group.consumer.migration.policy";
 const OFFSETS_RETENTION: &str = "offsets.retention.minutes";
+/// The largest `offsets.retention.minutes`, which stands for no limit. Tools that write a value
+/// back only accept Kafka's range, so it isn't -1.
+const OFFSETS_STAY: i64 = i32::MAX as i64;
+/// Kafka's default of `offsets.retention.minutes`. It holds below `FeatureLevel::SAFE_DEFAULTS`.
+const OFFSETS_WEEK: i64 = 7 * 24 * 60;
 const PRODUCER_EXPIRATION: &str = "producer.id.expiration.ms";
 const FETCH_SESSION_SLOTS: &str = "max.incremental.fetch.session.cache.slots";
 /// The setting that keeps retention from deleting anything.
@@ -166,8 +171,10 @@ pub(super) const BROKER_SETTINGS: &[Setting] = &[
         "Whether a group with members may go from the classic protocol to the consumer protocol \
          (upgrade), back (downgrade), or both.",
     ),
-    int(OFFSETS_RETENTION, 7 * 24 * 60, 1)
-        .about("How long a consumer group without members keeps its offsets."),
+    int(OFFSETS_RETENTION, OFFSETS_STAY, 1).about(
+        "How long a consumer group without members keeps its offsets. The default means no limit. \
+         Below level 6 the default is a week, as in Kafka.",
+    ),
     fact(BROKER_ID, ConfigKind::Int, "The number of this broker: one shard of one node."),
     fact(LISTENERS, ConfigKind::String, "Where clients reach this broker."),
     fact(LOG_DIRS, ConfigKind::String, "The directory that holds the journals."),
@@ -199,7 +206,7 @@ pub struct ConsumerGroupConfig {
     pub consumer_assignors: &'static str,
     /// `group.consumer.migration.policy`: bidirectional, upgrade, downgrade or disabled.
     pub consumer_migration: &'static str,
-    /// `offsets.retention.minutes`
+    /// `offsets.retention.minutes`, whatever the level. See [`BrokerConfig::offsets_retention_ms`].
     pub offsets_retention_minutes: i64,
 }
 
@@ -310,6 +317,16 @@ impl BrokerConfig {
         Ok(config)
     }
 
+    /// For how long idle consumer groups keep their offsets at a level of the cluster. `None` if
+    /// there is no limit.
+    pub fn offsets_retention_ms(&self, level: FeatureLevel) -> Option<i64> {
+        let has_week =
+            level < FeatureLevel::SAFE_DEFAULTS && !self.raw.contains_key(OFFSETS_RETENTION);
+        let minutes =
+            if has_week { OFFSETS_WEEK } else { self.consumer_groups.offsets_retention_minutes };
+        (minutes != OFFSETS_STAY).then_some(minutes * 60_000)
+    }
+
     /// `producer.id.expiration.ms`
     pub(crate) fn producer_expiration_ms(&self) -> i64 {
         let set = self.raw.get(PRODUCER_EXPIRATION).and_then(|text| text.trim().parse().ok());
@@ -347,6 +364,12 @@ impl BrokerConfig {
             .filter(|name| seen.insert(*name))
             .filter_map(|name| find(TABLES, name).ok())
             .filter(|setting| setting.has_effect() || self.raw.contains_key(setting.name))
+            .map(|setting| match setting.name {
+                OFFSETS_RETENTION if facts.has_old_defaults => {
+                    Setting { default: DefaultValue::Number(OFFSETS_WEEK), ..*setting }
+                }
+                _ => *setting,
+            })
             .map(|setting| {
                 let mut described = setting.describe(self.raw.get(setting.name));
                 if !setting.has_effect() {

@@ -34,6 +34,8 @@ pub struct BrokerFacts {
     pub coordinators: u32,
     /// The fewest replicas of any group that keeps offsets and transactions.
     pub replicas_of_coordinators: usize,
+    /// Whether the cluster is below the level of the safe defaults.
+    pub has_old_defaults: bool,
 }
 
 const TOPIC_REPLICAS: &str = "default.replication.factor";

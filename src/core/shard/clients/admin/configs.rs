@@ -26,6 +26,7 @@ use crate::shard::boundary::bucket::BucketState;
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::admin::{Admin, Refusal, Response, each_once, named_twice, split, text};
 use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::security::names::PeerSecurity;
 
 /// Kafka's numbers for the types of resources.
@@ -158,6 +159,7 @@ impl Admin<'_> {
             replicas_of_topics: catalog.copies_default(),
             coordinators: layout.formed_groups,
             replicas_of_coordinators: replicas.filter(|count| *count > 0).min().unwrap_or(1),
+            has_old_defaults: catalog.level() < FeatureLevel::SAFE_DEFAULTS,
         }
     }
 
