@@ -1,4 +1,4 @@
-//! Reads the users, the ACLs and the quotas of a cluster, adds ACLs, and changes quotas.
+//! Reads the users, the ACLs and the quotas of a cluster, and changes ACLs and quotas.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,22 +6,25 @@ use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::create_acls_request::AclCreation;
+use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
+use kafka_protocol::messages::delete_acls_response::DeleteAclsFilterResult;
 use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
 use kafka_protocol::messages::describe_user_scram_credentials_request::UserName;
 use kafka_protocol::messages::{
-    AlterClientQuotasRequest, CreateAclsRequest, DescribeAclsRequest, DescribeClientQuotasRequest,
-    DescribeUserScramCredentialsRequest,
+    AlterClientQuotasRequest, CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest,
+    DescribeClientQuotasRequest, DescribeUserScramCredentialsRequest,
 };
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, text};
-use crate::connection::check;
+use crate::connection::{Connection, check};
 use hutong_protocol::kafka::admin_fields::EVEN_IF_OFF_TAG;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::text::printable;
 use hutong_protocol::security::acl::{
-    ANY, Acl, MATCH, Operation, Pattern, Permission, ResourceKind,
+    ANY, Acl, CLUSTER_NAME, MATCH, Operation, Pattern, Permission, ResourceKind,
 };
+use hutong_protocol::security::names::EVERYONE;
 use hutong_protocol::security::scram::Hash;
 
 /// The clients that a quota applies to: a name for each of Kafka's entity types, such as `user`.
@@ -65,6 +68,17 @@ pub fn acls(
     resource: Option<(ResourceKind, &str)>,
 ) -> Result<BTreeSet<Acl>> {
     describe_acls(cluster, &acl_filter(principal, resource))
+}
+
+/// Whether a broker may enforce ACLs, which it does unless it says that it has no authorizer. The
+/// question needs no right: a denial is an answer too.
+pub fn are_acls_on(broker: &mut Connection) -> Result<bool> {
+    if broker.version::<DescribeAclsRequest>().is_err() {
+        return Ok(true);
+    }
+    // The filter keeps the response small.
+    let request = acl_filter(Some(EVERYONE), Some((ResourceKind::Cluster, CLUSTER_NAME)));
+    Ok(ErrorCode(broker.send(&request)?.error_code) != ErrorCode::SECURITY_DISABLED)
 }
 
 /// Reads all ACLs. Hutong reports them to a super user even while ACLs are turned off.
@@ -151,6 +165,38 @@ fn creation(acl: &Acl) -> AclCreation {
         .with_resource_pattern_type(acl.pattern.code())
         .with_resource_name(text(&acl.name))
         .with_host(text(&acl.host))
+        .with_operation(acl.operation.code())
+        .with_permission_type(acl.permission.code())
+}
+
+/// Removes exactly the given ACLs, even while the cluster doesn't enforce ACLs. Returns the outcome
+/// for each ACL.
+pub fn remove_acls(cluster: &mut Cluster, acls: &[&Acl]) -> Result<Vec<Result<()>>> {
+    let request = DeleteAclsRequest::default()
+        .with_unknown_tagged_field(EVEN_IF_OFF_TAG, Default::default())
+        .with_filters(acls.iter().copied().map(filter).collect());
+    let answer = cluster.ask_controller(&request, |answer| {
+        answer.filter_results.iter().map(|result| result.error_code).collect()
+    })?;
+    ensure!(answer.filter_results.len() == acls.len(), "the answer doesn't name each ACL");
+    Ok(answer.filter_results.iter().map(outcome).collect())
+}
+
+fn outcome(result: &DeleteAclsFilterResult) -> Result<()> {
+    check(result.error_code, result.error_message.as_ref())?;
+    result
+        .matching_acls
+        .iter()
+        .try_for_each(|acl| check(acl.error_code, acl.error_message.as_ref()))
+}
+
+fn filter(acl: &Acl) -> DeleteAclsFilter {
+    DeleteAclsFilter::default()
+        .with_principal_filter(Some(text(&acl.principal)))
+        .with_resource_type_filter(acl.kind.code())
+        .with_pattern_type_filter(acl.pattern.code())
+        .with_resource_name_filter(Some(text(&acl.name)))
+        .with_host_filter(Some(text(&acl.host)))
         .with_operation(acl.operation.code())
         .with_permission_type(acl.permission.code())
 }

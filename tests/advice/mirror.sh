@@ -28,12 +28,13 @@ part_promote() {
 
 part_rights_of_a_copy() {
     local node open=allow.everyone.if.no.acl.found=true
-    for node in 1 2; do
-        lone $node --super-users User:ANONYMOUS
-        on $node hutong acl enable
-    done
+    for node in 1 2; do lone $node --super-users User:ANONYMOUS; done
+    on 2 hutong acl enable
     on 2 write t 1 10
-    on 2 hutong acl allow ann read --topic t
+    refuses 'the target has them off' mirror run --from "$(at 2)"
+    follow said 'acl enable'
+    # The mirror leaves this ACL to the operator, who has made it in both clusters.
+    for node in 1 2; do on $node hutong acl allow ann read --topic t; done
     on 2 hutong cluster config set $open
     on 2 hutong cluster config set log.retention.ms=30d
     hutong mirror check --from "$(at 2)" >notes
@@ -44,7 +45,6 @@ part_rights_of_a_copy() {
     if says "here, which 'hutong" mirror check --from "$(at 2)"; then fail "the advice hasn't helped"; fi
     start_mirror
     await has t 1 10
-    await says ann acl list
     on 2 hutong acl remove ann read --topic t
     refuses 'only the source has removed' mirror promote t --from "$(at 2)"
     follow said 'acl remove' ann read --topic t

@@ -16,18 +16,18 @@ use crate::program::{Ran, ask, hutong};
 use crate::raw::RawClient;
 use crate::waiting::{LONG_PATIENCE, wait_until};
 
-struct Sites {
-    source: Broker,
-    target: Broker,
+pub struct Sites {
+    pub source: Broker,
+    pub target: Broker,
 }
 
 impl Sites {
     /// The source has these topics, each with the numbers up to 9.
-    fn with(topics: &[&str]) -> Sites {
+    pub fn with(topics: &[&str]) -> Sites {
         Sites::with_flags(topics, &[])
     }
 
-    fn with_flags(topics: &[&str], flags: &[&str]) -> Sites {
+    pub fn with_flags(topics: &[&str], flags: &[&str]) -> Sites {
         let sites = Sites { source: Broker::small(1, flags), target: Broker::small(2, flags) };
         for topic in topics {
             sites.source.with_topic(topic, 1, &[]);
@@ -36,16 +36,16 @@ impl Sites {
         sites
     }
 
-    fn start(&self, options: &str) -> Tool {
+    pub fn start(&self, options: &str) -> Tool {
         let line = format!("mirror run --from {} {options}", self.source.address());
         Tool::start(&self.target.address(), &line)
     }
 
-    fn ask(&self, line: &str) -> Ran {
+    pub fn ask(&self, line: &str) -> Ran {
         ask(&self.target.address(), &format!("mirror {line} --from {}", self.source.address()))
     }
 
-    fn wait_until_equal(&self, topic: &str) {
+    pub fn wait_until_equal(&self, topic: &str) {
         let original = all(&self.source, topic).ok();
         wait_until("the copy is equal", LONG_PATIENCE, || {
             let copy = all(&self.target, topic);
@@ -54,11 +54,11 @@ impl Sites {
     }
 }
 
-fn lines(numbers: Range<usize>) -> String {
+pub fn lines(numbers: Range<usize>) -> String {
     numbers.map(|number| format!("{number}\n")).collect()
 }
 
-fn write(broker: &Broker, topic: &str, numbers: Range<usize>) {
+pub fn write(broker: &Broker, topic: &str, numbers: Range<usize>) {
     produce(&broker.address(), &format!("{topic} -H h=1 -z zstd"), lines(numbers));
 }
 

@@ -12,7 +12,6 @@ use anyhow::{Context, Result};
 use clap::{Args, Subcommand};
 
 pub use list::count_of;
-pub use remove::remove_acls;
 
 use super::access_settings::{ALLOW_EVERYONE, AUTHORIZER, AccessSettings};
 use super::output::print;

@@ -2,16 +2,12 @@
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use kafka_protocol::messages::DeleteAclsRequest;
-use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
-use kafka_protocol::messages::delete_acls_response::DeleteAclsFilterResult;
 
 use super::list::{read, report};
 use super::words::{Resource, Resources, operation, principal};
 use crate::cli::output::print;
-use hutong_client::cluster::{Cluster, text};
-use hutong_client::connection::check;
-use hutong_protocol::kafka::admin_fields::EVEN_IF_OFF_TAG;
+use hutong_client::access::remove_acls;
+use hutong_client::cluster::Cluster;
 use hutong_protocol::security::acl::{Acl, Operation, Pattern, Permission, ResourceKind, WILDCARD};
 
 /// How many ACLs one request removes at most, since brokers limit the size of such a request.
@@ -98,36 +94,4 @@ fn remove(cluster: &mut Cluster, acls: &[&Acl]) -> Result<()> {
     results.try_for_each(|(acl, result)| {
         result.with_context(|| format!("can't remove the ACL '{acl}'"))
     })
-}
-
-/// Removes exactly the given ACLs, even while the cluster doesn't enforce ACLs. Returns the outcome
-/// for each ACL.
-pub fn remove_acls(cluster: &mut Cluster, acls: &[&Acl]) -> Result<Vec<Result<()>>> {
-    let request = DeleteAclsRequest::default()
-        .with_unknown_tagged_field(EVEN_IF_OFF_TAG, Default::default())
-        .with_filters(acls.iter().copied().map(filter).collect());
-    let answer = cluster.ask_controller(&request, |answer| {
-        answer.filter_results.iter().map(|result| result.error_code).collect()
-    })?;
-    ensure!(answer.filter_results.len() == acls.len(), "the answer doesn't name each ACL");
-    Ok(answer.filter_results.iter().map(outcome).collect())
-}
-
-fn outcome(result: &DeleteAclsFilterResult) -> Result<()> {
-    check(result.error_code, result.error_message.as_ref())?;
-    result
-        .matching_acls
-        .iter()
-        .try_for_each(|acl| check(acl.error_code, acl.error_message.as_ref()))
-}
-
-fn filter(acl: &Acl) -> DeleteAclsFilter {
-    DeleteAclsFilter::default()
-        .with_principal_filter(Some(text(&acl.principal)))
-        .with_resource_type_filter(acl.kind.code())
-        .with_pattern_type_filter(acl.pattern.code())
-        .with_resource_name_filter(Some(text(&acl.name)))
-        .with_host_filter(Some(text(&acl.host)))
-        .with_operation(acl.operation.code())
-        .with_permission_type(acl.permission.code())
 }

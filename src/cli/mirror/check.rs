@@ -14,7 +14,10 @@ use crate::cli::FoundBad;
 use crate::cli::output::{human_bytes, human_count, or_dash, plural, print_as, table};
 use hutong_client::access::users;
 use hutong_client::cluster::Cluster;
-use hutong_client::mirror::access::{Copied, copy_acls, copy_quotas};
+use hutong_client::mirror::access::{Copied, copy_acls};
+use hutong_client::mirror::grants::Reach;
+use hutong_client::mirror::guard::{self, WouldOpen};
+use hutong_client::mirror::quotas::copy_quotas;
 use hutong_client::mirror::survey::{DELETED, Pair, State, Topic};
 use hutong_client::mirror::{groups, settings};
 use hutong_client::queue::describe::SHARE;
@@ -34,6 +37,9 @@ use hutong_protocol::model::text::printable;
 pub struct CheckArgs {
     #[command(flatten)]
     choice: Choice,
+    /// Check for a mirror with this option, which leaves out ACLs
+    #[arg(long)]
+    no_acls: bool,
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -54,8 +60,19 @@ pub fn run(pair: &mut Pair, args: &CheckArgs) -> Result<()> {
     let good = || rows.iter().filter(|row| row.troubles.is_empty());
     let bytes = good().try_fold(0u64, |sum, row| sum.checked_add(size(row)?));
     let mut notes = tried.notes;
-    let others =
-        [of_groups(pair, &topics), copy_acls(pair, &topics, true), copy_quotas(pair, true)];
+    let refusal = match (!args.no_acls).then(|| guard::check(pair, &topics)).transpose() {
+        Err(why) if why.is::<WouldOpen>() => Some(why.to_string()),
+        checked => checked.map(|_| None)?,
+    };
+    let reach = Reach {
+        has: &|name| args.choice.has(name),
+        has_prefix: &|prefix| args.choice.has_prefix(prefix),
+    };
+    let acls = match args.no_acls || refusal.is_some() {
+        true => Ok(Copied::default()),
+        false => copy_acls(pair, &topics, reach, true),
+    };
+    let others = [of_groups(pair, &topics), acls, copy_quotas(pair, true)];
     let [groups, acls, quotas] = others.map(|copied| match copied {
         Ok(Copied { count, left_behind }) => {
             notes.extend(left_behind);
@@ -79,9 +96,11 @@ pub fn run(pair: &mut Pair, args: &CheckArgs) -> Result<()> {
         json!({
             "topics": topics.collect::<Value>(), "bytes": bytes,
             "groups": groups, "acls": acls, "quotas": quotas, "left_behind": notes,
+            "refusal": refusal,
         })
     };
-    let troubles = String::from_iter(rows.iter().map(Row::trouble_lines));
+    let refused = refusal.iter().map(|why| format!("{why}\n"));
+    let troubles = String::from_iter(refused.chain(rows.iter().map(Row::trouble_lines)));
     print_as(args.json, json, || {
         let cells = good().map(|row| {
             let records = or_dash(row.lag.map(|lag| human_count(lag as u64)));

@@ -7,6 +7,9 @@ use serde_json::{Value, json};
 
 use crate::cli::patterns::whole_names;
 
+/// The most bytes of encoded options that fit into a topic's setting `hutong.mirror.source`.
+const NOTE_BYTES_MAX: usize = 900;
+
 // The options that choose topics. This is no doc comment, because clap would show it instead of the
 // command's own description.
 #[derive(Clone, Debug, Default, Args)]
@@ -18,6 +21,9 @@ pub struct Choice {
     /// Leave out the topics with these names or patterns
     #[arg(long, value_name = "TOPIC,...", value_parser = names_or_patterns)]
     exclude: Vec<RegexSet>,
+    /// Whether a mirror had names or patterns that were too long to be stored.
+    #[arg(skip)]
+    is_unknown: bool,
 }
 
 // The options that choose topics, groups, ACLs and quotas. This is no doc comment, because clap
@@ -32,7 +38,7 @@ pub struct Scope {
     /// Leave out the groups with these ids or patterns
     #[arg(long, value_name = "GROUP,...", value_parser = names_or_patterns)]
     exclude_groups: Vec<RegexSet>,
-    /// Leave out ACLs
+    /// Leave out ACLs, and also copy closed topics into a cluster whose ACLs are off
     #[arg(long)]
     pub no_acls: bool,
     /// Leave out quotas
@@ -49,7 +55,7 @@ impl Scope {
     /// Encodes the options as JSON. A mirror stores this note in each topic that it creates, so
     /// that later commands know what was left out on purpose.
     pub fn to_note(&self) -> String {
-        let Choice { topics, exclude } = &self.choice;
+        let Choice { topics, exclude, .. } = &self.choice;
         let lists =
             [("topics", topics), ("exclude", exclude), ("exclude-groups", &self.exclude_groups)];
         let mut all = Value::Null;
@@ -57,13 +63,14 @@ impl Scope {
             all[name] =
                 sets.iter().flat_map(RegexSet::patterns).map(|pattern| bare(pattern)).collect();
         }
+        let encode = |all: &Value| all.to_string().replace('@', "\\u0040");
         let flags = [("no-acls", self.no_acls), ("no-quotas", self.no_quotas)];
-        for (name, is_given) in flags {
-            if is_given {
-                all[name] = json!(true);
-            }
+        let given = Vec::from_iter(flags.into_iter().filter(|(_, is_given)| *is_given));
+        given.iter().for_each(|(name, _)| all[*name] = json!(true));
+        if encode(&all).len() > NOTE_BYTES_MAX {
+            all = given.into_iter().chain([("too-long", !self.choice.has_prefix(""))]).collect();
         }
-        if all.is_null() { String::new() } else { all.to_string().replace('@', "\\u0040") }
+        if all.is_null() { String::new() } else { encode(&all) }
     }
 
     /// Decodes the options that [`Scope::to_note`] has encoded. An option that can't be decoded is
@@ -75,7 +82,11 @@ impl Scope {
             Vec::from_iter(patterns.and_then(|patterns| whole_names(patterns.into_iter()).ok()))
         };
         Scope {
-            choice: Choice { topics: sets("topics"), exclude: sets("exclude") },
+            choice: Choice {
+                topics: sets("topics"),
+                exclude: sets("exclude"),
+                is_unknown: all["too-long"] == true,
+            },
             no_groups: false,
             exclude_groups: sets("exclude-groups"),
             no_acls: all["no-acls"] == true,
@@ -93,7 +104,46 @@ fn bare(pattern: &str) -> &str {
     &pattern["^(?:".len()..pattern.len() - ")$".len()]
 }
 
+/// Splits a pattern into the text with which each name that it matches begins, and the rest of the
+/// pattern. The text may be shorter than it could be.
+fn split_start(pattern: &str) -> (String, &str) {
+    let (mut start, mut rest) = (String::new(), pattern);
+    while !pattern.contains('|') {
+        let dot = ["\\.", "[.]"].iter().find_map(|dot| Some(('.', rest.strip_prefix(dot)?)));
+        let letter = rest.chars().next().filter(|c| c.is_ascii_alphanumeric() || "_-".contains(*c));
+        match dot.or(letter.map(|letter| (letter, &rest[1..]))) {
+            Some((letter, after)) if !after.starts_with(['*', '+', '?', '{']) => {
+                start.push(letter);
+                rest = after;
+            }
+            _ => break,
+        }
+    }
+    (start, rest)
+}
+
+fn starts_of(sets: &[RegexSet]) -> impl Iterator<Item = (String, &str)> {
+    sets.iter().flat_map(RegexSet::patterns).map(|pattern| split_start(bare(pattern)))
+}
+
 impl Choice {
+    /// Whether every name with this prefix passes both `--topics` and `--exclude`. It is false if
+    /// the patterns are too intricate to tell.
+    pub fn has_prefix(&self, prefix: &str) -> bool {
+        let has_all = |(start, rest): (String, &str)| rest == ".*" && prefix.starts_with(&start);
+        let has_some = |(start, rest): (String, &str)| {
+            start.starts_with(prefix) || !rest.is_empty() && prefix.starts_with(&start)
+        };
+        !self.is_unknown
+            && (!self.has_names() || starts_of(&self.topics).any(has_all))
+            && !starts_of(&self.exclude).any(has_some)
+    }
+
+    /// Whether the mirror that has stored this choice is known to copy a topic.
+    pub fn surely_has(&self, name: &str) -> bool {
+        !self.is_unknown && self.has(name)
+    }
+
     /// Whether a topic is mirrored. Topics that begin with two underscores are only mirrored if
     /// `--topics` names them.
     pub fn has(&self, name: &str) -> bool {
@@ -150,11 +200,46 @@ mod tests {
     #[test]
     fn a_name_stands_for_itself_and_a_pattern_for_whole_names() {
         let sets = |list| vec![names_or_patterns(list).unwrap()];
-        let choice = Choice { topics: sets("a.b, x{1,2},log-.*,"), exclude: sets("log-old") };
+        let choice = Choice {
+            topics: sets("a.b, x{1,2},log-.*,"),
+            exclude: sets("log-old"),
+            is_unknown: false,
+        };
         let all = ["a.b", "a-b", "xx", "xxx", "log-new", "log-old", "my-log-1"];
         let chosen = Vec::from_iter(all.into_iter().filter(|name| choice.has(name)));
         assert_eq!(chosen, ["a.b", "xx", "log-new"]);
         assert_eq!(choice.unmatched(["xx"].into_iter()), ["a.b", "log-.*"]);
         assert!(names_or_patterns("*").is_err() && names_or_patterns(" ").is_err());
+    }
+
+    #[test]
+    fn a_prefix_is_only_chosen_if_all_its_names_are() {
+        let sets = |list| Vec::from_iter(names_or_patterns(list));
+        for (topics, exclude, chosen) in [
+            ("", "", true),
+            ("shop[.].*", "", true),
+            ("a,sh.*", "shop,test-.*,shop-.*", true),
+            ("shop.a", "", false),
+            ("shop[.]a.*", "", false),
+            ("shop[.].*x", "", false),
+            ("", "shop.secret", false),
+            ("", "sh.*", false),
+            ("", ".*-secret", false),
+            ("", "x?shop.*", false),
+            ("", "test|shop[.]a", false),
+            ("", "(?i)SHOP.*", false),
+        ] {
+            let choice = Choice { topics: sets(topics), exclude: sets(exclude), is_unknown: false };
+            assert_eq!(choice.has_prefix("shop."), chosen, "{topics} without {exclude}");
+        }
+    }
+
+    #[test]
+    fn options_that_are_too_long_to_store_choose_no_further_topic() {
+        let topics = vec![names_or_patterns(&"a-long-name,".repeat(100)).unwrap()];
+        let choice = Choice { topics, ..Choice::default() };
+        let read = Scope::of_note(&Scope { choice, no_quotas: true, ..Scope::default() }.to_note());
+        assert!(read.no_quotas && !read.no_acls);
+        assert!(!read.choice.has_prefix("") && !read.choice.surely_has("other"));
     }
 }

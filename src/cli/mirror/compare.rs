@@ -17,9 +17,12 @@ use hutong_client::access::AclsOff;
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::{code_of, is_denial};
 use hutong_client::group::reset::topic_names;
-use hutong_client::mirror::access::{Acls, copy_quotas, topics_of};
+use hutong_client::mirror::access::Acls;
 use hutong_client::mirror::audit::{Finding, Obstacle, SampledRecord, audit, audit_open};
+use hutong_client::mirror::grants::{Reach, topics_of};
 use hutong_client::mirror::groups::{Group, Sides};
+use hutong_client::mirror::guard::{self, WouldOpen};
+use hutong_client::mirror::quotas::copy_quotas;
 use hutong_client::mirror::settings::{differing, follow};
 use hutong_client::mirror::survey::{Pair, Part, State, Topic, mirrored};
 use hutong_client::topic::offsets::{held_back, offsets};
@@ -53,6 +56,8 @@ pub struct Comparison {
     pub findings: Vec<Finding>,
     pub ends: AllEnds,
     pub differences: Differences,
+    /// Whether a mirror refuses to copy, because the target would open closed topics.
+    pub is_refused: bool,
     groups: Sides,
     acls: Acls,
     has_quotas: bool,
@@ -78,6 +83,15 @@ impl Comparison {
             [] => scope.choice.has(name),
             all => all.iter().any(|mirror| mirror.choice.has(name)),
         })?;
+        let with_acls = Vec::from_iter(mirrors.iter().filter(|mirror| !mirror.no_acls));
+        let has_acls = !scope.no_acls && (mirrors.is_empty() || !with_acls.is_empty());
+        match has_acls.then(|| guard::check(pair, &found.topics)).transpose() {
+            Err(why) if why.is::<WouldOpen>() => {
+                found.is_refused = true;
+                found.differences.add(Blocks, None, why.to_string());
+            }
+            checked => _ = checked?,
+        }
         if mirrors.is_empty() {
             return Ok(found);
         }
@@ -86,8 +100,10 @@ impl Comparison {
         {
             found.add_failure(&why, "--no-groups");
         }
-        let has_acls = !scope.no_acls && mirrors.iter().any(|mirror| !mirror.no_acls);
-        if has_acls && let Err(why) = found.of_acls(pair, &others) {
+        if has_acls
+            && !found.is_refused
+            && let Err(why) = found.of_acls(pair, &others, scope, &with_acls)
+        {
             found.add_failure(&why, "--no-acls");
         }
         found.has_quotas = !scope.no_quotas && mirrors.iter().any(|mirror| !mirror.no_quotas);
@@ -196,14 +212,32 @@ impl Comparison {
 
     /// Adds the differences between the ACLs of both clusters. `others` are the topics outside of
     /// this comparison: while one of them is still mirrored, ACLs that may belong to it are
-    /// skipped.
-    fn of_acls(&mut self, pair: &mut Pair, others: &[Topic]) -> Result<()> {
+    /// skipped. No right is added that `scope`, or each of the `mirrors`, would leave out.
+    fn of_acls(
+        &mut self,
+        pair: &mut Pair,
+        others: &[Topic],
+        scope: &Scope,
+        mirrors: &[&Scope],
+    ) -> Result<()> {
+        let copies = self.topics.iter().filter(|topic| topic.state.is_copy());
+        let copies = BTreeSet::from_iter(copies.map(|topic| topic.name.as_str()));
+        let choices = || mirrors.iter().map(|mirror| &mirror.choice);
+        let reach = Reach {
+            has: &|name| {
+                copies.contains(name)
+                    || scope.choice.allows(name) && choices().any(|choice| choice.surely_has(name))
+            },
+            has_prefix: &|prefix| {
+                scope.choice.has_prefix(prefix) && choices().any(|choice| choice.has_prefix(prefix))
+            },
+        };
         let is_last = !others.iter().any(|topic| topic.state.is_copy());
         let names = BTreeSet::from_iter(self.ends.keys().map(|(topic, _)| topic));
         let reads_copy = |group: &Group| group.topics.iter().any(|topic| names.contains(topic));
         let readers = self.groups.source.iter().filter(|(_, group)| reads_copy(group));
         let readers = Vec::from_iter(readers.map(|(id, _)| id));
-        self.acls = Acls::compare(pair, &|acl| match acl.kind {
+        self.acls = Acls::compare(pair, &self.topics, reach, &|acl| match acl.kind {
             ResourceKind::Topic => {
                 let own = || topics_of(acl, &self.topics);
                 let is_unused = || own().chain(topics_of(acl, others)).next().is_none();
@@ -212,10 +246,11 @@ impl Comparison {
             ResourceKind::Group => is_last || readers.iter().any(|id| acl.is_on(acl.kind, id)),
             _ => true,
         })?;
-        let Acls { missing, removed, revoked, .. } = &self.acls;
+        let Acls { missing, removed, revoked, kept, .. } = &self.acls;
         let cure = ": run 'hutong acl remove' at the target too, or use --no-acls";
         for (effect, all, what, cure) in [
-            (Blocks, revoked, "only the source has removed", cure),
+            (Blocks, kept, "only the source has removed", cure),
+            (Pending, revoked, "the source has removed", ""),
             (Note, removed, "the target has removed, and doesn't get back,", ""),
             (Pending, missing, "the target lacks", ""),
         ] {
@@ -223,16 +258,17 @@ impl Comparison {
                 self.differences.add(effect, None, format!("{what} {}{cure}", listed(all)));
             }
         }
+        self.acls.too_wide_notes().for_each(|note| self.differences.add(Note, None, note));
         Ok(())
     }
 
-    /// Copies the group positions, ACLs and quotas that the target still lacks. All records must
-    /// have been copied before.
+    /// Copies the group positions, ACLs and quotas that the target still lacks, and removes the
+    /// revoked ACLs. All records must have been copied before.
     pub fn copy_pending(&mut self, pair: &mut Pair) -> Result<()> {
         if !self.groups.source.is_empty() {
             places::copy(pair, &self.groups, &self.ends, &mut self.differences)?;
         }
-        let refused = self.acls.copy(&mut pair.target, false)?.left_behind;
+        let refused = self.acls.copy(&mut pair.target)?;
         ensure!(refused.is_empty(), "{} (--no-acls leaves ACLs out)", refused[0]);
         if self.has_quotas {
             let notes = match copy_quotas(pair, false) {

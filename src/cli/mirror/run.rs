@@ -7,13 +7,14 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail, ensure};
 use clap::Args;
 
-use super::choice::{Choice, Scope};
+use super::choice::Scope;
 use super::metrics::Metrics;
 use crate::cli::complain;
 use crate::cli::output::{human_bytes, human_count, plural, print};
 use crate::cli::progress::Progress;
 use hutong_client::command_line::signals::stop_on_signal;
 use hutong_client::connection::{ClientError, Endpoint};
+use hutong_client::mirror::guard;
 use hutong_client::mirror::run::{Mirror, Options};
 use hutong_client::mirror::settings::follow;
 use hutong_client::mirror::survey::{Pair, State};
@@ -29,6 +30,8 @@ const TICK: Duration = Duration::from_millis(200);
     long_about = "Copy topics with their offsets and settings, also those that appear later, and \
                   the offsets of groups, ACLs and quotas. Consumers can read a copy at once. \
                   Producers can't write to it until it is promoted.\n\n\
+                  It refuses to copy from a cluster with ACLs into one whose ACLs are off. It \
+                  removes the ACLs that it has copied, once the source lacks them.\n\n\
                   It keeps no state, and may be killed at any time. It waits out the faults of \
                   both clusters, and ends when its last topic is promoted. The exit code is 1 if a \
                   partition had stopped.\n\n\
@@ -65,7 +68,7 @@ fn rate(text: &str) -> Result<u64, String> {
 /// promoted.
 pub fn run(connect: &dyn Fn() -> Result<Pair>, args: &RunArgs) -> Result<()> {
     let (scope, choice) = (args.scope.clone(), args.scope.choice.clone());
-    let mut pair = wait_for_both(connect, &choice)?;
+    let (mut pair, prefixes) = (wait_for_both(connect, &scope)?, choice.clone());
     if args.anew {
         copy_anew(&mut pair, &scope)?;
     }
@@ -74,6 +77,7 @@ pub fn run(connect: &dyn Fn() -> Result<Pair>, args: &RunArgs) -> Result<()> {
     let metrics = args.metrics.as_ref().map(Metrics::serve).transpose()?;
     let options = Options {
         is_wanted: Box::new(move |name| choice.has(name)),
+        is_prefix_wanted: Box::new(move |prefix| prefixes.has_prefix(prefix)),
         bytes_per_second: args.per_second,
         skips_lost: args.skip_lost,
         groups: !scope.no_groups,
@@ -110,12 +114,21 @@ pub fn run(connect: &dyn Fn() -> Result<Pair>, args: &RunArgs) -> Result<()> {
 }
 
 /// Connects to both clusters, and retries for as long as one is unreachable. A wrong option or
-/// login ends the wait, and so does a malformed response, whose likely cause is a wrong port.
-fn wait_for_both(connect: &dyn Fn() -> Result<Pair>, choice: &Choice) -> Result<Pair> {
+/// login ends the wait, and so does a malformed response, whose likely cause is a wrong port, or a
+/// target that would open closed topics.
+fn wait_for_both(connect: &dyn Fn() -> Result<Pair>, scope: &Scope) -> Result<Pair> {
+    let choice = &scope.choice;
+    let attempt = || {
+        let mut pair = connect()?;
+        let topics = pair.survey(&|name| choice.has(name))?;
+        if !scope.no_acls {
+            guard::check(&mut pair, &topics)?;
+        }
+        anyhow::Ok((topics, pair))
+    };
     let (topics, pair) =
         RetryTimeout::new(Duration::MAX, Arc::default(), complain).retry(|| {
-            match connect().and_then(|mut pair| Ok((pair.survey(&|name| choice.has(name))?, pair)))
-            {
+            match attempt() {
                 Err(error) if error.is::<ClientError>() => Err(error),
                 other => Ok(other),
             }

@@ -148,7 +148,8 @@ pub fn run(pair: &mut Pair, args: &StatusArgs) -> Result<()> {
     let (scope, has_names) = (&args.scope, args.scope.choice.has_names());
     let asked =
         Question { scope, has: &|name| scope.choice.has(name), has_names, skips_lost: false };
-    let Comparison { topics, findings, mut differences, .. } = Comparison::of(pair, &asked)?;
+    let Comparison { topics, findings, mut differences, is_refused, .. } =
+        Comparison::of(pair, &asked)?;
     ensure!(!topics.is_empty(), "the source has no such topic, and the target no copy of one");
     differences.all.sort();
     let mut rows = rows(&topics, &[State::Mirrored], findings);
@@ -169,6 +170,6 @@ pub fn run(pair: &mut Pair, args: &StatusArgs) -> Result<()> {
         table(0, &["TOPIC", "STATE", "PARTITIONS", "LAG", "BEHIND"], cells) + &troubles + &others
     };
     print_as(args.json, || rows.iter().map(Row::to_json).collect(), text)?;
-    ensure!(troubles.is_empty(), FoundBad);
+    ensure!(troubles.is_empty() && !is_refused, FoundBad);
     Ok(())
 }

@@ -1,20 +1,26 @@
-//! Copies ACLs and quotas from the source cluster to the target. Each one is added only once, and a
-//! mirror never removes any.
+//! Keeps the target's ACLs like the source's. Each ACL is added only once, so one that is removed
+//! at the target doesn't come back.
+//!
+//! A mirror removes an ACL only if a mirror has added it, no source has it any more, and no
+//! promoted topic may need it. The target stores all that this takes to know, as `receipts`. So
+//! any mirror of a source goes on where another one has stopped.
 
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result};
 use serde_json::json;
 
+use super::grants::{Reach, Wide, narrowed, topics_of};
 use super::receipts::{Receipts, receipt};
-use super::survey::{Pair, Topic};
-use crate::access::{AclsOff, acls, add_acls, alter_quotas, quotas, shown};
+use super::survey::{Pair, Topic, with_memory};
+use crate::access::{AclsOff, acls, add_acls, are_acls_on, remove_acls};
 use crate::cluster::Cluster;
-use crate::connection::code_of;
-use hutong_protocol::security::acl::{Acl, ResourceKind};
+use hutong_protocol::security::acl::{Acl, Permission, ResourceKind};
 
-/// The number of ACLs that fit into a request.
-const ACLS_PER_REQUEST: usize = 500;
+/// The number of ACLs that one request adds or removes.
+const ACLS_PER_REQUEST: usize = 100;
+/// The kind of the receipts for ACLs.
+const ACLS: &str = "ACLs";
 
 /// The result of copying ACLs, quotas or groups to the target.
 #[derive(Debug, Default)]
@@ -34,127 +40,307 @@ pub struct Acls {
     pub missing: Vec<Acl>,
     /// The ACLs that were copied, and were then removed at the target only.
     pub removed: Vec<Acl>,
-    /// The ACLs that were copied, and were then removed at the source only.
+    /// The ACLs that only the source has removed, and that the mirror removes too.
     pub revoked: Vec<Acl>,
+    /// The ACLs that only the source has removed, and that the mirror may not remove.
+    pub kept: Vec<Acl>,
+    /// The source's ACLs that the target doesn't get as they are, since they reach beyond the
+    /// mirror's topics.
+    pub too_wide: Vec<Acl>,
     receipts: Receipts,
-    /// The hashes of the ACLs that the target cluster should remember as copied by a mirror. ACLs
-    /// that have yet to be copied aren't among them.
+    /// The receipts that the target should have. Those for the `missing` ACLs aren't among them.
     due: BTreeSet<u64>,
+    /// The receipts among `due` that say who has made an ACL.
+    origins: BTreeSet<u64>,
 }
 
-fn receipt_of(acl: &Acl) -> u64 {
-    let codes = [acl.kind.code(), acl.pattern.code(), acl.operation.code(), acl.permission.code()];
-    receipt(json!([acl.principal, acl.name, acl.host, codes]))
+/// The receipts that the target may have for one ACL.
+#[derive(Clone, Copy)]
+struct Marks {
+    /// Both clusters have had the ACL. Release 0.5.0 only stored this receipt.
+    copied: u64,
+    /// A mirror has added it. This is stored first, so that neither a kill nor a second mirror
+    /// makes the ACL look like the operator's.
+    added: u64,
+    /// The target's operator has made it, or has removed it.
+    found: u64,
 }
 
-/// Returns the topics that an ACL applies to. `topics` must be sorted by name.
-pub fn topics_of<'a>(acl: &'a Acl, topics: &'a [Topic]) -> impl Iterator<Item = &'a Topic> {
-    // The wildcard sorts before all names, and the names with a prefix follow it at once.
-    let from = topics.partition_point(|topic| *topic.name.as_str() < *acl.name);
-    topics[from..].iter().take_while(|topic| acl.is_on(ResourceKind::Topic, &topic.name))
+impl Marks {
+    fn of(acl: &Acl) -> Marks {
+        let codes =
+            [acl.kind.code(), acl.pattern.code(), acl.operation.code(), acl.permission.code()];
+        let copied = receipt(json!([acl.principal, acl.name, acl.host, codes]));
+        let [added, found] = ["added", "found"].map(|word| receipt(json!([word, copied])));
+        Marks { copied, added, found }
+    }
+
+    fn all(self) -> [u64; 3] {
+        [self.copied, self.added, self.found]
+    }
+}
+
+/// What both clusters have, in the order in which it is read. Another mirror may be at work
+/// meanwhile. In this order, an ACL that it adds is never seen without its receipt, and a receipt
+/// is never newer than the listing of the source.
+struct Listings {
+    /// The receipts for this source from before the listing of the target.
+    earlier: BTreeSet<u64>,
+    target: Result<BTreeSet<Acl>>,
+    receipts: Receipts,
+    /// The receipts for all other sources.
+    others: BTreeSet<u64>,
+    source: BTreeSet<Acl>,
+}
+
+impl Listings {
+    /// Returns `None` if the source's ACLs are off, which says nothing about those that it had.
+    fn read(pair: &mut Pair) -> Result<Option<Listings>> {
+        const FAILED: &str = "ACLs are left behind: at the source";
+        if !pair.source.controller().and_then(are_acls_on).context(FAILED)? {
+            return Ok(None);
+        }
+        let earlier = Receipts::read(pair, ACLS)?.all;
+        let target = acls(&mut pair.target, None, None);
+        let receipts = Receipts::read(pair, ACLS)?;
+        let others = receipts.of_other_sources(&mut pair.target)?;
+        match acls(&mut pair.source, None, None) {
+            Err(error) if error.is::<AclsOff>() => Ok(None),
+            all => Ok(Some(Listings {
+                earlier,
+                target,
+                receipts,
+                others,
+                source: all.context(FAILED)?,
+            })),
+        }
+    }
+}
+
+impl Acls {
+    /// Reads the ACLs of both clusters, and compares them. `topics` are those of the source, sorted
+    /// by name. An ACL for which `is_wanted` is false is only added if it denies, and isn't named.
+    pub fn compare(
+        pair: &mut Pair,
+        topics: &[Topic],
+        reach: Reach<'_>,
+        is_wanted: &dyn Fn(&Acl) -> bool,
+    ) -> Result<Acls> {
+        let Some(Listings { earlier, target, receipts, others, source }) = Listings::read(pair)?
+        else {
+            return Ok(Acls::default());
+        };
+        if source.is_empty() && receipts.all.is_empty() {
+            return Ok(Acls::default());
+        }
+        let target = target.context("ACLs are left behind: at the target")?;
+        let mut found = Acls { count: source.len(), receipts, ..Acls::default() };
+        let wide = Wide::among(&source);
+        let offered = found.offer(&source, &target, topics, reach);
+        let mut unexplained = found.receipts.all.clone();
+        for acl in offered.union(&target) {
+            let marks = Marks::of(acl);
+            let stored = marks.all().map(|mark| unexplained.remove(&mark));
+            let [was_copied, was_added, was_found] = stored;
+            let (is_offered, is_denial) =
+                (offered.contains(acl), acl.permission == Permission::Deny);
+            // Release 0.5.0 didn't note who has made an ACL. In doubt a right goes, and a denial
+            // stays.
+            let is_own = was_added
+                || if was_copied {
+                    !was_found && !is_denial
+                } else {
+                    others.contains(&marks.added)
+                };
+            let is_known = was_copied || was_added;
+            match (is_offered || wide.covers(acl), target.contains(acl)) {
+                (true, true) if is_offered || is_known => {
+                    found.due.insert(marks.copied);
+                    found.origins.insert(if is_own { marks.added } else { marks.found });
+                }
+                (_, false) if was_copied && earlier.contains(&marks.copied) => {
+                    found.due.insert(marks.copied);
+                    found.origins.insert(marks.found);
+                    found.removed.extend(is_wanted(acl).then(|| acl.clone()));
+                }
+                (_, false) => {
+                    found.keep(marks);
+                    if !was_copied && reach.admits(acl) && (is_denial || is_wanted(acl)) {
+                        found.missing.push(acl.clone());
+                    }
+                }
+                // Another source still has the ACL. The last one to lack it takes it away.
+                (false, true) if is_known && others.contains(&marks.copied) => {
+                    found.origins.extend(is_own.then_some(marks.added));
+                }
+                (false, true) if is_known => {
+                    found.keep(marks);
+                    if is_own { &mut found.revoked } else { &mut found.kept }.push(acl.clone());
+                }
+                _ => {}
+            }
+        }
+        found.due.extend(&found.origins);
+        if !unexplained.is_empty() && !wide.is_empty() {
+            // A mirror of other topics may have narrowed an ACL that the target lacks.
+            let all = pair.survey(&|_| true)?;
+            for acl in wide.iter() {
+                topics_of(acl, &all).for_each(|topic| {
+                    let marks = Marks::of(&narrowed(acl, topic)).all();
+                    found.due.extend(marks.iter().filter(|mark| unexplained.contains(*mark)));
+                });
+            }
+        }
+        found.spare_promoted(pair)?;
+        found.kept.retain(is_wanted);
+        found.too_wide.retain(is_wanted);
+        Ok(found)
+    }
+
+    /// Returns the source's ACLs, and the narrowed forms of those that reach beyond the mirror's
+    /// topics.
+    fn offer(
+        &mut self,
+        source: &BTreeSet<Acl>,
+        target: &BTreeSet<Acl>,
+        topics: &[Topic],
+        reach: Reach<'_>,
+    ) -> BTreeSet<Acl> {
+        let mut offered = source.clone();
+        let beyond = source.difference(target).filter(|acl| !reach.admits(acl));
+        for acl in beyond.filter(|acl| !self.receipts.all.contains(&Marks::of(acl).copied)) {
+            let own = topics_of(acl, topics)
+                .filter(|topic| !topic.state.is_left() && (reach.has)(&topic.name));
+            let own = Vec::from_iter(own.map(|topic| narrowed(acl, topic)));
+            if !own.is_empty() || acl.kind == ResourceKind::Cluster {
+                self.too_wide.push(acl.clone());
+            }
+            offered.extend(own);
+        }
+        offered
+    }
+
+    /// Leaves the receipts of an ACL as they are.
+    fn keep(&mut self, marks: Marks) {
+        self.due.extend(marks.all().iter().filter(|mark| self.receipts.all.contains(*mark)));
+    }
+
+    /// Keeps the revoked ACLs that the clients of promoted topics may need, since their operator
+    /// cleans up at the source. Nobody knows which groups and transactional ids those clients use.
+    fn spare_promoted(&mut self, pair: &mut Pair) -> Result<()> {
+        if self.revoked.is_empty() {
+            return Ok(());
+        }
+        let cluster_id = pair.source.metadata(Some(&[]))?.cluster_id;
+        let origin = format!("{}/", cluster_id.as_deref().unwrap_or_default());
+        let (_, memory) = with_memory(&mut pair.target, None)?;
+        let mut promoted = memory.context("the target doesn't name its promoted topics")?.promoted;
+        promoted.retain(|_, of| of.starts_with(&origin));
+        let is_needed = |acl: &mut Acl| match acl.kind {
+            ResourceKind::Topic => {
+                let first = promoted.range(acl.name.clone()..).next();
+                first.is_some_and(|(name, _)| acl.is_on(acl.kind, name))
+            }
+            _ => !promoted.is_empty(),
+        };
+        self.kept.extend(self.revoked.extract_if(.., is_needed));
+        Ok(())
+    }
+
+    /// Adds the missing ACLs to the target, and removes the revoked ones. Returns a message for
+    /// each one that the target has refused.
+    pub fn copy(&mut self, target: &mut Cluster) -> Result<Vec<String>> {
+        let mut due = self.due.clone();
+        let announced = Vec::from_iter(self.missing.iter().map(|acl| Marks::of(acl).added));
+        due.extend(&announced);
+        if !due.is_empty() {
+            self.receipts.register(target)?;
+        }
+        let first = self.receipts.all.iter().chain(&self.origins).chain(&announced);
+        let first = BTreeSet::from_iter(first.copied());
+        self.receipts.store(target, &first)?;
+        // Denials come first and go last, so that no step allows more than either cluster does.
+        let mut refusals = add(target, &with(Permission::Deny, &self.missing), &mut due)?;
+        if refusals.is_empty() {
+            refusals = add(target, &with(Permission::Allow, &self.missing), &mut due)?;
+        }
+        let mut staying = remove(target, &with(Permission::Allow, &self.revoked), &mut due)?;
+        if staying.is_empty() && refusals.is_empty() {
+            staying = remove(target, &with(Permission::Deny, &self.revoked), &mut due)?;
+        }
+        self.receipts.store(target, &due)?;
+        Ok([refusals, staying].concat())
+    }
+
+    /// Returns a message for each ACL that the target doesn't get as it is.
+    pub fn too_wide_notes(&self) -> impl Iterator<Item = String> {
+        self.too_wide.iter().map(|acl| {
+            let fate = match acl.kind {
+                ResourceKind::Topic => "is only copied for each topic that the mirror copies",
+                _ => "is left behind",
+            };
+            format!("the ACL '{acl}' {fate}, since it allows something on other topics")
+        })
+    }
+}
+
+fn with(permission: Permission, all: &[Acl]) -> Vec<Acl> {
+    all.iter().filter(|acl| acl.permission == permission).cloned().collect()
+}
+
+/// Adds ACLs to the target, and their receipts to `due`. Returns a message for each refusal.
+fn add(target: &mut Cluster, all: &[Acl], due: &mut BTreeSet<u64>) -> Result<Vec<String>> {
+    let mut refusals = Vec::new();
+    for some in all.chunks(ACLS_PER_REQUEST) {
+        for (acl, done) in some.iter().zip(add_acls(target, some)?) {
+            match done {
+                Ok(()) => _ = due.insert(Marks::of(acl).copied),
+                Err(why) if acl.permission == Permission::Deny => refusals
+                    .push(format!("the ACL '{acl}' is left behind, and so are new rights: {why}")),
+                Err(why) => refusals.push(format!("the ACL '{acl}' is left behind: {why}")),
+            }
+        }
+    }
+    Ok(refusals)
+}
+
+/// Removes ACLs from the target, and their receipts from `due`. Returns a message for each refusal.
+fn remove(target: &mut Cluster, all: &[Acl], due: &mut BTreeSet<u64>) -> Result<Vec<String>> {
+    let mut refusals = Vec::new();
+    for some in all.chunks(ACLS_PER_REQUEST) {
+        for (acl, done) in some.iter().zip(remove_acls(target, &Vec::from_iter(some))?) {
+            match done {
+                Ok(()) => Marks::of(acl).all().iter().for_each(|mark| _ = due.remove(mark)),
+                Err(why) => refusals.push(format!("the target doesn't remove '{acl}': {why}")),
+            }
+        }
+    }
+    Ok(refusals)
 }
 
 /// Whether an ACL applies to at least one topic, and only to topics that aren't mirrored because
 /// they were promoted or are open to producers at the target.
-pub fn is_left(acl: &Acl, topics: &[Topic]) -> bool {
+fn is_left(acl: &Acl, topics: &[Topic]) -> bool {
     let mut own = topics_of(acl, topics).peekable();
     own.peek().is_some() && own.all(|topic| topic.state.is_left())
 }
 
-impl Acls {
-    /// Reads the ACLs of both clusters, and compares those for which `is_wanted` is true.
-    pub fn compare(pair: &mut Pair, is_wanted: &dyn Fn(&Acl) -> bool) -> Result<Acls> {
-        let receipts = Receipts::read(pair, "ACLs")?;
-        let all = match acls(&mut pair.source, None, None) {
-            Err(error) if error.is::<AclsOff>() => return Ok(Acls::default()),
-            all => all.context("ACLs are left behind: at the source")?,
-        };
-        if !all.iter().any(is_wanted) && receipts.all.is_empty() {
-            return Ok(Acls::default());
-        }
-        let here =
-            acls(&mut pair.target, None, None).context("ACLs are left behind: at the target")?;
-        let mut found = Acls { count: all.len(), receipts, ..Acls::default() };
-        for acl in all.union(&here) {
-            let receipt = receipt_of(acl);
-            let at_source = all.contains(acl);
-            let at_target = here.contains(acl);
-            let was_copied = found.receipts.all.contains(&receipt);
-            if was_copied || at_source && at_target {
-                found.due.insert(receipt);
-            }
-            let list = match (at_source, at_target) {
-                (true, false) if was_copied => &mut found.removed,
-                (true, false) => &mut found.missing,
-                (false, true) if was_copied => &mut found.revoked,
-                _ => continue,
-            };
-            if is_wanted(acl) {
-                list.push(acl.clone());
-            }
-        }
-        Ok(found)
-    }
-
-    /// Adds the missing ACLs to the target. With `dry`, they are only validated.
-    pub fn copy(&self, target: &mut Cluster, dry: bool) -> Result<Copied> {
-        let (mut notes, mut due) = (Vec::new(), self.due.clone());
-        for some in self.missing.chunks(ACLS_PER_REQUEST) {
-            let outcomes = match dry {
-                true => some.iter().map(|acl| acl.check().map_err(anyhow::Error::msg)).collect(),
-                false => add_acls(target, some)?,
-            };
-            for (acl, done) in some.iter().zip(outcomes) {
-                match done {
-                    Ok(()) => _ = due.insert(receipt_of(acl)),
-                    Err(why) => notes.push(format!("the ACL '{acl}' is left behind: {why}")),
-                }
-            }
-        }
-        if !dry {
-            self.receipts.store(target, &due)?;
-        }
-        Ok(Copied { count: self.count, left_behind: notes })
-    }
-}
-
-/// Adds the ACLs that were never copied to the target, except those that only apply to topics that
+/// Makes the target's ACLs follow the source's. It adds no right that only applies to topics that
 /// aren't mirrored any more. With `dry`, nothing is changed.
-pub fn copy_acls(pair: &mut Pair, topics: &[Topic], dry: bool) -> Result<Copied> {
-    Acls::compare(pair, &|acl| !is_left(acl, topics))?.copy(&mut pair.target, dry)
-}
-
-/// Sets the quotas at the target that were never copied. With `dry`, the target only validates
-/// them.
-pub fn copy_quotas(pair: &mut Pair, dry: bool) -> Result<Copied> {
-    let receipts = Receipts::read(pair, "quotas")?;
-    let mut due = BTreeSet::new();
-    let all = quotas(&mut pair.source).context("quotas are left behind: at the source")?;
-    if all.is_empty() && receipts.all.is_empty() {
-        return Ok(Copied::default());
-    }
-    let here = quotas(&mut pair.target).context("quotas are left behind: at the target")?;
-    let mut notes = Vec::new();
-    for (entity, own) in &all {
-        let old = |key| here.get(entity).and_then(|rates| rates.get(key));
-        for (key, rate) in own {
-            let receipt = receipt(json!([entity, key, rate.to_bits()]));
-            due.insert(receipt);
-            if old(key) == Some(rate) || receipts.all.contains(&receipt) {
-                continue;
-            }
-            match alter_quotas(&mut pair.target, entity, &[(key, Some(*rate))], dry) {
-                Err(why) if code_of(&why).is_some() => {
-                    due.remove(&receipt);
-                    let whom = shown(entity);
-                    notes.push(format!("the quota {key} of {whom} is left behind: {why}"));
-                }
-                done => done?,
-            }
-        }
-    }
-    if !dry {
-        receipts.store(&mut pair.target, &due)?;
-    }
-    Ok(Copied { count: all.values().map(|own| own.len()).sum(), left_behind: notes })
+pub fn copy_acls(pair: &mut Pair, topics: &[Topic], reach: Reach<'_>, dry: bool) -> Result<Copied> {
+    let mut found = Acls::compare(pair, topics, reach, &|acl| !is_left(acl, topics))?;
+    let mut notes = if dry {
+        let faults = found.missing.iter().filter_map(|acl| Some((acl, acl.check().err()?)));
+        faults.map(|(acl, why)| format!("the ACL '{acl}' is left behind: {why}")).collect()
+    } else {
+        found.copy(&mut pair.target)?
+    };
+    notes.extend(found.too_wide_notes());
+    notes.extend(found.kept.iter().map(|acl| {
+        format!(
+            "only the source has removed the ACL '{acl}': it stays until you remove it, since the \
+             target's operator made it, or a promoted topic may need it"
+        )
+    }));
+    Ok(Copied { count: found.count, left_behind: notes })
 }

@@ -14,7 +14,10 @@
 //! - `partitions`: gives each partition a stream, and a new one after a failure
 //! - `groups`, `queues`: read the positions of consumer groups and share groups, and copy them
 //! - `relation`: decides whether the source's or the target's position of a group wins
-//! - `access`, `receipts`: compare and copy ACLs and quotas, each only once
+//! - `guard`: keeps closed topics out of a target whose ACLs are off
+//! - `access`, `grants`: copy and remove ACLs, and limit them to the mirror's topics
+//! - `quotas`: copies quotas
+//! - `receipts`: the target's memory of the ACLs and quotas that were copied
 //! - `expiry`: finds the records that retention will delete after a promotion
 //! - `notes`: prints each warning only once
 //! - `run`: the main loop of a running mirror
@@ -24,10 +27,13 @@ pub mod audit;
 mod cursor;
 pub mod expiry;
 mod fetch;
+pub mod grants;
 pub mod groups;
+pub mod guard;
 mod notes;
 mod partitions;
 mod queues;
+pub mod quotas;
 mod reader;
 mod receipts;
 pub mod relation;

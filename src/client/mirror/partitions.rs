@@ -143,6 +143,15 @@ impl Partitions {
         has_dropped || !old.is_empty()
     }
 
+    /// Ends all streams. Their partitions wait for a new audit.
+    pub(super) fn pause(&self, why: &str) {
+        for slot in self.slots.values() {
+            if let State::Flows { stream, .. } = &slot.state {
+                stream.end(why);
+            }
+        }
+    }
+
     /// Audits the partitions whose audit is due, and starts a stream for each one that passes.
     pub(super) fn start(
         &mut self,
@@ -195,7 +204,7 @@ impl Partitions {
             complete_at_ms: 0.into(),
             ended: OnceLock::new(),
         });
-        let feed = Feed { stream: stream.clone(), cursor: verified.cursor, writer };
+        let feed = Feed { stream: stream.clone(), cursor: verified.cursor, writer, open_until: 0 };
         ensure!(reader.send(feed).is_ok(), "its reader has ended");
         Ok(stream)
     }

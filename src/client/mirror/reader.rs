@@ -12,6 +12,7 @@ use anyhow::{Result, ensure};
 
 use super::cursor::Cursor;
 use super::fetch::{Expected, Wanted, request};
+use super::guard::Probe;
 use super::stream::{Flow, Load, Stream};
 use crate::cluster::Dialer;
 use crate::connection::{Connection, check};
@@ -29,6 +30,9 @@ pub(super) struct Feed {
     pub stream: Arc<Stream>,
     pub cursor: Cursor,
     pub writer: Sender<Load>,
+    /// The records before this offset were written while the source's ACLs were off. So a copy that
+    /// catches up needs no [`Probe`] after each fetch.
+    pub open_until: i64,
 }
 
 #[derive(Default)]
@@ -105,11 +109,12 @@ impl Reader {
         self.session_id = session_id;
         self.epoch = if session_id == 0 { 0 } else { self.epoch.checked_add(1).unwrap_or(1) };
         let (mut bytes, now_ms) = (0, now_ms());
+        let (mut probe, must_move) = (Probe::new(connection), self.useless >= USELESS_MAX);
         for (at, data) in parts {
             let feed = &mut self.feeds[at];
             let fetched = Fetched::new(data, feed.cursor.next, true);
             bytes += fetched.bytes().len();
-            match feed.pass_on(&fetched, flow, now_ms, self.useless >= USELESS_MAX) {
+            match feed.pass_on(&fetched, flow, &mut probe, now_ms, must_move) {
                 Ok(true) => self.moved.push(at),
                 Ok(false) => {}
                 Err(error) => feed.stream.end(&format!("at the source, {error:#}")),
@@ -133,6 +138,7 @@ impl Feed {
         &mut self,
         fetched: &Fetched,
         flow: &Arc<Flow>,
+        probe: &mut Probe<'_>,
         now_ms: i64,
         must_move: bool,
     ) -> Result<bool> {
@@ -144,6 +150,10 @@ impl Feed {
             ensure!(!is_stuck, "the batches for offset {} make no sense", fetched.from);
             return Ok(false);
         };
+        if self.cursor.end > self.open_until && flow.needs_open_source.load(Ordering::Relaxed) {
+            probe.check()?;
+            self.open_until = fetched.end;
+        }
         let load = flow.load(self.stream.clone(), excerpt, self.cursor.end);
         ensure!(self.writer.send(load).is_ok(), "its writer has ended");
         Ok(true)

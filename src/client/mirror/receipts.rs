@@ -1,6 +1,9 @@
 //! The target's list of the ACLs or quotas that were copied from a source. The list has a *receipt*
 //! for each, which is a hash of its fields. An item with a receipt isn't copied again, so one that
 //! is removed at the target doesn't come back.
+//!
+//! One more list has the keys of all sources' lists of ACLs, so that a mirror can tell whether
+//! another source still has an ACL.
 
 use std::collections::BTreeSet;
 
@@ -14,6 +17,9 @@ use crate::connection::check;
 use hutong_protocol::kafka::mirror_fields::{MIRROR_TAG, fingerprint};
 use hutong_protocol::limits::ACLS_PER_CHANGE_MAX;
 use hutong_protocol::model::codec::put_list;
+
+/// The name of the list that has the keys of all sources' lists of ACLs.
+const SOURCES: &str = "sources of ACLs";
 
 #[derive(Debug, Default)]
 pub(super) struct Receipts {
@@ -34,9 +40,13 @@ impl Receipts {
     /// `kind` says.
     pub(super) fn read(pair: &mut Pair, kind: &str) -> Result<Receipts> {
         let list = receipt(json!([kind, pair.source.metadata(Some(&[]))?.cluster_id.as_deref()]));
+        Receipts::of_list(&mut pair.target, list)
+    }
+
+    fn of_list(target: &mut Cluster, list: u64) -> Result<Receipts> {
         let field = list.to_le_bytes().to_vec().into();
         let request = DescribeAclsRequest::default().with_unknown_tagged_field(MIRROR_TAG, field);
-        let answer = pair.target.controller()?.send(&request)?;
+        let answer = target.controller()?.send(&request)?;
         let field = answer.unknown_tagged_fields.get(&MIRROR_TAG);
         let all = field
             .iter()
@@ -45,8 +55,25 @@ impl Receipts {
         Ok(Receipts { list: field.map(|_| list), all: all.collect() })
     }
 
+    /// Reads the receipts of all other lists that were [registered](Receipts::register).
+    pub(super) fn of_other_sources(&self, target: &mut Cluster) -> Result<BTreeSet<u64>> {
+        let lists = Receipts::of_list(target, receipt(json!(SOURCES)))?.all;
+        let mut all = BTreeSet::new();
+        for list in lists.into_iter().filter(|list| Some(*list) != self.list) {
+            all.extend(Receipts::of_list(target, list)?.all);
+        }
+        Ok(all)
+    }
+
+    /// Makes this list known to the mirrors of other sources.
+    pub(super) fn register(&self, target: &mut Cluster) -> Result<()> {
+        let mut sources = Receipts::of_list(target, receipt(json!(SOURCES)))?;
+        let new = sources.all.iter().copied().chain(self.list).collect();
+        sources.store(target, &new)
+    }
+
     /// Replaces the receipts at the target with `new`. Only the additions and removals are sent.
-    pub(super) fn store(&self, target: &mut Cluster, new: &BTreeSet<u64>) -> Result<()> {
+    pub(super) fn store(&mut self, target: &mut Cluster, new: &BTreeSet<u64>) -> Result<()> {
         let Some(list) = self.list else { return Ok(()) };
         for some in Vec::from_iter(self.all.symmetric_difference(new)).chunks(ACLS_PER_CHANGE_MAX) {
             let mut field = list.to_le_bytes().to_vec();
@@ -63,6 +90,7 @@ impl Receipts {
             check(result.error_code, result.error_message.as_ref())
                 .context("the target doesn't note which ACLs and quotas are copied")?;
         }
+        self.all.clone_from(new);
         Ok(())
     }
 }

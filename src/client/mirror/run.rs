@@ -8,15 +8,18 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
+use super::grants::Reach;
 use super::groups::{self, Bounds, Sides};
+use super::guard::{self, WouldOpen};
 use super::notes::Notes;
 use super::partitions::Partitions;
 use super::relation::Relation;
 use super::stream::Flow;
 use super::survey::{DELETED, Ends, Pair, Part, State, Topic, count_promoted, mirrored};
-use super::{access, settings, writer};
+use super::{access, quotas, settings, writer};
 use crate::cluster::Key;
 use crate::command_line::UsageError;
+use crate::connection::ClientError;
 use crate::records::now_ms;
 
 /// The pause between two rounds of the mirror's main loop.
@@ -35,6 +38,8 @@ const TOPICS_PER_ROUND: usize = 200;
 /// The options of `hutong mirror run`.
 pub struct Options {
     pub is_wanted: Box<dyn Fn(&str) -> bool>,
+    /// Whether every topic whose name begins with this prefix is wanted.
+    pub is_prefix_wanted: Box<dyn Fn(&str) -> bool>,
     pub bytes_per_second: Option<u64>,
     pub skips_lost: bool,
     pub groups: bool,
@@ -153,7 +158,7 @@ impl Mirror {
         let done = if now >= self.next_round {
             self.round()
         } else if needs_audit {
-            self.start_streams().map(drop)
+            self.audit()
         } else {
             return Ok(false);
         };
@@ -197,27 +202,48 @@ impl Mirror {
         Ok(is_over)
     }
 
-    /// Reads the current topics of both clusters, and starts copying the partitions that aren't
-    /// being copied. Returns the topics.
-    fn start_streams(&mut self) -> Result<Vec<Topic>> {
-        let topics = self.pair.survey(&self.options.is_wanted)?;
-        let parts = mirrored(&topics);
+    /// Fails, and stops all copying, while the target would open topics that the source has closed.
+    fn guard(&mut self, topics: &[Topic]) -> Result<()> {
+        if !self.options.acls {
+            return Ok(());
+        }
+        let checked = guard::check(&mut self.pair, topics);
+        if checked.as_ref().is_err_and(|why| why.is::<WouldOpen>()) {
+            self.partitions.pause("the target's ACLs are off");
+        }
+        self.partitions.flow.needs_open_source.store(!checked?, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Starts copying the partitions of these topics that aren't being copied.
+    fn start_streams(&mut self, topics: &[Topic]) {
+        let parts = mirrored(topics);
         if self.partitions.follow(&parts) {
             self.pending = None;
         }
         self.partitions.start(&mut self.pair, &parts, self.options.skips_lost, &mut self.notes);
-        Ok(topics)
+    }
+
+    /// Gives new streams to the partitions that have failed since the last round.
+    fn audit(&mut self) -> Result<()> {
+        let topics = self.pair.survey(&self.options.is_wanted)?;
+        self.guard(&topics)?;
+        self.start_streams(&topics);
+        Ok(())
     }
 
     fn round(&mut self) -> Result<()> {
         let began_ms = now_ms();
         let wants_groups = self.options.groups && self.pending.is_none();
         let groups = wants_groups.then(|| Sides::read(&mut self.pair, &self.options.has_group));
-        let topics = self.start_streams()?;
+        let topics = self.pair.survey(&self.options.is_wanted)?;
         if self.follow_promotions(&topics)? {
             self.finish();
             return Ok(());
         }
+        self.guard(&topics)?;
+        self.copy_access(&topics)?;
+        self.start_streams(&topics);
         let groups = self.notes.ok_or_warn(groups.transpose()).flatten();
         if self.follow_settings(&topics)? {
             // The target has got new partitions. The round starts over, so that no group's offsets
@@ -227,21 +253,33 @@ impl Mirror {
         let parts = mirrored(&topics);
         let ends = self.measure(&parts, began_ms);
         self.copy_groups(&parts, &ends, groups, began_ms);
-        // Once the last topic is promoted, the target's ACLs and quotas are left alone.
-        if !parts.is_empty() && Instant::now() >= self.next_access {
-            self.next_access = Instant::now() + RARE;
-            if self.options.acls {
-                let copied = access::copy_acls(&mut self.pair, &topics, false);
-                self.notes.tell_all(copied.map(|copied| copied.left_behind));
-            }
-            if self.options.quotas {
-                let copied = access::copy_quotas(&mut self.pair, false);
-                self.notes.tell_all(copied.map(|copied| copied.left_behind));
-            }
-        }
         self.report(&topics);
         self.notes.forget_old();
         self.next_round = Instant::now() + ROUND;
+        Ok(())
+    }
+
+    /// Copies ACLs and quotas if that is due. ACLs are also copied before a topic is created, so
+    /// that no record of it comes before its denials.
+    fn copy_access(&mut self, topics: &[Topic]) -> Result<()> {
+        let has = |state| topics.iter().any(|topic| topic.state == state && topic.partitions > 0);
+        // Once the last topic is promoted, the target's ACLs and quotas are left alone.
+        let is_due = has(State::Mirrored) && Instant::now() >= self.next_access;
+        let Options { is_wanted, is_prefix_wanted, .. } = &self.options;
+        if self.options.acls && (is_due || has(State::New)) {
+            let reach = Reach { has: is_wanted, has_prefix: is_prefix_wanted };
+            match access::copy_acls(&mut self.pair, topics, reach, false) {
+                Err(error) if is_outage(&error) => return Err(error),
+                copied => self.notes.tell_all(copied.map(|copied| copied.left_behind)),
+            }
+        }
+        if is_due {
+            self.next_access = Instant::now() + RARE;
+        }
+        if is_due && self.options.quotas {
+            let copied = quotas::copy_quotas(&mut self.pair, false);
+            self.notes.tell_all(copied.map(|copied| copied.left_behind));
+        }
         Ok(())
     }
 
@@ -372,6 +410,15 @@ impl Mirror {
         let audited = self.partitions.slots.values().filter(|slot| slot.is_stopped()).count();
         audited.max(self.progress.iter().map(|progress| progress.stopped).sum())
     }
+}
+
+/// Whether a request has failed because a cluster was away, so that another try may succeed.
+fn is_outage(error: &anyhow::Error) -> bool {
+    use ClientError::{Broken, Starting, TimedOut, Unreachable};
+    matches!(
+        error.downcast_ref(),
+        Some(Unreachable { .. } | Starting { .. } | Broken { .. } | TimedOut { .. })
+    )
 }
 
 #[cfg(test)]

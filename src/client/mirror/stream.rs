@@ -3,7 +3,7 @@
 //! A *stream* carries one partition from a reader to a writer. Any failure ends it for good, and
 //! only an audit begins a new one. So neither thread has anything to repair.
 
-use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -41,7 +41,7 @@ impl Stream {
     }
 }
 
-/// The rate limit, the memory limit and the counters that all streams of a mirror share.
+/// The rate limit, the memory limit and the other state that all streams of a mirror share.
 #[derive(Default)]
 pub(super) struct Flow {
     bytes_per_second: Option<u64>,
@@ -50,6 +50,8 @@ pub(super) struct Flow {
     paid_at: Mutex<Option<Instant>>,
     waiting_bytes: Mutex<usize>,
     has_room: Condvar,
+    /// Whether the target's ACLs are off, so that it only gets records while the source's are too.
+    pub needs_open_source: AtomicBool,
     pub readers: AtomicUsize,
     pub written_bytes: AtomicU64,
 }

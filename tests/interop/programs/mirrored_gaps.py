@@ -17,7 +17,7 @@ PAGE = Path(__file__).parents[3] / "docs/operate/mirror.md"
 
 
 def scenario(stage: Stage) -> None:
-    kafka = Kafka(stage)
+    kafka = Kafka(stage, acls=True)
     address = kafka.topics.bootstrap
     plain = SimpleNamespace(
         as_keywords=lambda: {"bootstrap_servers": address}, for_librdkafka=lambda: kafka.topics.settings
@@ -48,10 +48,16 @@ def scenario(stage: Stage) -> None:
     check("TLS" in said and "--from-config" in said, said)
     said = here(f"hutong mirror check --from-config {stage.properties('tls', kafka.tls)}", status=1)
     check("expects a login; the file of --from-config" in said, said)
+    here("hutong acl disable")
+    for command in ("check", "run"):
+        check("--no-acls" in here(f"{mirror} {command}", status=1), f"{command} doesn't refuse an open target")
+    here("hutong acl enable")
     # At this rate a fetch has one large batch, so that markers stand for the gaps at their ends.
     stage.start("mirror", "bash", "-c", f"exec {mirror} run --per-second 64KiB")
     stage.until("ACLs are copied", lambda: "User:ann" in here("hutong acl list"))
     stage.until("quotas are copied", lambda: "7 MiB" in here("hutong quota list"))
+    there("hutong acl remove ann --all")
+    stage.until("a revoked right is removed", lambda: "User:ann" not in here("hutong acl list"))
     stage.done("logins acls quotas")
     here(f"{mirror} promote --all")
     check("readers" in here("hutong group list"), "the group is missing")

@@ -12,9 +12,10 @@ PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule required"
 
 
 class Kafka:
-    """As many nodes as the target has, with ACLs. Each has an open listener, and one with TLS and a login."""
+    """As many nodes as the target has. Each has an open listener, and one with TLS and a login."""
 
-    def __init__(self, stage: Stage) -> None:
+    def __init__(self, stage: Stage, acls: bool = False) -> None:
+        self.acls = acls
         self.stage, self.controller = stage, stage.address()
         self.certificates = stage.folder / "certificates"
         run(stage.hutong, "cert", "create-ca", str(self.certificates))
@@ -53,8 +54,6 @@ class Kafka:
             "ssl.keystore.certificate.chain": (self.certificates / "node.crt").read_text().replace("\n", " "),
             "sasl.enabled.mechanisms": "PLAIN",
             "listener.name.sasl_ssl.plain.sasl.jaas.config": f'{PLAIN} user_mirror="secret";',
-            "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-            "super.users": "User:ANONYMOUS",
             "log.dirs": stage.folder / name,
             "log.retention.hours": 720,
             # Without this checkpoint, deleted records are back after a kill.
@@ -67,6 +66,9 @@ class Kafka:
             "transaction.state.log.min.isr": 1,
             "share.coordinator.state.topic.min.isr": 1,
         }
+        if self.acls:
+            settings["authorizer.class.name"] = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+            settings["super.users"] = "User:ANONYMOUS"
         for topic in ("offsets.topic", "transaction.state.log", "share.coordinator.state.topic"):
             settings |= {f"{topic}.replication.factor": stage.nodes, f"{topic}.num.partitions": 2}
         file = stage.properties(name, settings)

@@ -155,9 +155,10 @@ fn a_right_is_copied_once_and_only_while_there_are_copies() {
     let change = |at, verb, user| run(at, &format!("acl {verb} {user} read --topic t"));
     run(&east, "acl enable");
     ["former", "fired"].into_iter().for_each(|user| drop(change(&east, "allow", user)));
-    sites.copy("");
-    sites.both_name("ACLs are off");
+    sites.both_name("the target has them off");
     run(&west, "acl enable");
+    change(&west, "allow", "fired");
+    sites.copy("");
     // Quotas come after the ACLs and their receipts.
     run(&east, "quota set --for-user ann --producer-byte-rate 7MiB");
     let mirror = sites.start("");
