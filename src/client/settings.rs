@@ -23,6 +23,7 @@ const OPERATION_DELETE: i8 = 1;
 /// Kafka's numbers for where a value comes from.
 pub(crate) const SOURCE_TOPIC: i8 = 1;
 const SOURCE_CLUSTER: i8 = 3;
+pub const SOURCE_START: i8 = 4;
 const SOURCE_DEFAULT: i8 = 5;
 pub(crate) const SOURCE_GROUP: i8 = 8;
 
@@ -272,7 +273,7 @@ pub fn source(setting: &Described) -> &'static str {
         SOURCE_TOPIC => "topic",
         2 => "broker, at run time",
         SOURCE_CLUSTER => "all brokers, at run time",
-        4 => "broker, at start",
+        SOURCE_START => "broker, at start",
         SOURCE_DEFAULT => "default",
         SOURCE_GROUP => "group",
         _ => "unknown",

@@ -3,11 +3,12 @@
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
 
+use crate::cli::complain;
 use crate::cli::output::{plural, print, print_as};
 use crate::cli::settings::{self, Setting, changes};
 use hutong_client::cluster::Cluster;
 use hutong_client::command_line::UsageError;
-use hutong_client::settings::{Described, Of, alter, describe};
+use hutong_client::settings::{Described, Of, SOURCE_START, alter, describe, value};
 use hutong_core::metadata::first_settings::instead;
 use hutong_protocol::model::words::nearest;
 
@@ -82,7 +83,25 @@ pub fn run(cluster: &mut Cluster, args: &ConfigArgs) -> Result<()> {
     alter(cluster, Of::Cluster, changes(set, unset))
         .context("can't change the settings of the cluster")?;
     settings::warn_of_idle(cluster, Of::Cluster, set, instead);
+    if !unset.is_empty() {
+        tell_of_options(cluster, unset);
+    }
     print(&format!("{} of the cluster changed\n", plural(set.len() + unset.len(), "setting")))
+}
+
+/// Names each of these settings that doesn't have its default although it was unset.
+fn tell_of_options(cluster: &mut Cluster, unset: &[String]) {
+    // The settings are already changed, so a failure to read them must not fail the command.
+    for setting in read(cluster).unwrap_or_default() {
+        if setting.config_source == SOURCE_START && unset.iter().any(|name| **name == *setting.name)
+        {
+            let (name, value) = (setting.name.as_str(), value(&setting));
+            complain(&format!(
+                "{name} is {value}, since nodes were started with that; 'hutong cluster config \
+                 set' overrides it"
+            ));
+        }
+    }
 }
 
 /// The cluster's settings as the controller has them. The controller is the first node to know of a

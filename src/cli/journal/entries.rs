@@ -109,6 +109,7 @@ fn name(command: &Command) -> String {
         Command::CreatePartitions { .. } => "create partitions",
         Command::AlterTopicConfig { .. } => "alter topic config",
         Command::AlterBrokerConfig { .. } => "alter broker config",
+        Command::NoteOptions { .. } => "note options of a node",
         Command::AlterGroupConfig { .. } => "alter group config",
         Command::ChangeShareGroup { id, change } => return format!("{change} {id}"),
         Command::AddPartitionIn { .. } => "add partition for dead letters",

@@ -3,7 +3,7 @@
 //! Each command has one function that checks it, and returns the values that are needed to carry it
 //! out. Both `check` and `apply` call it, so they always agree. A checked command can't fail.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use super::broker_config::BrokerConfig;
@@ -55,6 +55,7 @@ impl Catalog {
             Command::AlterBrokerConfig { changes, replace_all } => {
                 self.checked_broker_config(changes, *replace_all).map(drop)
             }
+            Command::NoteOptions { node, options } => self.check_options(*node, options),
             Command::AlterGroupConfig { id, changes, replace_all } => {
                 self.checked_group_config(id, changes, *replace_all).map(drop)
             }
@@ -100,8 +101,12 @@ impl Catalog {
                 Ok(Applied::ConfigAltered { id: *id })
             }
             Command::AlterBrokerConfig { changes, replace_all } => {
-                self.broker_config = self.checked_broker_config(changes, *replace_all)?;
-                self.configure_all();
+                self.set_broker_config(self.checked_broker_config(changes, *replace_all)?);
+                Ok(Applied::BrokerConfigAltered)
+            }
+            Command::NoteOptions { node, options } => {
+                self.check_options(*node, options)?;
+                self.set_broker_config(self.with_options(*node, options));
                 Ok(Applied::BrokerConfigAltered)
             }
             Command::AlterGroupConfig { id, changes, replace_all } => {
@@ -131,6 +136,7 @@ impl Catalog {
             Command::SetLayout { layout } => {
                 self.checked_layout(layout)?;
                 self.set_layout(Layout::clone(layout));
+                self.follow_nodes();
                 Ok(Applied::LayoutChanged)
             }
             Command::RaiseLevel { to, epoch } => {
@@ -243,6 +249,14 @@ impl Catalog {
     pub(super) fn set_layout(&mut self, layout: Layout) {
         self.loads.resize(layout.groups.len(), 0);
         self.layout = layout;
+    }
+
+    pub(super) fn set_broker_config(&mut self, config: BrokerConfig) {
+        let changes_topics = config.topic_defaults != self.broker_config.topic_defaults;
+        self.broker_config = config;
+        if changes_topics {
+            self.configure_all();
+        }
     }
 
     fn checked_layout(&self, layout: &Layout) -> Result<(), CatalogError> {
@@ -461,12 +475,13 @@ impl Catalog {
         Ok(config.changed(changes, replace_all, self.for_all_topics())?)
     }
 
-    fn checked_broker_config(
+    pub(super) fn checked_broker_config(
         &self,
         changes: &[(String, ConfigChange)],
         replace_all: bool,
     ) -> Result<BrokerConfig, CatalogError> {
-        Ok(self.broker_config.changed(changes, replace_all, self.level)?)
+        let config = self.broker_config.changed(changes, replace_all, self.level)?;
+        Ok(self.following_options(config, &BTreeSet::new()))
     }
 
     fn checked_group_config(

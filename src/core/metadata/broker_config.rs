@@ -1,13 +1,14 @@
 //! The broker settings that users can see, and those that can be changed while a broker runs.
 //!
-//! A change applies to the whole cluster. A setting that was never changed has the value with which
-//! the broker was started. The shard passes that in.
+//! A change applies to the whole cluster. It comes from a command, or from the nodes' options
+//! (`origins`). A few settings also have a value of each node, which the shard passes in.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::balance_config::{BALANCE, BALANCE_SETTINGS, BalanceConfig};
 use super::broker_facts::BrokerFacts;
 use super::legacy;
+use super::origins::{Origin, Origins};
 use super::placement::{ADDS_GROUPS, JOURNALS_PER_NODE};
 use super::setting::{
     ConfigChange, ConfigError, ConfigKind, ConfigSource, DefaultValue, DescribedConfig, Rule,
@@ -15,7 +16,8 @@ use super::setting::{
 };
 use super::topic_config::ForAllTopics;
 use super::topic_settings::{
-    ALL_DEFAULT_SIZES, FOR_ALL_TOPICS, RETENTION_MS, RETENTION_MS_DEFAULT, stands_for,
+    ALL_DEFAULT_SIZES, FOR_ALL_TOPICS, RETENTION_MS, RETENTION_MS_DEFAULT, default_of_all,
+    stands_for,
 };
 use super::transaction_config::{
     ID_EXPIRATION, TIMEOUT_MAX, TRANSACTION_SETTINGS, TransactionConfig,
@@ -261,6 +263,7 @@ pub struct BrokerConfig {
     pub topic_defaults: BTreeMap<&'static str, String>,
     /// The settings that were changed, with their values as they were written.
     pub raw: BTreeMap<String, String>,
+    pub origins: Origins,
 }
 
 impl BrokerConfig {
@@ -299,19 +302,56 @@ impl BrokerConfig {
         Ok(config)
     }
 
-    /// Returns these settings with changes, like
-    /// [`TopicConfig::changed`](super::TopicConfig::changed).
+    /// Returns these settings with the changes of a command, like
+    /// [`TopicConfig::changed`](super::TopicConfig::changed). `replace_all` spares the values of
+    /// the nodes' options.
     pub fn changed(
         &self,
         changes: &[(String, ConfigChange)],
         replace_all: bool,
         level: FeatureLevel,
     ) -> Result<BrokerConfig, ConfigError> {
-        let raw = change_settings(at(level), &self.raw, changes, replace_all)?;
+        let mut kept = self.raw.clone();
+        kept.retain(|name, _| !replace_all || self.is_from_options(name));
+        let mut config = self.with_changes(&kept, changes, level)?;
+        if level >= FeatureLevel::SAFE_DEFAULTS {
+            config.origins.note(changes, Origin::Command);
+        }
+        Ok(config)
+    }
+
+    /// Makes those of the changes that contradict no other setting, and returns them. So one
+    /// option that a command's value rules out doesn't keep the others from counting.
+    pub(super) fn with_fitting(
+        mut self,
+        mut changes: Vec<(String, ConfigChange)>,
+        level: FeatureLevel,
+    ) -> (BrokerConfig, Vec<(String, ConfigChange)>) {
+        // Some changes only fit together.
+        if let Ok(config) = self.with_changes(&self.raw, &changes, level) {
+            return (config, changes);
+        }
+        changes.retain(|change| {
+            let changed = self.with_changes(&self.raw, std::slice::from_ref(change), level);
+            changed.map(|config| self = config).is_ok()
+        });
+        (self, changes)
+    }
+
+    /// Returns the settings `kept` with changes, if they fit together.
+    fn with_changes(
+        &self,
+        kept: &BTreeMap<String, String>,
+        changes: &[(String, ConfigChange)],
+        level: FeatureLevel,
+    ) -> Result<BrokerConfig, ConfigError> {
+        let raw = change_settings(at(level), kept, changes, false)?;
         let mut config = BrokerConfig::from_map(&raw, level)?;
         // A feature is no setting, so it stays even if all settings are replaced.
         config.transactions.version = self.transactions.version;
         config.transactions.version_changes = self.transactions.version_changes;
+        config.origins = self.origins.clone();
+        config.origins.limit_to(&raw);
         config.consumer_groups.check()?;
         ForAllTopics { level, defaults: &config.topic_defaults }.check_lags(&BTreeMap::new())?;
         Ok(config)
@@ -325,6 +365,28 @@ impl BrokerConfig {
         let minutes =
             if has_week { OFFSETS_WEEK } else { self.consumer_groups.offsets_retention_minutes };
         (minutes != OFFSETS_STAY).then_some(minutes * 60_000)
+    }
+
+    /// The value of a setting, which may be its default.
+    pub(super) fn value(&self, setting: &Setting) -> String {
+        self.raw.get(setting.name).cloned().unwrap_or_else(|| setting.default_text().into_owned())
+    }
+
+    /// Whether a setting has its value from the nodes' options.
+    pub(crate) fn is_from_options(&self, name: &str) -> bool {
+        self.origins.of(name) == Origin::Options
+    }
+
+    /// Corrects the source of a topic's setting whose default comes from the nodes' options.
+    pub(crate) fn with_origin(&self, mut of_topic: DescribedConfig) -> DescribedConfig {
+        if default_of_all(of_topic.name).is_some_and(|name| self.is_from_options(name)) {
+            let below = of_topic.below.iter_mut().map(|(source, _)| source);
+            let sources = below.chain([&mut of_topic.source]);
+            sources
+                .filter(|source| **source == ConfigSource::ForAllTopics)
+                .for_each(|source| *source = ConfigSource::Static);
+        }
+        of_topic
     }
 
     /// `producer.id.expiration.ms`
@@ -378,6 +440,13 @@ impl BrokerConfig {
                 }
                 let started_with = facts.value(setting.name);
                 if let Some(value) = started_with.filter(|value| *value != setting.default_text()) {
+                    described.put_above_default(ConfigSource::Static, value);
+                }
+                if self.is_from_options(setting.name) {
+                    described.source = ConfigSource::Static;
+                } else if described.source == ConfigSource::Dynamic
+                    && let Some(value) = self.origins.asked(setting, None)
+                {
                     described.put_above_default(ConfigSource::Static, value);
                 }
                 described

@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use super::access::AccessChange;
 use super::codec::{put_settings, read_settings};
 use super::epochs::{Terms, put_terms, read_terms};
+use super::first_settings::FirstSettings;
 use super::layout::Layout;
 use super::mirrored::ReceiptChange;
 use super::move_target::Target;
@@ -96,6 +97,13 @@ pub enum Command {
         /// Whether settings that aren't listed return to the values with which the brokers were
         /// started.
         replace_all: bool,
+    },
+    /// Notes the settings of the cluster that a node was started with, from level 6 on.
+    NoteOptions {
+        /// The node.
+        node: NodeId,
+        /// All of the node's options. They replace those that it had before.
+        options: FirstSettings,
     },
     /// Changes settings of a consumer group, which need not exist.
     AlterGroupConfig {
@@ -200,6 +208,10 @@ impl Command {
             Command::AlterBrokerConfig { changes, replace_all } => {
                 put_changes(out, changes, *replace_all);
             }
+            Command::NoteOptions { node, options } => {
+                out.extend_from_slice(&node.0.to_le_bytes());
+                put_settings(out, options);
+            }
             Command::AlterGroupConfig { id, changes, replace_all } => {
                 put_text(out, id);
                 put_changes(out, changes, *replace_all);
@@ -270,6 +282,7 @@ impl Command {
             Command::DeleteTopic { .. } => 18,
             Command::Move(_) => 19,
             Command::Assigned { .. } => 20,
+            Command::NoteOptions { .. } => 21,
         }
     }
 
@@ -329,6 +342,10 @@ impl Command {
                     (FORMAT_VERSION, tag @ (8 | 9)) => Command::decode_fields(tag, reader)?.into(),
                     (_, tag) => return Err(DecodeError::UnknownTag { what: "creation", tag }),
                 },
+            },
+            21 => Command::NoteOptions {
+                node: NodeId(reader.u32()?),
+                options: read_settings(reader)?,
             },
             tag => return Err(DecodeError::UnknownTag { what: "command", tag }),
         })

@@ -1,12 +1,18 @@
-//! The settings of the cluster that a node is started with. It gives them to a cluster that has no
-//! values of its own for them.
+//! The settings of the cluster that a node is started with, which are also called its *options*:
+//! how it gives them to the cluster, and what it says of those that don't count. `origins` has the
+//! rules by which they count.
 
 use std::collections::BTreeMap;
 
 use super::asked::Asked;
-use super::broker_config::{self, BrokerConfig};
+use super::broker_config::{BrokerConfig, TABLES};
+use super::catalog::Catalog;
+use super::command::Command;
+use super::keeping::Keeping;
+use super::origins::Origin;
 use super::other_names;
-use super::setting::{ConfigChange, ConfigError, find};
+use super::setting::{ConfigChange, ConfigError, Setting, find};
+use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::release::FeatureLevel;
 
 pub use super::other_names::instead;
@@ -14,28 +20,128 @@ pub use super::other_names::instead;
 /// Values by the names of their settings.
 pub type FirstSettings = BTreeMap<String, String>;
 
+/// The command by which a node gives its options to the cluster.
+pub(crate) struct Offer {
+    pub command: Command,
+    /// Whether the cluster will keep anything that its present settings delete.
+    pub keeps_more: bool,
+}
+
 /// Whether a cluster has a setting of this name.
 pub fn exists(name: &str) -> bool {
-    find(broker_config::TABLES, name).is_ok()
+    find(TABLES, name).is_ok()
 }
 
 /// The advice for a user who has written a name of a setting that doesn't exist.
 pub fn cure(name: &str) -> Option<String> {
-    other_names::cure(broker_config::TABLES, name)
+    other_names::cure(TABLES, name)
 }
 
 /// Refuses the settings that a new cluster would refuse.
 pub fn check(settings: &FirstSettings) -> Result<(), ConfigError> {
-    let config = BrokerConfig::default();
-    config.changed(&missing(settings, &config)?.changes, false, FeatureLevel::NEWEST).map(drop)
+    let set = |(name, value): (&String, &String)| (name.clone(), ConfigChange::Set(value.clone()));
+    let asked = Asked::of_brokers(settings.iter().map(set).collect())?;
+    BrokerConfig::default().changed(&asked.changes, false, FeatureLevel::NEWEST).map(drop)
 }
 
-/// The changes that set those settings which a cluster has no value for.
-pub(crate) fn missing(
-    settings: &FirstSettings,
-    config: &BrokerConfig,
-) -> Result<Asked, ConfigError> {
-    let missing = settings.iter().filter(|(name, _)| !config.raw.contains_key(*name));
-    let changes = missing.map(|(name, value)| (name.clone(), ConfigChange::Set(value.clone())));
-    Asked::of_brokers(changes.collect())
+/// The options with their settings, and with their values in the form in which they are stored.
+fn each(options: &FirstSettings) -> impl Iterator<Item = (&'static Setting, String)> {
+    options.iter().filter_map(|(name, value)| {
+        find(TABLES, name).ok().map(|setting| (setting, setting.stored(value)))
+    })
+}
+
+impl Catalog {
+    /// What a node must propose for its options. `None` if the catalog lacks nothing.
+    pub(crate) fn offer(&self, node: NodeId, options: &FirstSettings) -> Option<Offer> {
+        let config = &self.broker_config;
+        let (command, next) = if self.level >= FeatureLevel::SAFE_DEFAULTS {
+            if config.origins.has_options(node, options) {
+                return None;
+            }
+            self.check_options(node, options).ok()?;
+            let command = Command::NoteOptions { node, options: options.clone() };
+            (command, self.with_options(node, options))
+        } else {
+            let (next, changes) =
+                config.clone().with_fitting(self.safe_changes(options), self.level);
+            if changes.is_empty() {
+                return None;
+            }
+            (Command::AlterBrokerConfig { changes, replace_all: false }, next)
+        };
+        let keeps_more = TABLES.iter().copied().flatten().any(|setting| {
+            let keeping = Keeping::of(setting.name).filter(|way| *way != Keeping::Deadline);
+            keeping.is_some_and(|way| !way.covers(&config.value(setting), &next.value(setting)))
+        });
+        Some(Offer { command, keeps_more })
+    }
+
+    /// The changes that options may make while the catalog knows no origins: they set what has no
+    /// value, and replace what keeps less.
+    fn safe_changes(&self, options: &FirstSettings) -> Vec<(String, ConfigChange)> {
+        let is_safe = |(setting, value): &(&Setting, String)| {
+            self.broker_config.raw.get(setting.name).is_none_or(|present| {
+                let replaces = |way: Keeping| way.may_replace(value, present);
+                value != present && Keeping::of(setting.name).is_some_and(replaces)
+            })
+        };
+        let safe = each(options).filter(is_safe);
+        safe.map(|(setting, value)| (setting.name.to_owned(), ConfigChange::Set(value))).collect()
+    }
+
+    /// The warnings for a node whose options the catalog has: one for each option that doesn't
+    /// count, and for each value that outlasts its option.
+    pub(crate) fn warnings_of_options(&self, options: &FirstSettings) -> Vec<String> {
+        let config = &self.broker_config;
+        let unheeded = each(options).filter_map(|(setting, value)| {
+            let (name, own) = (setting.name, config.value(setting));
+            if !setting.has_effect() {
+                return Some(format!("{name} has no effect here"));
+            }
+            (own != value).then(|| {
+                let why = self.why_unheeded(setting, &value);
+                format!(
+                    "the cluster keeps {name}={own}, though this node was started with {value}{why}"
+                )
+            })
+        });
+        let outlasting = each(&config.raw).filter(|(setting, _)| {
+            config.origins.of(setting.name) == Origin::Options
+                && Keeping::of(setting.name).is_some()
+                && config.origins.given(setting).is_empty()
+        });
+        let outlasting = outlasting.map(|(Setting { name, .. }, own)| {
+            format!(
+                "the cluster keeps {name}={own}, though no node is started with it any more: \
+                 'hutong cluster config unset {name}' puts it back to its default"
+            )
+        });
+        unheeded.chain(outlasting).collect()
+    }
+
+    /// The end of the warning about an option that doesn't count: the cause and the cure.
+    fn why_unheeded(&self, setting: &Setting, value: &str) -> String {
+        const SET: &str = "'hutong cluster config set' changes it";
+        const UNSET: &str = "'hutong cluster config unset' lets the option count";
+        let config = &self.broker_config;
+        let given = config.origins.given(setting);
+        let differs = |node: &NodeId| given.get(node).is_none_or(|other| other != value);
+        let others = Vec::from_iter(self.layout.staying().filter(differs).map(|id| id.to_string()));
+        match config.origins.of(setting.name) {
+            _ if self.level < FeatureLevel::SAFE_DEFAULTS => format!(": {SET}"),
+            Origin::Command => format!(", since a command has set it: {SET}, and {UNSET}"),
+            Origin::Unknown if config.raw.contains_key(setting.name) => {
+                format!(", since a command may have set it: {SET}, and {UNSET}")
+            }
+            _ if others.is_empty() => {
+                ", since that contradicts another setting: 'hutong cluster config list' shows all"
+                    .to_owned()
+            }
+            _ => format!(
+                ", since the nodes disagree: start node {} with that value, too",
+                others.join(" and node ")
+            ),
+        }
+    }
 }

@@ -43,6 +43,8 @@
 //! - `asked`: translates clients' changes of settings into commands
 //! - `other_names`: what a user may have meant by an unknown setting
 //! - `first_settings`: the settings of the cluster that a node is started with
+//! - `origins`: where the values of broker settings come from, and which of the nodes' values counts
+//! - `keeping`: which of two values of a setting keeps more
 //! - `name`: Kafka's rules for topic names
 //! - `access/`: users, ACLs, quotas and their settings: the state, its changes, and their bytes
 //! - `mirrored`: the promoted topics, and which ACLs and quotas were copied
@@ -64,12 +66,14 @@ mod error;
 pub mod first_settings;
 mod group_config;
 mod group_counts;
+mod keeping;
 pub mod layout;
 pub mod legacy;
 mod mirrored;
 mod move_target;
 mod moves;
 pub mod name;
+mod origins;
 mod other_names;
 pub mod placement;
 pub(crate) mod relief;

@@ -55,6 +55,13 @@
 //! 11 u8 | partitions and copies u32, ascending, each: key u32 | brokers u32, each: id i32
 //! ```
 //!
+//! If it knows the origin of a broker setting, or the options of a node, this comes before that:
+//!
+//! ```text
+//! 12 u8 | settings map, whose values are the origins "command" and "options"
+//! nodes u32, ascending, each: id u32 | settings map
+//! ```
+//!
 //! Numbers are little-endian, and strings and maps have the same form as in `command`. Equal
 //! catalogs have equal bytes. Code that stores the bytes adds a checksum.
 //!
@@ -106,6 +113,9 @@ const WITH_MOVES: u8 = 10;
 /// The format byte of an encoded catalog's section with the assignments of partitions. The rest of
 /// the catalog follows with its own format byte.
 const WITH_ASSIGNMENTS: u8 = 11;
+/// The format byte of an encoded catalog's section with the origins of the broker settings. The
+/// rest of the catalog follows with its own format byte.
+const WITH_ORIGINS: u8 = 12;
 
 /// The encoded size of a partition.
 const PARTITION_BYTES: usize = 8;
@@ -113,6 +123,10 @@ const PARTITION_BYTES: usize = 8;
 impl Catalog {
     /// Appends the catalog's bytes.
     pub fn encode(&self, out: &mut Vec<u8>) {
+        if !self.broker_config.origins.is_empty() {
+            out.push(WITH_ORIGINS);
+            self.broker_config.origins.encode(out);
+        }
         if !self.assignments.is_empty() {
             out.push(WITH_ASSIGNMENTS);
             self.encode_assignments(out);
@@ -175,6 +189,15 @@ impl Catalog {
     ///
     /// It refuses catalogs that no sequence of commands can lead to, as far as it can detect that.
     pub fn decode(bytes: &[u8]) -> Result<Catalog, DecodeError> {
+        match bytes {
+            [WITH_ORIGINS, bytes @ ..] => {
+                Catalog::decode_origins(bytes, Catalog::decode_behind_origins)
+            }
+            bytes => Catalog::decode_behind_origins(bytes),
+        }
+    }
+
+    fn decode_behind_origins(bytes: &[u8]) -> Result<Catalog, DecodeError> {
         match bytes {
             [WITH_ASSIGNMENTS, bytes @ ..] => {
                 Catalog::decode_assignments(bytes, Catalog::decode_behind_assignments)

@@ -25,6 +25,10 @@ impl Catalog {
             Command::AlterBrokerConfig { changes, replace_all } => {
                 format!("alter the brokers{}", settings(changes, *replace_all))
             }
+            Command::NoteOptions { node, options } => {
+                let options = options.iter().map(|(name, value)| format!(", {name}={value}"));
+                format!("note the options of node {node}{}", String::from_iter(options))
+            }
             Command::AlterGroupConfig { id, changes, replace_all } => {
                 format!("alter group {id}{}", settings(changes, *replace_all))
             }

@@ -36,8 +36,8 @@ fn a_cluster_gets_first_settings_and_keeps_its_own() {
     assert_eq!([TIMEOUT, "log.retention.ms"].map(value), ["3600000", "172800000"]);
 
     run(at, &format!("cluster config set {TIMEOUT}=2h message.max.bytes=2MiB"));
-    run(at, "cluster config unset log.retention.ms");
-    assert_eq!(value("log.retention.ms"), "604800000");
+    ask(at, "cluster config unset log.retention.ms").expect(0, "nodes were started with that");
+    assert_eq!(value("log.retention.ms"), "172800000");
     broker.kill_and_restart();
     assert_eq!([TIMEOUT, "log.retention.ms"].map(value), ["7200000", "172800000"]);
     assert!(broker.said().contains(&format!("keeps {TIMEOUT}=7200000")), "{}", broker.said());

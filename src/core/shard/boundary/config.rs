@@ -85,8 +85,8 @@ pub struct ShardConfig {
     /// The connection of a client that sends no request for this long is closed. `None` means
     /// never.
     pub connections_max_idle: Option<Duration>,
-    /// The settings of `--set`, which the cluster takes if it has no values for them. Only one
-    /// shard of a node has them.
+    /// The settings of the cluster that the node was started with: by `--set`, a variable or its
+    /// file.
     pub first_settings: BTreeMap<String, String>,
     /// The epoch after which a transactional producer gets a new producer id.
     pub producer_epoch_max: i16,

@@ -91,10 +91,13 @@ impl DiskSpace {
     /// Notes that the entry with this index may free disk space, if its command deletes a topic or
     /// changes settings.
     pub(super) fn note_command(&mut self, command: &Command, entry: LogIndex) {
-        use Command::{AlterBrokerConfig, AlterTopicConfig, DeleteTopic};
+        use Command::{AlterBrokerConfig, AlterTopicConfig, DeleteTopic, NoteOptions};
         if matches!(
             command,
-            DeleteTopic { .. } | AlterTopicConfig { .. } | AlterBrokerConfig { .. }
+            DeleteTopic { .. }
+                | AlterTopicConfig { .. }
+                | AlterBrokerConfig { .. }
+                | NoteOptions { .. }
         ) {
             self.freed = self.freed.max(entry);
         }

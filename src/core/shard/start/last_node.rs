@@ -378,6 +378,7 @@ impl Alone {
 pub fn restore_catalog(checkpoint: &mut Checkpoint, nodes: &[NodeId]) -> Result<Layout, String> {
     let catalog = checkpoint.catalog.as_mut().ok_or("it has no catalog")?;
     let layout = Box::new(catalog.layout().restored_on(nodes));
+    catalog.forget_options();
     catalog.apply(&Command::SetLayout { layout }).map_err(|error| error.to_string())?;
     Ok(catalog.layout().clone())
 }

@@ -48,7 +48,7 @@ pub mod cache;
 mod changes;
 mod dispatch;
 mod evidence;
-mod first_settings;
+pub(super) mod first_settings;
 pub mod floor;
 mod groups;
 pub mod growth;

@@ -119,8 +119,9 @@ impl Admin<'_> {
         self.may_use(kind, name)?;
         match kind {
             TOPIC => {
-                let all = self.control.catalog.for_all_topics();
-                Ok(self.topic_named(name)?.config.describe(all))
+                let catalog = &self.control.catalog;
+                let all = self.topic_named(name)?.config.describe(catalog.for_all_topics());
+                Ok(all.into_iter().map(|it| catalog.broker_config().with_origin(it)).collect())
             }
             BROKER => {
                 self.check_broker(name)?;
@@ -413,7 +414,9 @@ fn describe_config(
         let all = [(config.source, value)].into_iter().chain(below);
         let synonyms = all.map(|(source, value)| {
             let of_all = match source {
-                ConfigSource::ForAllTopics => default_of_all(config.name),
+                ConfigSource::ForAllTopics | ConfigSource::Static if topic => {
+                    default_of_all(config.name)
+                }
                 _ => None,
             };
             DescribeConfigsSynonym::default()
