@@ -49,7 +49,7 @@ use hutong_core::shard::boundary::access::AccessConfig;
 use hutong_core::shard::boundary::bucket::BucketState;
 use hutong_core::shard::{Endpoint, Endpoints, NodeAddress, Shard, ShardConfig};
 use hutong_protocol::limits::{CHECKPOINT_JOURNAL_BYTES, PRODUCER_EPOCH_MAX};
-use hutong_protocol::model::ids::{CATALOG_SHARD, ListenerId, NodeId, ShardId, shard_of_group};
+use hutong_protocol::model::ids::{ListenerId, NodeId, ShardId, shard_of_group};
 use hutong_protocol::security::names::Protocol;
 
 /// How long the shards may take after a signal until everything is on disk.
@@ -470,10 +470,7 @@ fn shard_config(
         memory: config.memory,
         journal_bytes: config.settling.journal_bytes / u64::from(config.shards),
         disk_bytes: config.settling.disk_bytes / u64::from(config.shards),
-        first_settings: match shard {
-            CATALOG_SHARD => config.first_settings.clone(),
-            _ => Default::default(),
-        },
+        first_settings: config.first_settings.clone(),
         producer_epoch_max: PRODUCER_EPOCH_MAX,
         compaction_keys: config.settling.compaction_keys,
         step_items: hutong_protocol::limits::STEP_ITEMS,

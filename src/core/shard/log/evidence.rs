@@ -49,6 +49,8 @@ pub(crate) struct Gate {
     /// Whether this node is the only one in the cluster. Its catalog is then always current, and
     /// needs no confirmation.
     is_alone: bool,
+    /// Whether the node was started with options that keep more, and the catalog still lacks them.
+    pub lacks_options: bool,
     asked: Option<Noted>,
     confirmed: Option<Noted>,
     /// The time of day of the last confirmation, if a majority's clocks agreed with it.
@@ -110,6 +112,9 @@ impl Gate {
 
     /// The newest proof that the shard's catalog was current, if there has been any.
     pub fn evidence(&self, now: Now) -> Option<Evidence<'_>> {
+        if self.lacks_options {
+            return None;
+        }
         if self.is_alone {
             return Some(Evidence { at: now.time, agreed: Some(now.wallclock), ends: None });
         }

@@ -114,7 +114,7 @@ impl Shard {
         // The first settings may limit the journals.
         let decides = self.groups.leads_catalog()
             && self.control.has_catalog()
-            && self.config.first_settings.is_empty()
+            && !self.options.is_pending
             && matches!(self.state, State::Starting | State::Serving);
         if !decides {
             return None;

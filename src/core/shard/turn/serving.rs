@@ -21,8 +21,6 @@ pub(crate) const EARLY_CLIENTS_MAX: Duration = Duration::from_secs(1);
 pub(crate) struct Serving {
     /// Until when a starting shard waits for leaders and settings that it can also serve without.
     pub(super) ready_by: Option<Time>,
-    /// The first settings aren't proposed before this time.
-    pub(super) first_settings_from: Time,
     /// Clients that sent requests before this shard could answer, with the times of these requests.
     early_clients: Vec<EarlyClient>,
     /// Since when none of this shard's groups has had a known leader.
@@ -68,7 +66,8 @@ impl Shard {
         match self.state {
             State::Starting => self.start(now),
             State::Stopping => self.stop(),
-            State::Serving | State::Stopped => {}
+            State::Serving => self.offer_options(now),
+            State::Stopped => {}
         }
         // Clients that have waited too long are sent away only after the start was tried, so that
         // those which can be served from now on stay.
@@ -92,7 +91,7 @@ impl Shard {
         if !self.control.has_catalog() || self.config.access.awaits_acls(&self.control.catalog) {
             return;
         }
-        self.propose_first_settings(now);
+        self.offer_options(now);
         if !self.cluster.has_others() {
             self.tend_growth(now.time);
         }
@@ -102,10 +101,9 @@ impl Shard {
             && self.cluster.is_complete()
             && !self.lacks_first_user()
             && !self.growth.is_proposed
-            && self.config.first_settings.is_empty();
+            && !self.options.is_pending;
         // If a group has no majority now, the others must still be served.
         if all_current || now.time >= until {
-            self.give_up_first_settings("the cluster hasn't confirmed them in time");
             self.state = State::Serving;
             self.want_evidence(now.time);
             for EarlyClient { connection, .. } in std::mem::take(&mut self.serving.early_clients) {
