@@ -108,6 +108,14 @@ groups:
           summary: "Due jobs of {{ $labels.share_group }} in {{ $labels.topic }} have waited for {{ $value | humanizeDuration }}."
           runbook: docs/operate/alerts.md#hutongjobslate
 
+      - alert: HutongQueueHoldsRecords
+        expr: max by (job, namespace, share_group, topic) (max_over_time(hutong_queue_held_records[2m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The share group {{ $labels.share_group }} keeps records of {{ $labels.topic }} beyond their retention."
+          runbook: docs/operate/alerts.md#hutongqueueholdsrecords
+
       - alert: HutongMirrorStale
         expr: |
           max without (topic) (hutong_mirror_lag_seconds) > 60

@@ -1,11 +1,14 @@
 //! The advice in `hutong cluster status` on how a healthy cluster could do better. It is about
-//! racks, the numbers of brokers and journals, and topics that can't use all shards.
+//! racks, the numbers of brokers and journals, topics that can't use all shards, and queues that
+//! hold records back.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::change::Cluster;
 use super::config;
 use super::found::{Found, list};
+use crate::cli::output::plural;
+use hutong_client::queue::holding::{Subscription, subscriptions};
 use hutong_client::quorum::Led;
 use hutong_client::topic::moves::{list_at_seed, places_at};
 use hutong_core::metadata::layout::Layout;
@@ -22,6 +25,10 @@ const BROKERS_MANY: usize = 400;
 /// The usual number of replicas of a Raft group. Group 0 has a replica on every node, so it has
 /// more than that in a larger cluster.
 const REPLICAS_USUAL: usize = 3;
+
+/// What an operator can do about a queue that holds records back.
+pub(super) const QUEUE_CURE: &str =
+    "start their consumers, or delete the groups that nobody needs with 'hutong group delete'";
 
 /// How a topic is spread over Raft groups.
 #[derive(Default)]
@@ -56,6 +63,7 @@ impl Cluster<'_> {
                  for each: start the nodes with fewer --shards, or raise the clients' ulimit -n"
             ));
         }
+        all.extend(self.of_queues(found));
         // Below the floor, the next step is the upgrade, which the status names by itself.
         let layout = found.layout.as_ref().filter(|_| found.level >= Some(FeatureLevel::FLOOR));
         let Some(layout) = layout else { return all };
@@ -75,6 +83,24 @@ impl Cluster<'_> {
         all.extend(of_topics(layout, supply.as_ref(), &topics));
         all.extend(journals.and_then(|journals| of_journals(layout, journals, brokers, &topics)));
         all
+    }
+
+    /// Names the queues that keep records beyond their retention, as far as this login may see.
+    fn of_queues(&self, found: &Found) -> Option<String> {
+        // Listing the groups of a cluster with a failing node could keep the status waiting.
+        let is_well = found.nodes.iter().all(|node| node.problem.is_none());
+        if !is_well || found.level < Some(FeatureLevel::SAFE_DEFAULTS) {
+            return None;
+        }
+        let all = subscriptions(&mut self.client().ok()?, |_| true).ok()?;
+        let holding = all.iter().filter(|queue| queue.state.held > 0).map(|queue| {
+            format!("{} ({})", queue_name(queue), plural(queue.state.held as usize, "record"))
+        });
+        let names = Some(list(&Vec::from_iter(holding))).filter(|names| !names.is_empty())?;
+        Some(format!(
+            "these queues keep records beyond their retention, so the disks fill up: {names}; \
+             {QUEUE_CURE}"
+        ))
     }
 
     /// The value of `hutong.journals.per.node`. `None` if it sets no limit, or if this login can't
@@ -110,6 +136,11 @@ impl Cluster<'_> {
         }
         Ok(topics)
     }
+}
+
+/// A share group with its topic, for a list of queues.
+pub(super) fn queue_name(queue: &Subscription) -> String {
+    format!("{} in topic {}", printable(&queue.group), printable(&queue.topic))
 }
 
 /// Advice for a cluster whose partitions lie in too many journals for its disks, or in too few to

@@ -41,9 +41,10 @@ pub fn to_text(queues: &Queues) -> String {
 }
 
 fn problems(state: QueueState) -> impl Iterator<Item = String> {
-    let QueueState { lost, stalled, key_backlog, key_offset, .. } = state;
+    let QueueState { lost, stalled, key_backlog, key_offset, held, .. } = state;
     let all = [
         (lost, format!("has lost {lost} unfinished records: see hutong.retention.queues")),
+        (held, format!("keeps {held} records beyond their retention until they are finished")),
         (stalled, "is stalled and takes no new records: the broker's log names the bound".into()),
         (key_backlog, format!("has {key_backlog} records with the key of offset {key_offset}")),
     ];
@@ -66,6 +67,7 @@ pub fn to_json(queues: &Queues) -> impl Iterator<Item = Value> {
             "oldest_age_ms": state.map(|state| state.age_ms),
             "due_wait_ms": state.map(|state| state.wait_ms),
             "lost": state.map(|state| state.lost),
+            "held": state.map(|state| state.held),
             "stalled": state.map(|state| state.stalled > 0),
             "key_backlog": state.map(|state| state.key_backlog),
             "key_offset": state.filter(|state| state.key_backlog > 0).map(|state| state.key_offset),

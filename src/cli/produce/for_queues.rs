@@ -1,12 +1,15 @@
-//! The options `--delay` and `--priority` of `hutong produce`. Each adds a header to the records,
-//! which only has an effect if the topic's settings allow it.
+//! The options `--delay` and `--priority` of `hutong produce`. Each adds a header to the records.
+//! The topic's settings are checked first, so that no header is without effect.
+
+use std::slice::from_ref;
 
 use anyhow::{Result, ensure};
 
 use super::ProduceArgs;
 use hutong_client::cluster::Cluster;
+use hutong_client::queue::holding::{retention_ms, waits_by_default};
 use hutong_client::records::now_ms;
-use hutong_client::settings::value_of;
+use hutong_client::settings::{Described, value_of};
 use hutong_client::topic::settings::settings;
 use hutong_protocol::kafka::queue_headers::{DELIVER_AT, PRIORITY};
 use hutong_protocol::kafka::record_batch::NewHeader;
@@ -20,30 +23,49 @@ pub fn headers(args: &ProduceArgs) -> impl Iterator<Item = NewHeader> {
     due.into_iter().chain(priority).map(header)
 }
 
-/// Fails if the topic would ignore `--delay` or `--priority`. The check is skipped if the user may
-/// not read the topic's settings.
-pub fn check_topic(args: &ProduceArgs, cluster: &mut Cluster) -> Result<()> {
-    let delay_ms = args.delay.map_or(0, |delay| delay.as_millis() as u64);
-    let priorities = args
-        .priority
-        .filter(|priority| *priority > 0)
-        .map_or(0, |priority| u64::from(priority) + 1);
-    let needs = [
-        ("--delay", "hutong.delay.max.ms", delay_ms),
-        ("--priority", "hutong.priorities", priorities),
-    ];
-    for (option, name, needed) in needs.into_iter().filter(|(.., needed)| *needed > 0) {
-        let (verb, set) =
-            match settings(cluster, std::slice::from_ref(&args.topic))?.into_values().next() {
-                Some(None) => return Ok(()),
-                Some(Some(set)) => ("alter", set),
-                None => ("create", Vec::new()),
-            };
-        ensure!(
-            value_of(&set, name).and_then(|value| value.parse().ok()) >= Some(needed),
-            "{option} needs a setting: 'hutong topic {verb} {} --config {name}={needed}', or more",
-            args.topic
-        );
-    }
+/// Fails if the topic would ignore `--priority`. The check is skipped if the user may not read the
+/// topic's settings.
+pub fn check_priority(args: &ProduceArgs, cluster: &mut Cluster) -> Result<()> {
+    let Some(priority) = args.priority.filter(|priority| *priority > 0) else { return Ok(()) };
+    let (verb, set) = match settings(cluster, from_ref(&args.topic))?.into_values().next() {
+        Some(None) => return Ok(()),
+        Some(Some(set)) => ("alter", set),
+        None => ("create", Vec::new()),
+    };
+    let needed = i64::from(priority) + 1;
+    ensure!(
+        number(&set, "hutong.priorities") >= Some(needed),
+        "--priority needs a setting: 'hutong topic {verb} {} --config hutong.priorities={needed}', \
+         or more",
+        args.topic
+    );
     Ok(())
+}
+
+/// Fails if the topic, which must exist, would ignore or refuse `--delay`, or would delete the
+/// records before they are due. The check is skipped if the user may not read the topic's settings.
+pub fn check_delay(args: &ProduceArgs, cluster: &mut Cluster) -> Result<()> {
+    let Some(delay) = args.delay.filter(|delay| !delay.is_zero()) else { return Ok(()) };
+    let found = settings(cluster, from_ref(&args.topic))?.into_values().next();
+    let Some(set) = found.flatten() else { return Ok(()) };
+    let (ms, topic) = (delay.as_millis() as i64, &args.topic);
+    let cure = format!("'hutong topic alter {topic} --config hutong.delay.max.ms={ms}', or more");
+    // Only a cluster from level 6 on has -1. In an older one, some node may ignore the header.
+    let limit = number(&set, "hutong.delay.max.ms");
+    if limit != Some(-1) {
+        ensure!(limit >= Some(ms), "--delay needs a setting: {cure}");
+        return Ok(());
+    }
+    let waits = waits_by_default(&set)
+        || matches!(value_of(&set, "hutong.retention.queues"), Some("wait" | "follow"));
+    ensure!(
+        waits || retention_ms(&set).is_none_or(|kept| kept > ms),
+        "the topic's retention.ms would delete the records before they are due: extend it with \
+         {cure}"
+    );
+    Ok(())
+}
+
+fn number(settings: &[Described], name: &str) -> Option<i64> {
+    value_of(settings, name)?.parse().ok()
 }

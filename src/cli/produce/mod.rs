@@ -68,8 +68,7 @@ pub struct ProduceArgs {
     /// A header for all records; may be given several times
     #[arg(short = 'H', long = "header", value_name = "NAME=VALUE", value_parser = header)]
     headers: Vec<NewHeader>,
-    /// Let share groups get each record only after this time, such as 30s, 10m or 2h; the topic's
-    /// hutong.delay.max.ms must allow it
+    /// Let share groups get each record only after this time, such as 30s, 10m or 2h
     #[arg(long, value_name = "TIME", value_parser = duration)]
     delay: Option<Duration>,
     /// Let share groups get the records before those with a lower number; the topic's
@@ -136,7 +135,7 @@ pub fn run(args: ProduceArgs) -> Result<()> {
     let retry_timeout = args.retry.retry_timeout(Arc::default());
     let printer = Printer { args: &args, print_offsets: args.print_offsets };
     let mut cluster = args.connect.connect()?;
-    for_queues::check_topic(&args, &mut cluster).with_context(failed)?;
+    for_queues::check_priority(&args, &mut cluster).with_context(failed)?;
     let is_new = matches!(Leaders::find(&mut cluster, topic, false), Ok(None));
     let question = is_new.then(|| nearest::topic(&mut cluster, std::slice::from_ref(topic)));
     if let Some(question) = question.filter(|question| !question.is_empty()) {
@@ -144,6 +143,7 @@ pub fn run(args: ProduceArgs) -> Result<()> {
     }
     let mut sender =
         Sender::new(&mut cluster, options, retry_timeout, printer).with_context(failed)?;
+    for_queues::check_delay(&args, sender.cluster).with_context(failed)?;
     if std::io::stdin().is_terminal() && args.files.iter().any(|file| input::is_stdin(file)) {
         complain(&format!("type the records for topic {topic}; Ctrl-D ends"));
     }

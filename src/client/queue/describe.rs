@@ -16,7 +16,6 @@ use crate::group::consumer_group::{ConsumerGroup, Member};
 use crate::group::coordinator::{Committed, Subject, group_id};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::share_offsets::{QUEUE_STATE_TAG, QueueState};
-use hutong_protocol::model::codec::Reader;
 
 /// The type and the protocol of share groups.
 pub const SHARE: &str = "share";
@@ -100,7 +99,7 @@ pub(crate) fn queues_of(
     let all = group.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|partition| {
             let field = partition.unknown_tagged_fields.get(&QUEUE_STATE_TAG);
-            let state = field.and_then(|bytes| QueueState::decode(&mut Reader::new(bytes)).ok());
+            let state = field.and_then(|bytes| QueueState::of_field(bytes).ok());
             let start = Some(partition.start_offset)
                 .filter(|start| *start >= 0 && partition.error_code == 0);
             ((topic.topic_name.clone(), partition.partition_index), Queue { start, state })

@@ -62,7 +62,8 @@ pub(super) const SHARE_SETTINGS: &[Setting] = &[
         .about("Whether a dead letter has the key, the value and the headers of its record."),
     int(BACKOFF_MS, 2_000, 0).about(
         "How long a record waits after its first failed delivery. The time doubles with each \
-         further one.",
+         further one. Unless this is set, a record doesn't wait if its first consumer has stopped \
+         or lost its connection.",
     ),
     int(BACKOFF_MAX_MS, 3_600_000, 0).about("How long a record waits at most for a retry."),
     int(DELAY_MS, 0, 0).about(
@@ -105,6 +106,9 @@ pub struct ShareConfig {
     pub letters_copy: Option<bool>,
     pub backoff_ms: u32,
     pub backoff_max_ms: u32,
+    /// The backoff of a record whose first delivery has ended with its consumer's session. Clients
+    /// fetch ahead, so such a record has mostly never run. It only waits if the settings say so.
+    pub hand_back_ms: u32,
     pub delay_ms: u32,
     pub is_paused: bool,
     pub is_ordered: bool,
@@ -163,6 +167,7 @@ impl ShareConfig {
             letters_copy: own.contains_key(LETTER_COPY).then(|| is_on(LETTER_COPY)),
             backoff_ms: number(BACKOFF_MS),
             backoff_max_ms: number(BACKOFF_MAX_MS),
+            hand_back_ms: if own.contains_key(BACKOFF_MS) { number(BACKOFF_MS) } else { 0 },
             delay_ms: number(DELAY_MS),
             is_paused: is_on(PAUSED),
             is_ordered: value(ORDER) == "key",

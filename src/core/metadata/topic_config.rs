@@ -11,12 +11,12 @@ use super::setting::{
     find, list_items,
 };
 use super::topic_settings::{
-    self, ACKS_ALL, ACKS_ONE, CHECK_COMPRESSED, CLEANUP_POLICY, COMPACT, DELAY_MAX_MS, DELAY_MS,
-    DELETE, DELETE_RETENTION_MS, DIRTY_RATIO, LOG_APPEND_TIME, MAX_LAG_MS, MAX_MESSAGE_BYTES,
-    MIN_LAG_MS, OF_QUEUE_RETENTION, OF_QUEUES_AND_MIRRORS, PRIORITIES, RETENTION_BYTES,
-    RETENTION_MS, RETENTION_MS_DEFAULT, RETENTION_QUEUES, SEGMENT_BYTES, SEGMENT_MS, TAKES_LETTERS,
-    TIMESTAMP_AFTER_MAX_MS, TIMESTAMP_AFTER_MAX_MS_DEFAULT, TIMESTAMP_BEFORE_MAX_MS,
-    TIMESTAMP_TYPE, TOPIC_SETTINGS,
+    self, ACKS_ALL, ACKS_ONE, AUTO, CHECK_COMPRESSED, CLEANUP_POLICY, COMPACT, DELAY_MAX_MS,
+    DELAY_MS, DELETE, DELETE_RETENTION_MS, DIRTY_RATIO, LOG_APPEND_TIME, MAX_LAG_MS,
+    MAX_MESSAGE_BYTES, MIN_LAG_MS, OF_QUEUE_RETENTION, OF_QUEUES_AND_MIRRORS, PRIORITIES,
+    RETENTION_BYTES, RETENTION_MS, RETENTION_MS_DEFAULT, RETENTION_QUEUES, SEGMENT_BYTES,
+    SEGMENT_MS, TAKES_LETTERS, TIMESTAMP_AFTER_MAX_MS, TIMESTAMP_AFTER_MAX_MS_DEFAULT,
+    TIMESTAMP_BEFORE_MAX_MS, TIMESTAMP_TYPE, TOPIC_SETTINGS,
 };
 use super::without_effect::{HIDDEN, KEPT_LATER, KEPT_WITHOUT_EFFECT};
 use crate::metadata::bucket_config::Tiering;
@@ -123,6 +123,8 @@ pub struct TopicConfig {
     /// says whether records are deleted once they are finished.
     pub keeps_unfinished: bool,
     pub drops_finished: bool,
+    /// Whether `hutong.retention.queues` is `auto`. See [`TopicConfig::age_waits_for_queues`].
+    has_auto_queues: bool,
     /// How the topic is compacted, if its cleanup policy has `compact`.
     pub compaction: Option<Compaction>,
     /// Whether the topic's policy is `compact` without `delete`. Then not even DeleteRecords may
@@ -145,8 +147,10 @@ pub struct TopicConfig {
     pub check_compressed: bool,
     /// How old a record must be before a consumer gets it, in milliseconds.
     pub delay_ms: i64,
-    /// How far ahead a record's own time of delivery may be. With 0, records have none.
+    /// How far ahead a record's own time of delivery may be. With 0, such times aren't checked.
     pub delay_max_ms: i64,
+    /// Whether queues honour the times of delivery in the headers of records.
+    pub has_due_times: bool,
     /// How many priorities the topic's records can have.
     pub priorities: u8,
     /// Whether the topic has delivery times or priorities in the headers of records, which must
@@ -168,6 +172,7 @@ impl Default for TopicConfig {
             retention_bytes: None,
             keeps_unfinished: false,
             drops_finished: false,
+            has_auto_queues: true,
             compaction: None,
             is_only_compacted: false,
             max_message_bytes: RECORD_BATCH_BYTES_DEFAULT,
@@ -179,6 +184,7 @@ impl Default for TopicConfig {
             check_compressed: true,
             delay_ms: 0,
             delay_max_ms: 0,
+            has_due_times: true,
             priorities: 1,
             has_queue_headers: false,
             takes_letters: false,
@@ -251,6 +257,15 @@ impl TopicConfig {
         TopicConfig::from_map(&raw, all)
     }
 
+    /// Whether the topic's retention by age spares the records that its share groups haven't
+    /// finished, although no setting asks for that. A `retention.ms` of the topic's own is a
+    /// decision about these very records, so only an inherited one waits.
+    pub fn age_waits_for_queues(&self, level: FeatureLevel) -> bool {
+        level >= FeatureLevel::SAFE_DEFAULTS
+            && self.has_auto_queues
+            && !self.raw.contains_key(RETENTION_MS)
+    }
+
     /// The offset before which a partition's records belong in the bucket. While uploads are off,
     /// only those do that were in the bucket before the partition moved: up to `packed_at_source`.
     pub(crate) fn upload_end(&self, packed_at_source: Offset) -> Offset {
@@ -292,8 +307,8 @@ impl TopicConfig {
         let of_queues = OF_QUEUES_AND_MIRRORS.iter().filter(|it| it.name != TAKES_LETTERS);
         let more = more.chain(of_queues).chain(OF_QUEUE_RETENTION);
         let settings = TOPIC_SETTINGS.iter().chain(more).filter(|setting| setting.name != HIDDEN);
-        let settings =
-            settings.map(|setting| find(topic_settings::TABLES, setting.name).unwrap_or(setting));
+        let tables = topic_settings::described(all.level);
+        let settings = settings.map(|setting| find(tables, setting.name).unwrap_or(setting));
         let describe = |setting: &Setting| {
             let mut described = setting.describe(self.raw.get(setting.name));
             if let Some(value) = all.defaults.get(setting.name) {
@@ -326,11 +341,15 @@ impl TopicConfig {
             }
             (CHECK_COMPRESSED, Value::Boolean(check)) => self.check_compressed = check,
             (RETENTION_QUEUES, Value::Text(way)) => {
-                self.keeps_unfinished = way != "ignore";
+                self.has_auto_queues = way == AUTO;
+                self.keeps_unfinished = way == "wait" || way == "follow";
                 self.drops_finished = way == "follow";
             }
             (DELAY_MS, Value::Number(ms)) => self.delay_ms = ms,
-            (DELAY_MAX_MS, Value::Number(ms)) => self.delay_max_ms = ms,
+            (DELAY_MAX_MS, Value::Number(ms)) => {
+                self.delay_max_ms = ms.max(0);
+                self.has_due_times = ms != 0;
+            }
             (PRIORITIES, Value::Number(count)) => self.priorities = count as u8,
             (TAKES_LETTERS, Value::Boolean(takes)) => self.takes_letters = takes,
             (MIRROR_SOURCE, Value::Text(source)) => self.is_mirror = !source.is_empty(),

@@ -38,6 +38,9 @@ pub(super) const TAKES_LETTERS: &str = "errors.deadletterqueue.group.enable";
 pub(super) const COMPACT: &str = "compact";
 pub(super) const DELETE: &str = "delete";
 
+/// The default of [`RETENTION_QUEUES`].
+pub(super) const AUTO: &str = "auto";
+
 /// The value of [`TIMESTAMP_TYPE`] for timestamps from the broker's clock.
 pub(super) const LOG_APPEND_TIME: &str = "LogAppendTime";
 
@@ -52,11 +55,20 @@ const LEVELS: &[&str] = &["received", "flushed", "replicated", "durable"];
 
 /// The settings that topics can have at a level of their cluster.
 pub(super) fn at(level: FeatureLevel) -> Tables<'static> {
-    if level < FeatureLevel::FLOOR { legacy::settings::of_topics(level) } else { TABLES }
+    if level < FeatureLevel::FLOOR { legacy::settings::of_topics(level) } else { described(level) }
 }
+
+/// The settings as they are described at a level.
+pub(super) fn described(level: FeatureLevel) -> Tables<'static> {
+    if level < FeatureLevel::SAFE_DEFAULTS { &TABLES[TABLES_OF_LEVEL_6..] } else { TABLES }
+}
+
+/// How many of the first [`TABLES`] only a cluster from [`FeatureLevel::SAFE_DEFAULTS`] on has.
+const TABLES_OF_LEVEL_6: usize = 1;
 
 /// The tables of topic settings. The first table that has a setting counts.
 pub(super) const TABLES: Tables<'static> = &[
+    WITH_SAFE_DEFAULTS,
     ALL_SIZES,
     OF_COMPACTION,
     TIERING_SETTINGS,
@@ -65,6 +77,22 @@ pub(super) const TABLES: Tables<'static> = &[
     OF_QUEUE_RETENTION,
     KEPT_LATER,
     TOPIC_SETTINGS,
+];
+
+/// The settings that get a new default with [`FeatureLevel::SAFE_DEFAULTS`]. Their old defaults
+/// keep their meanings where a user has set them.
+const WITH_SAFE_DEFAULTS: &[Setting] = &[
+    long(DELAY_MAX_MS, -1, -1).about(
+        "How far ahead the header hutong.deliver.at of a record may be, in milliseconds. A record \
+         with a later or an unreadable time is refused, and the value is added to retention.ms. \
+         With -1 no record is refused, and with 0 the header has no meaning.",
+    ),
+    text(RETENTION_QUEUES, AUTO, Rule::OneOf(&[AUTO, "ignore", "wait", "follow"])).about(
+        "Whether retention waits until all share groups of the topic have finished a record. With \
+         auto, only a retention by age waits that the topic inherits from the cluster. With \
+         ignore, none waits. With wait, all retention does. With follow, finished records are \
+         deleted at once. The last two keep all records while the topic has no share group.",
+    ),
 ];
 
 /// `retention.bytes` and `max.message.bytes` with Kafka's full ranges, which are wider than the
@@ -133,7 +161,8 @@ pub(super) const ONLY_DELETE: Rule = Rule::Only {
 
 const RETENTION_MS_SETTING: Setting = long(RETENTION_MS, RETENTION_MS_DEFAULT, -1).about(
     "How long records are kept, in milliseconds; -1 keeps them for ever. Records may be kept \
-     longer, since they are deleted many at a time.",
+     longer, since they are deleted many at a time. Unless the topic itself has this setting, \
+     records also stay until its share groups have finished them.",
 );
 const RETENTION_BYTES_SETTING: Setting = long(RETENTION_BYTES, -1, -1).about(
     "How many bytes of records each partition keeps at least before old ones may go; -1 sets no \

@@ -244,7 +244,12 @@ impl Live {
             self.counts.expired += size(&offsets);
             let member = member.or(lock.kept_for);
             let at_once = if member.is_some() { 0 } else { GIVEN_BACK };
-            let span = self.after_failure(env, size(&offsets), lock, at_once);
+            let mut env = *env;
+            let has_lost_session = lock.until > env.now.time || lock.kept_for.is_some();
+            if has_lost_session && lock.deliveries == 1 {
+                env.rules.backoff_ms = env.rules.hand_back_ms;
+            }
+            let span = self.after_failure(&env, size(&offsets), lock, at_once);
             let lane = &mut self.lanes[usize::from(lock.lane)];
             let parked = lane.parked();
             lane.put(offsets.clone(), span);

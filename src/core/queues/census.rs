@@ -349,6 +349,7 @@ impl Live {
                     && let Some(due) = selection.due_if_selected(record)
                 {
                     met += 1;
+                    self.has_met_due_times |= due > now;
                     if rules.passes(record) {
                         tally.add(Tally::of(1, due.max(grown)).at(now));
                     }

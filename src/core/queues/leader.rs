@@ -84,6 +84,15 @@ impl Leader {
         self.queues.get(&id)
     }
 
+    /// Notes the offset before which retention would delete a partition's records, if it waited for
+    /// no queue.
+    pub(crate) fn note_expired(&mut self, partition: PartitionKey, until: i64) {
+        let id = |subscription| QueueId { partition, subscription };
+        for (_, live) in self.queues.range_mut(id(0)..=id(u64::MAX)) {
+            live.expired_until = until;
+        }
+    }
+
     /// Builds the leader's working state of a queue from its committed state, at its first use in
     /// this term.
     pub(crate) fn load(&self, id: QueueId, stored: &Queue, env: &Env<'_>) -> Live {

@@ -31,10 +31,14 @@ pub struct Rules<'a> {
     pub may_renew: bool,
     pub backoff_ms: u32,
     pub backoff_max_ms: u32,
+    /// The backoff of a record whose first delivery has ended with its consumer's session.
+    pub hand_back_ms: u32,
     /// How old a batch must be before its records are delivered, in milliseconds.
     pub delay_ms: i64,
     /// Whether records may have due times of their own.
     pub has_due_times: bool,
+    /// Whether the topic is made for due times, so that its records are sorted from the start.
+    pub expects_due_times: bool,
     /// Whether a record that is rejected or delivered too often gets a dead letter.
     pub has_letters: bool,
     /// Whether the records of a key come one after the other.
@@ -89,7 +93,7 @@ pub enum Kind {
     Last,
     /// To deliver records for the first time, after their headers were examined.
     Fresh,
-    /// To deliver unread records without examining their headers.
+    /// To deliver unread records without sorting them, unless one turns out to have a due time.
     New,
     /// To sort unread records by priority, filter, due time and key.
     Sift,
@@ -195,6 +199,13 @@ pub struct Live {
     /// The latest sample of the queue's oldest unfinished record. `None` if the queue was empty
     /// then.
     pub oldest: Option<Oldest>,
+    /// The unread records before this offset are known to be due.
+    pub screened_until: i64,
+    /// Whether this leader has seen a record that wasn't due yet. From then on it sorts all.
+    pub has_met_due_times: bool,
+    /// The offset before which retention would have deleted all records at its last check, if it
+    /// waited for no queue.
+    pub expired_until: i64,
 }
 
 impl Live {
@@ -212,6 +223,9 @@ impl Live {
             counts: Counts::default(),
             lost_in_log: 0,
             oldest: None,
+            screened_until: 0,
+            has_met_due_times: stored.lanes.iter().any(|lane| !lane.stretches.is_empty()),
+            expired_until: 0,
         }
     }
 
@@ -286,7 +300,9 @@ impl Live {
     /// Whether a record's headers decide when it is delivered, through a priority, a due time or a
     /// filter.
     pub(super) fn sorts(&self, rules: &Rules<'_>) -> bool {
-        self.lanes.len() > 1 || rules.has_due_times || rules.filter.is_some()
+        let has_due_times =
+            rules.expects_due_times || (rules.has_due_times && self.has_met_due_times);
+        self.lanes.len() > 1 || has_due_times || rules.filter.is_some()
     }
 
     /// When the next waiting record becomes due, in milliseconds since 1970.

@@ -44,11 +44,14 @@ impl Message {
                 });
             }
             Message::Answer { request, queues } => {
-                out.push(3);
+                // Queues only report held records once all nodes can read the longer state.
+                let mut states = queues.iter().filter_map(|(_, state)| state.as_ref());
+                let with_held = states.any(|state| state.held > 0);
+                out.push(if with_held { 4 } else { 3 });
                 out.extend(request.to_le_bytes());
                 put_list(&mut out, queues, |out, (id, state)| {
                     id.encode(out);
-                    put_option(out, state.as_ref(), |out, state| state.encode(out));
+                    put_option(out, state.as_ref(), |out, state| state.encode(with_held, out));
                 });
             }
         }
@@ -71,9 +74,10 @@ impl Message {
                 let queues = read_list(reader, QUEUES_PER_MESSAGE, asked)?;
                 Message::Question { from, request, queues }
             }
-            (3, request) => {
+            (tag @ (3 | 4), request) => {
                 let told = |reader: &mut Reader<'_>| {
-                    Ok((QueueId::decode(reader)?, reader.option(QueueState::decode)?))
+                    let id = QueueId::decode(reader)?;
+                    Ok((id, reader.option(|reader| QueueState::decode(reader, tag == 4))?))
                 };
                 Message::Answer { request, queues: read_list(reader, QUEUES_PER_MESSAGE, told)? }
             }

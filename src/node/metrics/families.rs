@@ -362,6 +362,9 @@ families! {
     QUEUE_STALLED "hutong_queue_stalled_partitions" Gauge ["share_group", "topic"]
         "Partitions in which a share group has reached a bound, so that new records wait beside \
          free consumers. The log names the bound."
+    QUEUE_HELD "hutong_queue_held_records" Gauge ["share_group", "topic"]
+        "Records that have passed their retention, and only stay because the share group hasn't \
+         finished them or an earlier one."
     QUEUE_KEY_BACKLOG "hutong_queue_key_backlog_records" Gauge ["share_group", "topic"]
         "Records of the key with the longest backlog in an ordered queue, or 0 below 10,000. The \
          log names the key."

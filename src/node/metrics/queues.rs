@@ -15,7 +15,8 @@ use hutong_protocol::model::time::Wallclock;
 /// The last result of asking the shards about their queues, and when it was made.
 #[derive(Debug, Default)]
 pub(super) struct Queues {
-    /// The queues with the most lag, by share group and topic.
+    /// The queues that hold records back, and then those with the most lag, by share group and
+    /// topic.
     longest: Vec<((String, String), QueueSum)>,
     omitted: usize,
     at: Option<Instant>,
@@ -29,7 +30,7 @@ impl Queues {
             // shorter than they are.
             let mut longest = Vec::from_iter(sums(shards).unwrap_or_default());
             let omitted = longest.len().saturating_sub(METRICS_TOPICS_MAX);
-            longest.sort_by_key(|(_, sum)| Reverse(sum.state.lag));
+            longest.sort_by_key(|(_, sum)| Reverse((sum.state.held, sum.state.lag)));
             longest.truncate(METRICS_TOPICS_MAX);
             *self = Queues { longest, omitted, at: Some(Instant::now()) };
         }
@@ -45,6 +46,7 @@ impl Queues {
             page.number(families::QUEUE_AGE, [group, topic], state.age_ms as f64 / 1e3);
             page.number(families::QUEUE_WAIT, [group, topic], state.wait_ms as f64 / 1e3);
             page.number(families::QUEUE_STALLED, [group, topic], state.stalled as u64);
+            page.number(families::QUEUE_HELD, [group, topic], state.held as u64);
             page.number(families::QUEUE_KEY_BACKLOG, [group, topic], state.key_backlog as u64);
             for (fate, count) in fates {
                 page.number(families::QUEUE_FATES, [group, topic, fate], *count);

@@ -15,6 +15,7 @@ use hutong_client::group::coordinator::committed;
 use hutong_client::group::list::{Filter, groups_of_all};
 use hutong_client::group::standing::{Standing, first_unread, lag, standings};
 use hutong_client::queue::describe::{Queue, Queues, SHARE, queues, sum};
+use hutong_client::queue::holding::subscriptions;
 use hutong_client::topic::offsets::{Offsets, held_back, offsets};
 use hutong_client::transaction::partitions::holders;
 use hutong_protocol::kafka::share_offsets::QueueState;
@@ -79,6 +80,20 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let mut answer = json!({ "omitted": omitted, "problem": problem });
     answer["rows"] = rows.collect();
     Ok(answer)
+}
+
+/// Lists the share groups that keep records of a topic beyond their retention, the worst first.
+pub fn holding(visitor: &mut Visitor<'_>, _: &Form) -> Result<Value> {
+    visitor.check_majority()?;
+    let began = Instant::now();
+    let all = subscriptions(&mut visitor.cluster, |partitions| {
+        partitions <= PAGE_PARTITIONS_MAX && began.elapsed() < PAGE_WORK_TIME
+    })?;
+    let holding = all.iter().filter(|queue| queue.state.held > 0).take(PAGE_ROWS_MAX);
+    let rows = holding.map(
+        |queue| json!({ "group": queue.group, "topic": queue.topic, "records": queue.state.held }),
+    );
+    Ok(rows.collect())
 }
 
 /// A group's members, and its partitions whose topic and number fit the filter.
@@ -169,6 +184,7 @@ fn counts(state: Option<QueueState>) -> Value {
         "lag": lag, "ready": ready, "locked": locked, "waiting": waiting, "dying": dying,
         "dead": dead, "ageMs": age_ms, "waitMs": state.wait_ms, "lost": state.lost,
         "stalled": state.stalled, "keyBacklog": state.key_backlog, "keyOffset": state.key_offset,
+        "heldRecords": state.held,
     })
 }
 

@@ -52,6 +52,7 @@ pub fn handler(path: &str) -> Result<Handler> {
         "/api/quotas" => access::quotas,
         "/api/trouble" => trouble::of_nodes,
         "/api/lagging" => lagging::list,
+        "/api/holding" => groups::holding,
         "/api/due" => lagging::due,
         _ => return Err(unknown()),
     })

@@ -3,8 +3,8 @@
 
 use std::str::FromStr;
 
-use super::record_batch::BatchError;
-use super::unpack::{Record, UnpackError, Unpacked};
+use super::record_batch::{BATCH_HEADER_BYTES, BatchError, BatchHeader, CODEC_NONE};
+use super::unpack::{Record, UnpackError, Unpacked, records_in};
 
 /// When share groups may get the record, in milliseconds since 1970.
 pub const DELIVER_AT: &str = "hutong.deliver.at";
@@ -34,6 +34,20 @@ pub fn of_letter<T: FromStr>(letter: &Record<'_>, name: &str) -> Option<T> {
 /// When a record is due. Without a time that can be read, that was in 1970.
 pub fn due_of(record: &Record<'_>) -> i64 {
     number(record, DELIVER_AT).flatten().unwrap_or(0)
+}
+
+/// The latest due time among these records, as far as they can be read.
+pub fn latest_due<'a>(records: impl Iterator<Item = Result<Record<'a>, UnpackError>>) -> i64 {
+    records.map_while(Result::ok).map(|record| due_of(&record)).max().unwrap_or(0)
+}
+
+/// The latest due time in a stored batch. What is decompressed counts `bytes_left` down. In a batch
+/// that isn't compressed no value is read, so its cost doesn't grow with the size of its records.
+pub fn latest_due_in(batch: &[u8], header: &BatchHeader, bytes_left: &mut u64) -> i64 {
+    if header.codec() == CODEC_NONE {
+        return latest_due(records_in(&batch[BATCH_HEADER_BYTES..], header));
+    }
+    Unpacked::new(batch, bytes_left).map_or(0, |unpacked| latest_due(unpacked.records()))
 }
 
 /// A record's priority. Without one that can be read, it is the lowest.

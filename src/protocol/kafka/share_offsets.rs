@@ -47,11 +47,14 @@ pub struct QueueState {
     /// The offset of the first record in the longest backlog of a key. The key itself isn't told,
     /// since the client may have no right to read the topic.
     pub key_offset: i64,
+    /// How many records have passed their retention, and only stay because this queue hasn't
+    /// finished them or an earlier one.
+    pub held: i64,
 }
 
 impl QueueState {
-    /// The size of an encoded state.
-    const BYTES: u32 = 104;
+    /// The size of an encoded state with `held`.
+    const BYTES: u32 = 112;
 
     /// Adds the counts of another partition. Of the ages and the key backlogs, the larger one is
     /// kept.
@@ -67,19 +70,28 @@ impl QueueState {
         self.lost += other.lost;
         self.stalled += other.stalled;
         self.key_backlog = self.key_backlog.max(other.key_backlog);
+        self.held += other.held;
     }
 
-    /// Appends all fields in their order, little-endian.
-    pub fn encode(&self, out: &mut Vec<u8>) {
+    /// Appends the fields in their order, little-endian. Release 0.5.0 doesn't know `held`.
+    pub fn encode(&self, with_held: bool, out: &mut Vec<u8>) {
         let QueueState { start, lag, ready, locked, waiting, dying, dead, age_ms, .. } = *self;
         let first = [start, lag, ready, locked, waiting, dying, dead, age_ms];
         out.extend(first.map(i64::to_le_bytes).as_flattened());
         let more = [self.wait_ms, self.lost, self.stalled, self.key_backlog, self.key_offset];
         out.extend(more.map(i64::to_le_bytes).as_flattened());
+        if with_held {
+            out.extend(self.held.to_le_bytes());
+        }
+    }
+
+    /// Reads the field with [`QUEUE_STATE_TAG`], from a broker of any release.
+    pub fn of_field(field: &[u8]) -> Result<QueueState, DecodeError> {
+        QueueState::decode(&mut Reader::new(field), field.len() >= QueueState::BYTES as usize)
     }
 
     /// Reads what `encode` wrote.
-    pub fn decode(reader: &mut Reader<'_>) -> Result<QueueState, DecodeError> {
+    pub fn decode(reader: &mut Reader<'_>, with_held: bool) -> Result<QueueState, DecodeError> {
         Ok(QueueState {
             start: reader.i64()?,
             lag: reader.i64()?,
@@ -94,6 +106,7 @@ impl QueueState {
             stalled: reader.i64()?,
             key_backlog: reader.i64()?,
             key_offset: reader.i64()?,
+            held: if with_held { reader.i64()? } else { 0 },
         })
     }
 }
@@ -209,6 +222,6 @@ fn put_partition(out: &mut Vec<u8>, version: i16, found: Result<Option<QueueStat
     if let Some(state) = state {
         put_unsigned(out, QUEUE_STATE_TAG as u32);
         put_unsigned(out, QueueState::BYTES);
-        state.encode(out);
+        state.encode(true, out);
     }
 }

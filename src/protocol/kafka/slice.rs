@@ -7,6 +7,7 @@ use std::ops::Range;
 use super::compact::{Kept, open};
 use super::record_batch::{ATTRIBUTES_AT, BATCH_HEADER_BYTES, BatchHeader, CODEC_BITS, CODEC_NONE};
 use super::records::record_front;
+use super::unpack::{Record, UnpackError, records_in};
 
 /// A decompressed batch, with the place of each record.
 #[derive(Debug)]
@@ -36,6 +37,11 @@ impl OpenBatch {
         }
         let is_whole = places.len() == header.record_count as usize;
         is_whole.then_some(OpenBatch { header, header_bytes: *header_bytes, records, places })
+    }
+
+    /// The records in their order. The caller must stop at the first error.
+    pub fn records(&self) -> impl Iterator<Item = Result<Record<'_>, UnpackError>> {
+        records_in(&self.records, &self.header)
     }
 
     /// How much memory it takes.

@@ -81,10 +81,17 @@ impl<'a> Unpacked<'a> {
 
     /// The records in their order. The caller must stop at the first error.
     pub fn records(&self) -> impl Iterator<Item = Result<Record<'_>, UnpackError>> {
-        let mut rest = &*self.records;
-        (0..self.header.record_count)
-            .map(move |_| take_whole(&mut rest, &self.header).ok_or(UnpackError::Damaged))
+        records_in(&self.records, &self.header)
     }
+}
+
+/// The records in the decompressed bytes behind a batch's header.
+pub(super) fn records_in<'a>(
+    mut bytes: &'a [u8],
+    header: &BatchHeader,
+) -> impl Iterator<Item = Result<Record<'a>, UnpackError>> {
+    (0..header.record_count)
+        .map(move |_| take_whole(&mut bytes, header).ok_or(UnpackError::Damaged))
 }
 
 fn take_whole<'a>(records: &mut &'a [u8], batch: &BatchHeader) -> Option<Record<'a>> {

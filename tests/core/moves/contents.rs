@@ -137,7 +137,7 @@ fn a_partition_whose_records_were_deleted_keeps_its_offsets() {
 fn a_queue_keeps_its_acknowledgements_and_its_delivery_counts() {
     in_each_layout(|cluster| {
         let node = cluster.leader_of(THIRD);
-        cluster.call(node, 1, &set(On::Group("workers"), "share.auto.offset.reset", "earliest"));
+        cluster.call(node, 1, &set(On::Group("workers"), "hutong.backoff.ms", "0"));
         append(cluster, MOVED, &["accepted", "released", "accepted"]);
         let mut worker = Worker::join(cluster, "workers", MOVED);
         assert_eq!(worker.fetch(cluster, 3, 1000, &[]).offsets(), [0, 1, 2]);

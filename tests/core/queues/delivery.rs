@@ -28,6 +28,7 @@ fn each_record_ends_by_its_own_verdict_wherever_its_coordinator_is() {
         assert_eq!(own.poll(cluster, 500).records, nth(2, 2..4));
         assert_eq!(own.fetch(cluster, 500, 0, &[(2, 2, Accept), (3, 3, Release)]).records, []);
         assert_eq!(position(cluster), (6, 0), "the second delivery was the last");
+        configure(cluster, On::Group("others"), &[("share.auto.offset.reset", "latest")]);
         assert_eq!(Worker::join(cluster, "others", HERE).poll(cluster, 9).records, [], "latest");
     }
 }
@@ -207,7 +208,7 @@ fn retries_and_new_records_share_a_fetch_or_take_turns() {
 #[test]
 fn a_group_may_read_only_what_is_committed() {
     let cluster = &mut lone(&[("share.isolation.level", "read_committed")]);
-    configure(cluster, On::Group("all"), &[("share.auto.offset.reset", "earliest")]);
+    configure(cluster, On::Group("all"), &[("share.isolation.level", "read_uncommitted")]);
     let mut producer = Producer::start(cluster, Protocol::V2);
     producer.send(cluster, HERE, "aborted");
     producer.abort(cluster);
@@ -229,6 +230,7 @@ fn a_group_begins_where_its_setting_says_and_reads_later_partitions_whole() {
     cluster.pass_until(61_000, |_| false);
     fill(cluster, 5..8, 2);
     assert_eq!(worker(cluster).drain(cluster), nth(1, 5..8));
+    configure(cluster, On::Group("latest"), &[("share.auto.offset.reset", "latest")]);
     let mut latest = Worker::join(cluster, "latest", HERE);
     cluster.call(0, 3, &hutong_testkit::requests::create_partitions(&["t"], 4));
     try_put(cluster, ("t", 3), &[(value_at(0), Vec::new())], 0).unwrap();

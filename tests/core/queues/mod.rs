@@ -44,13 +44,14 @@ const WITH_COPY: (&str, &str) = ("errors.deadletterqueue.copy.record.enable", "t
 
 type Settings<'a> = &'a [(&'a str, &'a str)];
 
-/// A lone node, whose group begins at the first record and has these settings.
+/// A lone node, whose group begins at the first record, has no backoff, and has these settings.
 fn lone(settings: Settings<'_>) -> Cluster {
     with_group(Layout::OneGroup.start_with(|it| it.segment_bytes = 64 << 20), settings)
 }
 
 fn with_group(mut cluster: Cluster, settings: Settings<'_>) -> Cluster {
     configure(&mut cluster, On::Group(G), &[("share.auto.offset.reset", "earliest")]);
+    configure(&mut cluster, On::Group(G), &[(BACKOFF_MS, "0")]);
     configure(&mut cluster, On::Group(G), settings);
     cluster
 }

@@ -64,6 +64,9 @@ fn nodes_tell_each_other_all_counts() {
     let answer = Message::Answer { request: 1, queues: vec![(id, state); 2] };
     let sent = answer.encode();
     assert_eq!((Message::decode(&sent), sent.len()), (Ok(answer), 247));
+    let held = Some(QueueState { held: 3, ..QueueState::default() });
+    let answer = Message::Answer { request: 1, queues: vec![(id, state), (id, held)] };
+    assert_eq!(Message::decode(&answer.encode()), Ok(answer));
 }
 
 /// The partition's log start after the next checks of retention.
@@ -103,6 +106,7 @@ fn follow_gives_a_backlog_to_the_first_group_or_tells_that_it_is_skipped() {
         if says_latest {
             configure(cluster, On::Group("first"), &[("share.auto.offset.reset", "latest")]);
         }
+        configure(cluster, On::Group("second"), &[("share.auto.offset.reset", "latest")]);
         fill(cluster, 0..10, 10);
         let [mut first, mut second] = ["first", "second"].map(|id| Worker::join(cluster, id, HERE));
         assert_eq!((second.drain(cluster), log_start(cluster)), (vec![], 0));

@@ -17,7 +17,6 @@ use hutong_protocol::kafka::record_batch::batches;
 use hutong_protocol::kafka::share::{self, Flags, Verdict};
 use hutong_protocol::kafka::share_offsets::{QUEUE_STATE_TAG, QueueState};
 use hutong_protocol::kafka::unpack::Unpacked;
-use hutong_protocol::model::codec::Reader;
 use hutong_protocol::model::ids::ConnectionId;
 
 /// A verdict on the offsets from a first to a last one.
@@ -337,8 +336,7 @@ impl Cluster {
         assert!(errors(&answer).is_empty(), "{answer:?}");
         let found = &answer.groups[0].topics[0].partitions[0];
         let field = found.unknown_tagged_fields.get(&QUEUE_STATE_TAG);
-        let state =
-            field.map(|bytes| QueueState::decode(&mut Reader::new(bytes)).expect("a state"));
+        let state = field.map(|bytes| QueueState::of_field(bytes).expect("a state"));
         assert_eq!(found.start_offset, state.map_or(-1, |state| state.start));
         state
     }

@@ -81,8 +81,8 @@ pub fn run(
 ) -> Result<()> {
     let (mut topics, _) = Topics::wait_for(args, &mut cluster, &retry_timeout)?;
     let (_, leaders) = topics.found.pop_first().expect("it has waited for one");
-    let begun = retry_timeout.retry(|| start::begin(args, group, &mut cluster, &leaders));
-    let is_placed = begun.map_err(|error| match error.downcast_ref() {
+    let begun = start::begin(args, group, &mut cluster, &leaders, &retry_timeout);
+    begun.map_err(|error| match error.downcast_ref() {
         Some(ClientError::Unsupported { .. }) => error.context(
             "queues need a Hutong cluster at level 5 ('hutong cluster upgrade'), or Kafka 4.2",
         ),
@@ -101,12 +101,7 @@ pub fn run(
     if let Some(post) = &runner.post {
         post.wait_for_port(&retry_timeout)?;
     }
-    let from_start = args.from == Position::BEGINNING
-        && retry_timeout.retry(|| start::is_unread(&mut cluster, group, name))?;
-    board.lock().from_start = from_start;
-    if !is_placed && retry_timeout.retry(|| start::would_skip(args, &mut cluster, &leaders))? {
-        start::check(args, group, &mut cluster, &retry_timeout)?;
-    }
+    board.lock().from_start = args.from == Position::BEGINNING;
     let member = Member::new(group, name)?;
     let routing_client = retry_timeout.retry(|| cluster.another())?;
     let id = &member.id.clone();

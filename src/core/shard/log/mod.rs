@@ -24,6 +24,7 @@
 //! - `marker`: replaces the checkpoint file while the group receives a snapshot
 //! - `evidence`: the gate through which every deletion by a setting goes
 //! - `retention`: deletes old records, and forgets silent producers
+//! - `unfinished`: the limits that queues put on retention
 //! - `settled`: the group's dense files, and what the journal keeps for their sake
 //! - `packed`: the group's records in the bucket, as this member knows them
 //! - `write_throttle`: slows producers for the sake of settling, or of a member that is behind
@@ -80,6 +81,7 @@ pub mod retention;
 pub mod settled;
 pub mod states;
 pub mod transactions;
+pub mod unfinished;
 mod vote_queue;
 mod votes;
 pub mod write_throttle;

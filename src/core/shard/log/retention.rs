@@ -11,10 +11,9 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::metadata::{AlteredStart, Catalog};
+use crate::metadata::Catalog;
 use crate::partition::Partition;
 use crate::partition::index::Retention;
-use crate::queues::{self, QueueId};
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::log::Log;
 use crate::shard::log::clocks::Clocks;
@@ -22,6 +21,7 @@ use crate::shard::log::entry::ControlItem;
 use crate::shard::log::evidence::{EVIDENCE_OVERDUE, Evidence};
 use crate::shard::log::partitions::PartitionSlot;
 use crate::shard::log::settled::Settled;
+use crate::shard::log::unfinished::{Expiries, finished_until, spared_from};
 use hutong_protocol::model::position::{Offset, Position};
 use hutong_protocol::model::time::Time;
 
@@ -237,13 +237,13 @@ impl Upkeep {
 /// The control items that move the log starts of the partitions in these slots, as far as retention
 /// asks for it.
 fn moves(
-    log: &Log,
+    log: &mut Log,
     slots: Range<usize>,
     catalog: &Catalog,
     evidence: Evidence<'_>,
     removed: &mut Removed,
 ) -> Vec<ControlItem> {
-    let mut moves = Vec::new();
+    let (mut moves, mut expiries) = (Vec::new(), Expiries::default());
     for partition in log.partitions.within(slots) {
         let Some((topic, number)) = catalog.partition(partition.key) else { continue };
         // The log start of a sealed partition may be on its way to the copy, and must not go back.
@@ -257,6 +257,11 @@ fn moves(
         let finished = finished_until(partition, &log.stores.queues, catalog);
         let finished = finished.min(evidence.end(log, partition));
         let mut offset = kept_from(config.retention_ms, config.retention_bytes);
+        expiries.note(log, partition.key, offset);
+        let spared = spared_from(partition, &log.stores.queues, catalog);
+        if spared < offset {
+            offset = spared.max(kept_from(None, config.retention_bytes));
+        }
         if config.tiering.deletes_on_disable && !config.tiering.is_on {
             let local = kept_from(config.tiering.local_ms, config.tiering.local_bytes);
             offset = offset.max(local.min(log.packed_end(partition)));
@@ -276,32 +281,8 @@ fn moves(
             moves.push(ControlItem::LogStart { partition: partition.key, offset, request: None });
         }
     }
+    expiries.tell_queues(log);
     moves
-}
-
-/// The offset before which all share groups have finished a partition's records. Retention deletes
-/// nothing beyond it. There is no such limit unless the topic keeps unfinished records.
-pub(crate) fn finished_until(
-    partition: &Partition,
-    queues: &queues::Store,
-    catalog: &Catalog,
-) -> Offset {
-    let found = catalog.partition(partition.key).filter(|(topic, _)| topic.config.keeps_unfinished);
-    let Some((topic, number)) = found else { return Offset(i64::MAX) };
-    let id = |subscription| QueueId { partition: partition.key, subscription };
-    let known = catalog.share_groups().readers(topic.id).map(|(_, subscribed)| {
-        let unaltered = AlteredStart { number: subscribed.key, offset: 0 };
-        let wanted = subscribed.starts.get(&number).copied().unwrap_or(unaltered);
-        let begun = queues.get(id(subscribed.key)).filter(|queue| queue.number >= wanted.number);
-        begun.map_or(wanted.offset, |queue| queue.start())
-    });
-    // This node's catalog may not know yet of the newest queues in the journal. Those count as
-    // having finished nothing.
-    let newer = queues
-        .ids_from(id(catalog.version + 1))
-        .take_while(|queue| queue.partition == partition.key);
-    let start = known.chain(newer.map(|_| 0)).min().unwrap_or(0);
-    Offset(start).min(partition.stable_offset()).max(partition.log_start())
 }
 
 /// Where a partition would begin under `retention`.

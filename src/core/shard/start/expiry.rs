@@ -9,8 +9,9 @@ use crate::packs::PackList;
 use crate::partition::index::Retention;
 use crate::shard::log::checkpoint::Checkpoint;
 use crate::shard::log::packed::Packed;
-use crate::shard::log::retention::{finished_until, retained_from};
+use crate::shard::log::retention::retained_from;
 use crate::shard::log::settled::Settled;
+use crate::shard::log::unfinished::{finished_until, spared_from};
 
 /// The topics and consumer groups of a backup that have passed their retention.
 #[derive(Debug, Default)]
@@ -41,8 +42,11 @@ impl Expired {
             let counts = self.topics.entry(topic.name.to_string()).or_default();
             let start = partition.log_start();
             let finished = finished_until(partition, &group.stores.queues, catalog);
-            counts.expired +=
-                retained_from(partition, &settled, &retention).min(finished).0 - start.0;
+            let spared = spared_from(partition, &group.stores.queues, catalog);
+            let by_size = Retention { timestamp: None, bytes: retention.bytes };
+            let expired = retained_from(partition, &settled, &retention).min(spared);
+            let expired = expired.max(retained_from(partition, &settled, &by_size));
+            counts.expired += expired.min(finished).0 - start.0;
             counts.all += partition.log_end().0 - start.0;
         }
         let kept = catalog.broker_config().consumer_groups.offsets_retention_minutes * 60_000;

@@ -75,14 +75,16 @@ const QUEUES = {
   ],
 };
 
-/** The sentences about a share group's lost records, stalled queues and longest backlog. */
-function troubles({ lost, stalled, keyBacklog, rows }) {
+/** The sentences about a share group's lost and held records, stalled queues and longest backlog. */
+function troubles({ lost, heldRecords, stalled, keyBacklog, rows }) {
   const row = keyBacklog > 0 && rows.find((row) => row.keyBacklog === keyBacklog);
   return [
     lost > 0 && [
       `${count(lost)} records were deleted before the group had finished them. `,
       "With the topic's hutong.retention.queues=wait, retention keeps such records. ",
     ],
+    heldRecords > 0 &&
+      `${count(heldRecords)} records stay beyond their retention until the group finishes them. `,
     stalled > 0 &&
       `New records wait in ${count(stalled)} of its queues: the broker's log names the bound. `,
     row && [

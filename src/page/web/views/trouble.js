@@ -1,4 +1,4 @@
-// Shows warnings about the cluster's nodes and stalled consumers above every view.
+// Shows warnings about the cluster's nodes, stalled consumers and neglected queues above every view.
 
 import { get, poll } from "../api.js";
 import { h, link, patch } from "../dom.js";
@@ -8,6 +8,7 @@ import { stalls } from "../stalls.js";
 
 const NODES_PERIOD_MS = 2000;
 const GROUPS_PERIOD_MS = 5000;
+const QUEUES_PERIOD_MS = 15_000;
 const GROUPS_NAMED = 3;
 
 const line = (mood, ...words) => h("p", { class: `alert ${mood}` }, ...words);
@@ -90,11 +91,23 @@ function ofGroups(places) {
   return worst.length ? [...lines, line("warn", `So do ${count(worst.length)} more.`)] : lines;
 }
 
+/** The warnings for the share groups that keep records beyond their retention. */
+function ofQueues(all) {
+  const lines = all.slice(0, GROUPS_NAMED).map(({ group, topic, records }) => {
+    const name = link(visible(group), "group", { group });
+    const what = ` keeps ${plural(records, "record")} of ${topic} beyond their retention`;
+    return line("warn", "Group ", name, what, ". Start its consumers, or delete it.");
+  });
+  const more = all.length - lines.length;
+  return more ? [...lines, line("warn", `So do ${count(more)} more.`)] : lines;
+}
+
 /** The warning for a check that has failed. Without it, the web UI would suggest all is well. */
 const unknown = (what, error) => [line("warn", sentence(`${what} is unknown: ${error.message}`))];
 
 export function trouble(signal) {
   const [nodes, groups, stalled] = [h("div"), h("div"), stalls(signal)];
+  const queues = h("div");
   let before = null;
 
   async function askNodes() {
@@ -111,7 +124,13 @@ export function trouble(signal) {
     patch(groups, await stalled().then(ofGroups, (why) => unknown("the state of consumers", why)));
   }
 
+  // If this request fails, so does the one about consumers, whose warning is enough.
+  async function askQueues() {
+    patch(queues, await get("holding", {}, signal).then(ofQueues, () => []));
+  }
+
   poll(signal, askNodes, NODES_PERIOD_MS);
   poll(signal, askGroups, GROUPS_PERIOD_MS);
-  return [nodes, groups];
+  poll(signal, askQueues, QUEUES_PERIOD_MS);
+  return [nodes, groups, queues];
 }

@@ -18,9 +18,11 @@ use crate::args::{Bootstrap, at_least_one, time};
 use crate::offsets::End;
 use crate::process::cpu_of;
 use crate::topic::{Topic, patiently};
+use hutong_client::connection::code_of;
 use hutong_client::login::LoginArgs;
 use hutong_client::settings::{Of, alter};
 use hutong_hlog::units::count;
+use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::share::Verdict;
 use worker::{Round, Work};
 
@@ -91,7 +93,18 @@ pub fn configure(topic: &Topic, of: Of<'_>, settings: &[(&str, &str)]) -> Result
 /// Returns the id of a new share group that reads all records.
 fn new_group(topic: &Topic) -> Result<String> {
     let group = format!("load-{:016x}", fastrand::u64(..));
-    configure(topic, Of::Group(&group), &[("share.auto.offset.reset", "earliest")]).map(|()| group)
+    configure(topic, Of::Group(&group), &[("share.auto.offset.reset", "earliest")])?;
+    without_backoff(topic, &group).map(|()| group)
+}
+
+/// Lets released records come again at once, as in Kafka, which has no such setting.
+pub fn without_backoff(topic: &Topic, group: &str) -> Result<()> {
+    let changes = || [("hutong.backoff.ms", Some("0"))];
+    patiently(|| match alter(&mut topic.reach()?, Of::Group(group), changes()) {
+        Err(error) if code_of(&error) == Some(ErrorCode::INVALID_CONFIG) => Ok(()),
+        outcome => outcome,
+    })
+    .with_context(|| format!("can't change the settings of group {group}"))
 }
 
 /// A number that depends on an offset without a pattern.

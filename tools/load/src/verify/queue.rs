@@ -18,7 +18,7 @@ use super::args::VerifyArgs;
 use crate::args::NewTopicArgs;
 use crate::offsets::End;
 use crate::queue::worker::{Round, Work};
-use crate::queue::{ORDERED, configure, scattered};
+use crate::queue::{ORDERED, configure, scattered, without_backoff};
 use crate::topic::{RETRY_PAUSE, Topic, patiently};
 use hutong_client::cluster::topic as topic_name;
 use hutong_client::connection::check;
@@ -197,6 +197,7 @@ fn set_up(args: &VerifyArgs, topic: &Topic, group: &str, letters: &Topic) -> Res
     ];
     settings.extend(args.ordered.then_some(ORDERED));
     configure(topic, Of::Group(group), &settings)?;
+    without_backoff(topic, group)?;
     patiently(|| {
         let cluster = &mut topic.reach()?;
         let starts = topic.offsets(cluster, partitions, End::End)?;

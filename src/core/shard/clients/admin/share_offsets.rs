@@ -1,5 +1,6 @@
 //! The requests AlterShareGroupOffsets and DeleteShareGroupOffsets. Each is one command, which the
-//! group's coordinator proposes if the group has no members.
+//! group's coordinator proposes if the group has no members. A group with members may still get the
+//! start offsets of topics that it doesn't read yet.
 
 use kafka_protocol::messages::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
@@ -26,7 +27,10 @@ impl Admin<'_> {
         request: &AlterShareGroupOffsetsRequest,
     ) {
         let (mut response, mut starts) = (AlterShareGroupOffsetsResponse::default(), Vec::new());
-        let checked = self.check_empty(&request.group_id);
+        let checked = match self.check_empty(&request.group_id) {
+            Err((ErrorCode::NON_EMPTY_GROUP, _)) if self.names_only_new_topics(request) => Ok(true),
+            checked => checked,
+        };
         for asked in request.topics.iter().filter(|_| checked.is_ok()) {
             let topic = self.readable(&asked.topic_name);
             let partitions = asked.partitions.iter().map(|partition| {
@@ -102,6 +106,15 @@ impl Admin<'_> {
             vec![command],
             false,
         );
+    }
+
+    /// Whether a consumer asks where its group begins topics that no member can be reading.
+    fn names_only_new_topics(&self, request: &AlterShareGroupOffsetsRequest) -> bool {
+        let groups = self.control.catalog.share_groups();
+        let is_new = |topic: &Topic| groups.subscription(&request.group_id, topic.id).is_none();
+        !request.unknown_tagged_fields.contains_key(&MIRROR_TAG)
+            && !request.topics.is_empty()
+            && request.topics.iter().all(|asked| self.readable(&asked.topic_name).is_ok_and(is_new))
     }
 
     /// Returns whether the group exists.

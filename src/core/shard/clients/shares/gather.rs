@@ -10,7 +10,7 @@ use super::calls::{Call, Phase};
 use super::opened::Opener;
 use super::spot::{Named, Spot, Start};
 use super::taken::{Batch, Delivery};
-use crate::queues::{Kind, Step, Want};
+use crate::queues::{Env, Kind, Live, Step, Want};
 use crate::replicated::Caller;
 use crate::shard::clients::fetch::{Found, Read, ReadFor};
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -102,7 +102,7 @@ impl Sharing<'_> {
             }
             return None;
         }
-        spot.from_start = call.from_start;
+        spot.from_start |= call.from_start;
         let (place, committed_only) = (spot.place, spot.config.committed_only);
         let read =
             |offsets, bytes_max, since| Read { place, offsets, bytes_max, committed_only, since };
@@ -295,9 +295,12 @@ impl Sharing<'_> {
                     Some(live.sift(env, &step, covered, batches.filter_map(Batch::stored)))
                 }
                 _ => {
+                    let (end, bytes) = screen(live, env, &step, batches.clone());
+                    covered.end = covered.end.min(end);
+                    let batches = batches.take_while(|batch| batch.header().base_offset < end);
                     let delivery =
                         Delivery { live, env, step: step.clone(), call, at, opener: &mut opener };
-                    delivery.run(covered, batches).then_some(opener.bytes)
+                    delivery.run(covered, batches).then_some(bytes + opener.bytes)
                 }
             };
             if let Some(young) = young {
@@ -313,4 +316,34 @@ impl Sharing<'_> {
         }
         goes_on?
     }
+}
+
+/// Looks for due times in records that are about to be delivered unsorted, since any topic may have
+/// some. Each batch is examined once. Returns the offset before which the records may be delivered,
+/// and how many bytes were decompressed.
+fn screen<'b>(
+    live: &mut Live,
+    env: &Env<'_>,
+    step: &Step,
+    batches: impl Iterator<Item = Batch<'b>>,
+) -> (i64, u64) {
+    let mut bytes = 0;
+    if step.kind != Kind::New || !env.rules.has_due_times {
+        return (i64::MAX, bytes);
+    }
+    for batch in batches {
+        let header = batch.header();
+        if header.is_control() || header.last_offset() < live.screened_until {
+            continue;
+        }
+        if bytes >= TURN_DECOMPRESSED_BYTES {
+            return (header.base_offset, bytes);
+        }
+        if batch.latest_due(&mut bytes) > env.now.wallclock.0 {
+            live.has_met_due_times = true;
+            return (header.base_offset, bytes);
+        }
+        live.screened_until = header.last_offset() + 1;
+    }
+    (i64::MAX, bytes)
 }

@@ -9,6 +9,7 @@ use crate::shard::log::Log;
 use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::kafka::share_offsets::QueueState;
 use hutong_protocol::model::ids::TopicId;
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Now;
 
 /// A partition as requests name it.
@@ -27,10 +28,12 @@ pub(crate) struct Spot<'a> {
     subscription: &'a Subscription,
     /// The version of the catalog.
     version: u64,
+    level: FeatureLevel,
     /// Whether records that the queue skips at its beginning would be deleted at once, although no
     /// group has got them.
     pub(super) drops_skipped: bool,
-    /// Whether the consumer wants all records, unless the group says where to begin.
+    /// Whether the queue begins at the first record, unless the group says where to begin. Below
+    /// [`FeatureLevel::SAFE_DEFAULTS`], a consumer must ask for that.
     pub(super) from_start: bool,
 }
 
@@ -73,8 +76,9 @@ impl<'a> Spot<'a> {
             config,
             subscription,
             version,
+            level: catalog.level(),
             drops_skipped: topic.config.drops_finished && is_first(),
-            from_start: false,
+            from_start: catalog.level() >= FeatureLevel::SAFE_DEFAULTS,
         })
     }
 
@@ -107,6 +111,12 @@ impl<'a> Spot<'a> {
     /// Whether the partition is younger than the subscription, and so is read from its start.
     pub(super) fn is_added(&self) -> bool {
         self.partition >= self.subscription.partitions
+    }
+
+    /// Whether the queue begins at the same record, however late its first fetch comes.
+    pub(super) fn has_fixed_start(&self) -> bool {
+        let is_earliest = self.config.reset.map_or(self.from_start, |to| to == Reset::Earliest);
+        is_earliest || self.altered().is_some() || self.is_added()
     }
 
     /// The catalog version that last began or reset the queue: that of its altered start offset, or
@@ -168,8 +178,10 @@ impl<'a> Spot<'a> {
             may_renew: config.may_renew,
             backoff_ms: config.backoff_ms,
             backoff_max_ms: config.backoff_max_ms,
+            hand_back_ms: config.hand_back_ms,
             delay_ms: self.topic.config.delay_ms.max(config.delay_ms.into()),
-            has_due_times: self.topic.config.delay_max_ms > 0,
+            has_due_times: self.topic.config.has_due_times,
+            expects_due_times: self.topic.config.delay_max_ms > 0,
             has_letters: self.letter_topic().is_some(),
             is_ordered: config.is_ordered,
             is_paused: config.is_paused,
@@ -201,7 +213,19 @@ impl<'a> Spot<'a> {
             at.saturating_sub(oldest.timestamp).max(0)
         });
         let (ready, waiting) = (census.ready.min(lag), census.waiting.min(lag));
-        Some(QueueState { start, lag, ready, waiting, age_ms, ..census })
+        let held = match live {
+            Some(live) if lag > 0 && self.may_hold() => (live.expired_until - start).max(0),
+            _ => 0,
+        };
+        Some(QueueState { start, lag, ready, waiting, age_ms, held, ..census })
+    }
+
+    /// Whether the queue reports the records that retention keeps for its sake. A node below
+    /// [`FeatureLevel::SAFE_DEFAULTS`] may be unable to read such a report.
+    fn may_hold(&self) -> bool {
+        let config = &self.topic.config;
+        self.level >= FeatureLevel::SAFE_DEFAULTS
+            && (config.keeps_unfinished || config.age_waits_for_queues(self.level))
     }
 
     /// Lets `work` change the queue. `None` unless this shard leads it, and it has begun.

@@ -9,6 +9,7 @@ use super::spot::Spot;
 use crate::queues::{Backlog, Bound, Count, Oldest, QueueId};
 use crate::shard::clients::fetch::{Found, Read, ReadFor};
 use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::share_offsets::QueueState;
 use hutong_protocol::limits::QueueBounds;
 use hutong_protocol::model::time::Time;
 
@@ -37,6 +38,7 @@ enum QueueWarning {
     Lost,
     Stalled,
     Backlog,
+    Held,
 }
 
 /// A read of a queue's records that is planned in order to count them, or to find the oldest one's
@@ -123,8 +125,8 @@ impl Sharing<'_> {
     /// Logs the warnings about a queue, and plans the reads that update its counts and its age.
     fn sample(&mut self, id: QueueId) -> Option<()> {
         let spot = Spot::of_queue(self.catalog, id)?;
-        self.log_warnings(&spot);
         let state = spot.state(&self.groups.get(spot.place.group)?.log, self.now);
+        self.log_warnings(&spot, state.unwrap_or_default());
         let start = state.filter(|state| state.lag > 0).map(|state| state.start);
         let is_idle = self.state.lines.get_mut(spot.named(), spot.group).is_none();
         let (survey, place) = (&mut self.state.survey, spot.place);
@@ -183,7 +185,7 @@ impl Sharing<'_> {
         })
     }
 
-    fn log_warnings(&mut self, spot: &Spot<'_>) {
+    fn log_warnings(&mut self, spot: &Spot<'_>, state: QueueState) {
         let (survey, again) = (&mut self.state.survey, self.now.time.after_ms(WARNING_MS));
         let mut warn = |kind, what: String| {
             let key = (spot.id, kind);
@@ -206,6 +208,9 @@ impl Sharing<'_> {
             if let Some(backlog) = live.longest_backlog() {
                 warn(QueueWarning::Backlog, of_backlog(&backlog, env.bounds));
             }
+            if state.held > 0 {
+                warn(QueueWarning::Held, of_hold(state));
+            }
         });
     }
 }
@@ -214,6 +219,13 @@ fn of_loss(lost: u64, log_start: i64) -> String {
     format!(
         "has lost {lost} unfinished records, because all before offset {log_start} were deleted: \
          with the topic's hutong.retention.queues=wait, retention keeps such records"
+    )
+}
+
+fn of_hold(QueueState { held, start, .. }: QueueState) -> String {
+    format!(
+        "keeps {held} records beyond their retention, because it hasn't finished offset {start}: \
+         start a consumer, or delete the group if nobody needs it"
     )
 }
 

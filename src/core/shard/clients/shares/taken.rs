@@ -11,9 +11,11 @@ use super::calls::Call;
 use super::opened::Opener;
 use crate::queues::{Env, Live, Step};
 use crate::shard::clients::fetch::{Piece, Response};
+use hutong_protocol::kafka::queue_headers::{latest_due, latest_due_in};
 use hutong_protocol::kafka::record_batch::{self, BatchHeader};
 use hutong_protocol::kafka::share::Acquired;
 use hutong_protocol::kafka::slice::OpenBatch;
+use hutong_protocol::limits::PRODUCE_DECOMPRESSED_BYTES_MAX;
 
 /// Batches up to this size are never sliced.
 const SMALL_BATCH_BYTES: usize = 4096;
@@ -44,6 +46,19 @@ impl<'a> Batch<'a> {
         match self {
             Batch::Stored(.., header) => *header,
             Batch::Opened(batch) => batch.header,
+        }
+    }
+
+    /// The latest due time among the records, or 0. What is decompressed is added to `bytes`.
+    pub fn latest_due(&self, bytes: &mut u64) -> i64 {
+        match self {
+            Batch::Stored(piece, place, header) => {
+                let mut left = PRODUCE_DECOMPRESSED_BYTES_MAX;
+                let due = latest_due_in(&piece.bytes()[place.clone()], header, &mut left);
+                *bytes += PRODUCE_DECOMPRESSED_BYTES_MAX - left;
+                due
+            }
+            Batch::Opened(batch) => latest_due(batch.records()),
         }
     }
 

@@ -8,7 +8,6 @@ use std::time::Duration;
 use super::Sharing;
 use super::opened::Opened;
 use super::spot::{Spot, Start};
-use crate::metadata::Reset;
 use crate::queues::QueueId;
 use crate::shard::boundary::log_limiter::LogLimiter;
 use hutong_protocol::limits::{QUEUES_MAX, STEP_ITEMS};
@@ -190,11 +189,7 @@ impl Sharing<'_> {
                 let readers = catalog.share_groups().readers(topic.id);
                 readers.filter_map(move |(group, _)| Spot::find(catalog, group, (topic.id, number)))
             });
-        let fixed = spots.filter(|spot| {
-            spot.altered().is_some()
-                || spot.is_added()
-                || spot.config.reset == Some(Reset::Earliest)
-        });
+        let fixed = spots.filter(Spot::has_fixed_start);
         let starts = fixed.filter_map(|spot| match spot.start(log, self.now)? {
             Start::At(offset) => Some((spot, offset)),
             _ => None,

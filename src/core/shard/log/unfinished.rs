@@ -1,0 +1,87 @@
+//! The limits that queues put on retention, so that no unfinished record is deleted.
+//!
+//! With `hutong.retention.queues` set to `wait` or `follow`, all retention waits for a topic's share
+//! groups. By default, only a retention by age waits that the topic inherits.
+
+use crate::metadata::{AlteredStart, Catalog, Reset, Subscription, Topic};
+use crate::partition::Partition;
+use crate::queues::{QueueId, Store};
+use crate::shard::log::Log;
+use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::position::Offset;
+
+const NO_LIMIT: Offset = Offset(i64::MAX);
+
+/// The offset beyond which no retention deletes a partition's records. There is no such limit
+/// unless the topic's settings ask to keep unfinished records.
+pub(crate) fn finished_until(partition: &Partition, queues: &Store, catalog: &Catalog) -> Offset {
+    match catalog.partition(partition.key) {
+        Some((topic, number)) if topic.config.keeps_unfinished => {
+            let readers = catalog.share_groups().readers(topic.id);
+            let starts = readers.map(|(_, own)| start_of(own, partition.key, number, queues));
+            let starts = starts.map(|start| start.unwrap_or(0));
+            earliest(starts, partition, queues, catalog).unwrap_or(partition.log_start())
+        }
+        _ => NO_LIMIT,
+    }
+}
+
+/// The offset from which on the retention by age spares a partition's records by default. There is
+/// no such limit in a topic without share groups.
+pub(crate) fn spared_from(partition: &Partition, queues: &Store, catalog: &Catalog) -> Offset {
+    let waits = |(topic, _): &(&Topic, i32)| topic.config.age_waits_for_queues(catalog.level());
+    let Some((topic, number)) = catalog.partition(partition.key).filter(waits) else {
+        return NO_LIMIT;
+    };
+    let starts = catalog.share_groups().readers(topic.id).filter_map(|(group, own)| {
+        // A queue that hasn't begun only needs the old records if it is going to begin with them.
+        let reset = catalog.group_configs().of_share(group).reset;
+        let wants_all = matches!(reset, None | Some(Reset::Earliest)) || number >= own.partitions;
+        start_of(own, partition.key, number, queues).or(wants_all.then_some(0))
+    });
+    earliest(starts, partition, queues, catalog).unwrap_or(NO_LIMIT)
+}
+
+/// The offset before which a subscription has finished a partition's records. `None` if its queue
+/// hasn't begun, and nobody has set its start offset.
+fn start_of(own: &Subscription, key: PartitionKey, number: i32, queues: &Store) -> Option<i64> {
+    let altered: Option<&AlteredStart> = own.starts.get(&number);
+    let wanted = altered.map_or(own.key, |altered| altered.number);
+    let queue = queues.get(QueueId { partition: key, subscription: own.key });
+    let begun = queue.filter(|queue| queue.number >= wanted);
+    begun.map(|queue| queue.start()).or(altered.map(|altered| altered.offset))
+}
+
+/// The earliest of the `starts` of a partition's known queues. `None` if it has no queue at all.
+fn earliest(
+    starts: impl Iterator<Item = i64>,
+    partition: &Partition,
+    queues: &Store,
+    catalog: &Catalog,
+) -> Option<Offset> {
+    // This node's catalog may not know yet of the newest queues in the journal. Those count as
+    // having finished nothing.
+    let newer = queues
+        .ids_from(QueueId { partition: partition.key, subscription: catalog.version + 1 })
+        .take_while(|queue| queue.partition == partition.key);
+    let start = starts.chain(newer.map(|_| 0)).min()?;
+    Some(Offset(start).min(partition.stable_offset()).max(partition.log_start()))
+}
+
+/// Where the partitions with queues would begin if retention waited for no queue. From that, each
+/// queue tells its operators how many records it holds back.
+#[derive(Debug, Default)]
+pub(super) struct Expiries(Vec<(PartitionKey, Offset)>);
+
+impl Expiries {
+    pub fn note(&mut self, log: &Log, partition: PartitionKey, expired_until: Offset) {
+        if log.stores.queues.ids_of(partition).next().is_some() {
+            self.0.push((partition, expired_until));
+        }
+    }
+
+    pub fn tell_queues(self, log: &mut Log) {
+        let Some(leader) = &mut log.leaders.queues.leader else { return };
+        self.0.into_iter().for_each(|(partition, until)| leader.note_expired(partition, until.0));
+    }
+}
