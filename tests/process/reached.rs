@@ -81,7 +81,8 @@ fn clients_are_told_the_addresses_of_the_listener_that_they_came_by() {
     let (_served, port) = start(4, |port| {
         let listeners = format!("--listeners inside://127.0.0.1:{port},OUTSIDE://:{}", port + 2);
         let map = "--listener-security-protocol-map INSIDE:PLAINTEXT,OUTSIDE:PLAINTEXT";
-        two_shards(&scratch, &format!("{listeners} --advertised-listeners OUTSIDE://b1:443 {map}"))
+        let told = "--advertised-listeners OUTSIDE://b1:443";
+        two_shards(&scratch, &format!("{listeners} {told} {map} --insecure"))
     });
     let inside =
         [(String::from("127.0.0.1"), i32::from(port)), ("127.0.0.1".into(), i32::from(port) + 1)];

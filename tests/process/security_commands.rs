@@ -199,7 +199,7 @@ fn users_are_made_changed_and_deleted() {
     admin.ok("user super ann --undo");
     admin.fails("user super admin --undo", "last super user");
     admin.fails("user delete admin", "last super user");
-    admin.ok("acl allow ann alter --cluster");
+    admin.ok("acl allow ann alter,describe-configs --cluster");
     ann.ok("user password ann --new-password-file admin.txt --mechanism scram-sha-512");
     ann.fails("topic list", "is refused");
     let renewed = "--ssl-ca ca.crt --user ann --password-file admin.txt";

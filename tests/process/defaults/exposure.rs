@@ -82,6 +82,7 @@ fn a_directory_whose_cluster_never_formed_is_not_made_anew_with_an_open_listener
     node.kill();
     node.set_flag("--groups", "3");
     node.set_flag("--listeners", "PLAINTEXT://0.0.0.0:{port}");
+    node.set_flag("--advertised-listeners", "PLAINTEXT://127.0.0.1:{port}");
     assert!(node.try_start().unwrap_err().contains("say with --insecure"));
 }
 
