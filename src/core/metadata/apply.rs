@@ -465,7 +465,7 @@ impl Catalog {
         Ok(self.checked_growth(id, partitions.len() as i32 + 1)?.0)
     }
 
-    fn checked_config(
+    pub(super) fn checked_config(
         &self,
         id: &TopicId,
         changes: &[(String, ConfigChange)],

@@ -41,6 +41,7 @@
 //! - `without_effect`: Kafka's settings that are accepted but have no effect, and that the first
 //!   release didn't know
 //! - `asked`: translates clients' changes of settings into commands
+//! - `resets`: what the old request AlterConfigs puts at risk by resetting settings
 //! - `other_names`: what a user may have meant by an unknown setting
 //! - `first_settings`: the settings of the cluster that a node is started with
 //! - `origins`: where the values of broker settings come from, and which of the nodes' values counts
@@ -77,6 +78,7 @@ mod origins;
 mod other_names;
 pub mod placement;
 pub(crate) mod relief;
+pub(crate) mod resets;
 pub mod setting;
 mod share_config;
 mod share_groups;

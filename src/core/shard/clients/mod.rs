@@ -24,6 +24,7 @@
 //! - `fetch/`: Fetch, ListOffsets and OffsetForLeaderEpoch: reads records, and answers with them
 //! - `admin/topics`: CreateTopics, DeleteTopics and CreatePartitions
 //! - `admin/configs`: describes and changes the settings of topics, brokers and consumer groups
+//! - `admin/resets`: refuses an AlterConfigs request whose resets would delete records
 //! - `admin/describe`: requests that only read: Metadata, DescribeCluster, DescribeTopicPartitions
 //!   and ApiVersions
 //! - `admin/records`: DeleteRecords, which moves the start of a partition's log

@@ -46,6 +46,9 @@ pub enum Asked {
     Quorum {
         request: u64,
     },
+    Losses {
+        number: u64,
+    },
     Members {
         group: RaftGroupId,
     },

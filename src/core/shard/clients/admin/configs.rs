@@ -181,7 +181,8 @@ impl Admin<'_> {
         Err((ErrorCode::INVALID_REQUEST, format!("there is no broker '{name}'")))
     }
 
-    /// Handles an AlterConfigs request. Settings that it doesn't name go back to their defaults.
+    /// Handles an AlterConfigs request. Settings that it doesn't name go back to their defaults,
+    /// unless that deletes records (`resets`).
     pub fn alter_configs(&mut self, ticket: Ticket, request: &AlterConfigsRequest) {
         let resources = request.resources.iter().map(|resource| {
             let changes = resource
@@ -191,9 +192,8 @@ impl Admin<'_> {
             (resource.resource_type, &resource.resource_name, changes)
         });
         let (results, commands) = self.alter_all(resources, true);
-        let response =
-            Response::AlterConfigs(AlterConfigsResponse::default().with_responses(results));
-        self.run(ticket, self.config_deadline(), response, commands, request.validate_only);
+        let response = AlterConfigsResponse::default().with_responses(results);
+        self.run_if_harmless(ticket, response, commands, request.validate_only);
     }
 
     /// Handles an IncrementalAlterConfigs request.

@@ -55,6 +55,7 @@ pub mod quorum;
 pub mod quotas;
 pub mod reassignments;
 pub mod records;
+mod resets;
 mod share_offsets;
 pub mod topics;
 pub mod users;
@@ -93,6 +94,7 @@ pub struct AdminRequests {
     /// The problems that the node's threads for the bucket have found. Only shard 0 gets them.
     pub(crate) bucket: BucketHealth,
     quorum: QuorumRequests,
+    resets: resets::ResetChecks,
     /// The elections for which the ElectLeaders requests among `requests` wait.
     elections: BTreeMap<usize, elections::Election>,
 }
