@@ -1,5 +1,8 @@
 //! The `hutong topic create` command.
 
+use std::collections::BTreeSet;
+
+use anyhow::{Context, Result, ensure};
 use clap::Args;
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 
@@ -7,9 +10,12 @@ use crate::cli::output::{plural, print};
 use crate::cli::settings::{Setting, warn_of_idle};
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::code_of;
-use hutong_client::settings::Of;
+use hutong_client::settings::{Of, describe, value_of};
 use hutong_client::topic::change::{NewTopic, create};
 use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::model::text::printable;
+
+const POLICY: &str = "cleanup.policy";
 
 #[derive(Debug, Args)]
 #[command(
@@ -33,7 +39,7 @@ pub struct CreateArgs {
     /// A setting of the topic; may be given again for others
     #[arg(short, long, value_name = "KEY=VALUE")]
     config: Vec<Setting>,
-    /// Succeed if there is a topic of that name, whatever it is like
+    /// Succeed if there is a topic of that name, unless it lacks the cleanup.policy of --config
     #[arg(long)]
     if_not_exists: bool,
     /// Only ask the cluster whether it would do it
@@ -42,7 +48,7 @@ pub struct CreateArgs {
 }
 
 /// Creates the topic, and prints how many partitions and replicas it got.
-pub fn run(cluster: &mut Cluster, args: &CreateArgs) -> anyhow::Result<()> {
+pub fn run(cluster: &mut Cluster, args: &CreateArgs) -> Result<()> {
     let CreateArgs { ref name, partitions, replication_factor, validate_only, .. } = *args;
     let settings = args.config.iter().map(|setting| (&*setting.key, &*setting.value)).collect();
     match create(
@@ -60,10 +66,37 @@ pub fn run(cluster: &mut Cluster, args: &CreateArgs) -> anyhow::Result<()> {
         Err(why)
             if args.if_not_exists && code_of(&why) == Some(ErrorCode::TOPIC_ALREADY_EXISTS) =>
         {
+            if let Some(wanted) = args.config.iter().find(|setting| setting.key == POLICY) {
+                check_policy(cluster, name, &wanted.value)?;
+            }
             print(&format!("topic {name} is there already\n"))
         }
         Err(why) => Err(why.context(format!("can't create topic {name}"))),
     }
+}
+
+/// Fails unless an existing topic has this cleanup policy. Under another one, it would delete
+/// records that the user expects it to keep.
+fn check_policy(cluster: &mut Cluster, name: &str, wanted: &str) -> Result<()> {
+    // The node that has refused the topic knows it, but another one may not know it yet.
+    _ = cluster.turn_to_up_to_date();
+    let unknown = || format!("topic {name} is there already, but its {POLICY} can't be read");
+    let (_, told) =
+        describe(cluster, &[Of::Topic(name)]).with_context(unknown)?.pop().with_context(unknown)?;
+    let settings = told.with_context(unknown)?;
+    let has = value_of(&settings, POLICY).with_context(unknown)?;
+    let items = |policy: &str| {
+        let items = policy.split(',').map(str::trim).filter(|item| !item.is_empty());
+        BTreeSet::from_iter(items.map(str::to_owned))
+    };
+    ensure!(
+        items(has) == items(wanted),
+        "topic {name} is there already, but has {POLICY}={}: choose another name, or change it \
+         with 'hutong topic alter {name} --config {POLICY}={}'",
+        printable(has),
+        wanted.replace(' ', "")
+    );
+    Ok(())
 }
 
 /// The line that reports success. In responses before version 5, brokers don't say how many
