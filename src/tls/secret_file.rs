@@ -5,7 +5,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use hutong_protocol::limits::SECURITY_FILE_BYTES_MAX;
-use hutong_protocol::model::text::decode;
+use hutong_protocol::model::text::{decode, is_odd_space};
 use hutong_protocol::security::secret::Secret;
 
 /// A path as a person means it: `~` at its start is the home directory. A path that exists as it is
@@ -81,6 +81,18 @@ pub fn password(text: &[u8]) -> Result<Secret, &'static str> {
     }
 }
 
+/// Says so if a password begins or ends with a space, which nobody sees in a file. The text
+/// continues a sentence about the password.
+pub fn stray_space(password: &Secret) -> Option<&'static str> {
+    let text = String::from_utf8_lossy(password.expose());
+    let is_space = |letter: char| letter.is_whitespace() || is_odd_space(letter);
+    match (text.starts_with(is_space), text.ends_with(is_space)) {
+        (_, true) => Some("ends with a space, which counts as a part of it"),
+        (true, _) => Some("begins with a space, which counts as a part of it"),
+        _ => None,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -90,6 +102,10 @@ mod tests {
         for text in [" a b ", " a b \n", "\n a b \r\n  \r\n"] {
             assert_eq!(password(text.as_bytes()).unwrap().expose(), b" a b ");
         }
+        let stray = |text: &str| stray_space(&password(text.as_bytes()).unwrap());
+        assert_eq!(stray("a b\r\n"), None);
+        assert!(stray("ab \n").unwrap().starts_with("ends"));
+        assert!(stray("\u{a0}ab").unwrap().starts_with("begins"));
         assert!(password(b"\n").unwrap_err().contains("empty"));
         assert!(password(b"admin\nsecret").unwrap_err().contains("several lines"));
     }

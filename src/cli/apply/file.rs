@@ -9,13 +9,13 @@ use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
 
 use super::rules::{Acls, Quota};
-use crate::cli::user;
+use crate::cli::{complain, user};
 use hutong_client::access::shown;
 use hutong_node::config::text_file;
 use hutong_protocol::model::text::line_at;
 use hutong_protocol::model::units;
 use hutong_protocol::security::secret::Secret;
-use hutong_tls::secret_file::read_password;
+use hutong_tls::secret_file::{read_password, stray_space};
 
 #[derive(Default, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
@@ -60,18 +60,21 @@ impl File {
     pub fn read(path: &Path) -> Result<File, String> {
         let text = text_file::read(path)?;
         let mut file: File = toml::from_str(&text).map_err(|error| {
-            let line = line_at(&text, error.span().map_or(0, |span| span.start));
-            let typed = text.lines().nth(line - 1).unwrap_or_default();
+            let at = error.span().map_or(0, |span| span.start);
+            let typed = text.lines().nth(line_at(&text, at) - 1).unwrap_or_default();
             let is_dotted = typed.starts_with('[')
                 && error.message().starts_with("unknown field")
                 && typed.matches('.').count() > 1;
             let cure = if is_dotted { "; a name with dots needs quotes" } else { "" };
-            format!("{}, line {line}: {}{cure}", path.display(), error.message())
+            text_file::mistake(path, &text, at, &format!("{}{cure}", error.message()))
         })?;
         file.check().map_err(|why| format!("{}: {why}", path.display()))?;
-        for user in file.users.values_mut() {
+        for (name, user) in &mut file.users {
             let beside = user.password_file.as_ref().map(|name| path.with_file_name(name));
             user.password = beside.as_deref().map(read_password).transpose()?;
+            if let Some(space) = user.password.as_ref().and_then(stray_space) {
+                complain(&format!("the password of user {name} {space}"));
+            }
         }
         Ok(file)
     }

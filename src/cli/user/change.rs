@@ -216,6 +216,9 @@ impl NewCredentials {
             let warning = "the password isn't ASCII, so some clients may encode it differently";
             let _ = writeln!(std::io::stderr(), "hutong: {warning}");
         }
+        if let Some(space) = secret_file::stray_space(&password) {
+            let _ = writeln!(std::io::stderr(), "hutong: the password {space}");
+        }
         let names: Vec<_> = after.keys().map(|hash| Mechanism::Scram(*hash).name()).collect();
         Ok(names.join(" and "))
     }

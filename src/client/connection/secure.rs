@@ -71,7 +71,8 @@ impl Connection {
             let request = SaslAuthenticateRequest::default().with_auth_bytes(message.into());
             let answer = self.ask(&request)?;
             if answer.error_code != 0 {
-                let why = failure(mechanism, answer.error_code, answer.error_message.as_ref());
+                let (code, message) = (answer.error_code, answer.error_message.as_ref());
+                let why = failure(mechanism, code, message, self.login.stray_space());
                 return Err(self.refused(why));
             }
             next = exchange.step(&answer.auth_bytes).map_err(|why| self.refused(why))?;
@@ -148,12 +149,18 @@ impl Connection {
     }
 }
 
-fn failure(mechanism: Mechanism, code: i16, message: Option<&StrBytes>) -> String {
+fn failure(
+    mechanism: Mechanism,
+    code: i16,
+    message: Option<&StrBytes>,
+    space: Option<&str>,
+) -> String {
     let (said, name) = (server_error(code, message), mechanism.name());
     let check = match mechanism {
         _ if ErrorCode(code) != ErrorCode::SASL_AUTHENTICATION_FAILED => return said,
         Mechanism::OauthBearer => "the token's issuer, audience and expiry",
         _ => "the user's name and password",
     };
-    format!("the login with {name} is refused; check {check} ({said})")
+    let space = space.map(|space| format!(": the password {space}")).unwrap_or_default();
+    format!("the login with {name} is refused; check {check}{space} ({said})")
 }

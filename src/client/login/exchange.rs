@@ -40,6 +40,15 @@ impl Credentials {
         }
     }
 
+    /// The password, or `None` for a login by token.
+    pub fn password(&self) -> Option<&Secret> {
+        match self {
+            Credentials::Scram(scram) => Some(&scram.password),
+            Credentials::Plain { password, .. } => Some(password),
+            Credentials::Bearer(_) => None,
+        }
+    }
+
     /// Begins an exchange, and returns its first message.
     pub fn begin(&self) -> Result<(Exchange, Vec<u8>), String> {
         let (awaited, message) = match self {

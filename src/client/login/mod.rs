@@ -28,6 +28,7 @@ use hutong_protocol::security::scram::Hash;
 use hutong_protocol::security::secret::Secret;
 use hutong_tls::client::{ClientStream, ClientTls};
 use hutong_tls::dialer::Dialer;
+use hutong_tls::secret_file::stray_space;
 use token::{Source, Tokens};
 
 /// The TLS settings and the credentials of a tool. The default is plain text without a login.
@@ -94,6 +95,11 @@ impl Login {
     /// The name of the user, if this login uses a password.
     pub(crate) fn user(&self) -> Option<&str> {
         self.credentials.as_ref()?.user()
+    }
+
+    /// Says so if this login's password begins or ends with a space.
+    pub(crate) fn stray_space(&self) -> Option<&'static str> {
+        stray_space(self.credentials.as_ref()?.password()?)
     }
 
     /// The TLS client, if connections use TLS.

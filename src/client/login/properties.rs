@@ -12,6 +12,7 @@ use super::jaas::{self, Jaas};
 use super::settings::{self, SaslSettings, Settings};
 use super::token::{Provider, Source, Tokens};
 use crate::connection::Endpoint;
+use hutong_protocol::model::text::is_odd_space;
 use hutong_protocol::security::names::Protocol;
 use hutong_protocol::security::secret::Secret;
 use hutong_tls::client::ClientSettings;
@@ -91,6 +92,9 @@ struct Properties(BTreeMap<String, String>);
 impl Properties {
     fn parse(text: &str) -> Result<Properties> {
         let lines = text.lines().map(|line| {
+            // Around a name, a no-break space would hide the property or become a part of its value.
+            let (head, rest) = line.split_at(line.find(['=', ':']).unwrap_or(line.len()));
+            let line = head.replace(is_odd_space, " ") + rest;
             let name = line.split('=').next().unwrap_or_default().trim();
             match WITHOUT_ESCAPES.iter().any(|known| known.eq_ignore_ascii_case(name)) {
                 true => line.replace('\\', "\\\\"),

@@ -48,9 +48,8 @@ impl RawConfig {
     pub fn from_file(path: &Path) -> Result<RawConfig, ConfigError> {
         let text = text_file::read(path).map_err(|why| ConfigError(format!("{why}.")))?;
         RawConfig::from_text(&text).map_err(|(at, why)| {
-            let (file, line) = (path.display(), line_at(&text, at));
-            let end = if why.ends_with('?') { "" } else { "." };
-            ConfigError(format!("{file}, line {line}: {why}{end}"))
+            let said = text_file::mistake(path, &text, at, &why);
+            ConfigError(if said.ends_with('?') { said } else { said + "." })
         })
     }
 
@@ -308,6 +307,9 @@ mod tests {
             ("log.retention.ms = '3M'", ["log.retention.ms", "minutes or months"]),
             ("shards = 'two'", ["the text \"two\"", "a whole number"]),
             ("data-dir = '$HOME/d'", ["$HOME", "whole path"]),
+            ("shards\u{a0}= 1", ["no-break space", "plain space"]),
+            ("\u{a0}\u{a0}shards = 1", ["no-break space", "plain space"]),
+            ("journal-sync = 'dsync\u{a0}'", ["journal-sync", "no-break space"]),
             ("[section]", ["section", "there is no setting"]),
         ] {
             std::fs::write(&path, format!("# settings\r\nnode-id = 1\r\n{line}\r\n")).unwrap();

@@ -26,6 +26,24 @@ pub fn line_at(text: &str, at: usize) -> usize {
     1 + text.as_bytes().iter().take(at).filter(|byte| **byte == b'\n').count()
 }
 
+/// Whether a character looks like a space or like nothing, and is no space to a parser. Web pages
+/// and word processors put such characters into text that people copy.
+pub fn is_odd_space(letter: char) -> bool {
+    !letter.is_ascii() && letter.is_whitespace() || matches!(letter, '\u{200b}' | '\u{feff}')
+}
+
+/// The cause and the cure of a mistake in a piece of a file, if the piece has an odd space.
+pub fn odd_space_in(piece: &str) -> Option<String> {
+    let letter = piece.chars().find(|letter| is_odd_space(*letter))?;
+    let name = match letter {
+        '\u{a0}' | '\u{2007}' | '\u{202f}' => "a no-break space",
+        _ if letter.is_whitespace() => "an unusual space",
+        _ => "an invisible character",
+    };
+    let cure = if letter.is_whitespace() { "type a plain space in its place" } else { "remove it" };
+    Some(format!("it has {name} (U+{:04X}): {cure}", u32::from(letter)))
+}
+
 /// Replaces control characters in a text from a server or a file, which could otherwise control the
 /// terminal.
 pub fn printable(text: &str) -> String {
@@ -61,6 +79,13 @@ mod tests {
             let said = decode(saved).unwrap_err();
             assert!(said.starts_with(line) && said.contains("UTF-8"), "{said}");
         }
+    }
+
+    #[test]
+    fn an_odd_space_is_named() {
+        assert_eq!(odd_space_in("a =\t'\u{e9}'"), None);
+        assert!(odd_space_in("a\u{a0}= 1").unwrap().contains("no-break space (U+00A0)"));
+        assert!(odd_space_in("\u{200b}a = 1").unwrap().contains("(U+200B): remove it"));
     }
 
     #[test]
