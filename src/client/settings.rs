@@ -134,6 +134,24 @@ pub fn own(
     found.collect::<Result<_>>().context("can't read the settings (DESCRIBE_CONFIGS)")
 }
 
+/// Reads the settings of all brokers that their nodes were started with, also where a command's
+/// value hides them.
+pub fn started_with(cluster: &mut Cluster) -> Result<BTreeMap<String, String>> {
+    let (kind, name) = Of::Cluster.resource();
+    let resource = DescribeConfigsResource::default().with_configuration_keys(None);
+    let resource = resource.with_resource_type(kind).with_resource_name(text(name));
+    let request = DescribeConfigsRequest::default().with_include_synonyms(true);
+    let told = cluster.any().send(&request.with_resources(vec![resource]))?.results.pop();
+    let told = told.context("the answer is empty")?;
+    check(told.error_code, told.error_message.as_ref())
+        .context("can't read the settings (DESCRIBE_CONFIGS)")?;
+    let started = told.configs.into_iter().filter_map(|setting| {
+        let synonym = setting.synonyms.into_iter().find(|it| it.source == SOURCE_START)?;
+        Some((setting.name.to_string(), synonym.value?.to_string()))
+    });
+    Ok(started.collect())
+}
+
 /// The groups that may have settings of their own. Kafka before 4.1 doesn't list them.
 pub fn groups(cluster: &mut Cluster) -> Result<Vec<String>> {
     if cluster.any().version::<ListConfigResourcesRequest>().unwrap_or(0) == 0 {

@@ -32,6 +32,11 @@ pub fn exists(name: &str) -> bool {
     find(TABLES, name).is_ok()
 }
 
+/// Whether a setting of the cluster decides what is deleted.
+pub fn decides_deletions(name: &str) -> bool {
+    Keeping::of(name).is_some()
+}
+
 /// The advice for a user who has written a name of a setting that doesn't exist.
 pub fn cure(name: &str) -> Option<String> {
     other_names::cure(TABLES, name)

@@ -28,13 +28,15 @@ pub struct Alteration {
 }
 
 /// The requests that lead from the settings `before` to the settings `after`, in a safe order. Both
-/// must have the same topics.
-pub fn between(before: &AllSettings, after: &AllSettings) -> Vec<Alteration> {
+/// must have the same topics. `started` has the nodes' options, which count where the cluster has
+/// no value.
+pub fn between(before: &AllSettings, after: &AllSettings, started: &Settings) -> Vec<Alteration> {
     let (old, new) = (&before.cluster, &after.cluster);
-    let keeps_more = |key: &str| retention_rank(new, key) > retention_rank(old, key);
+    let rank = |cluster, key: &str| retention_rank(key, in_effect(cluster, started, key));
+    let keeps_more = |key: &str| rank(new, key) > rank(old, key);
     let keeping_more = mixed(old, new, keeps_more);
     let with_new_policy = mixed(&keeping_more, new, |key| key == DEFAULT_POLICY);
-    let policy = new.0.get(DEFAULT_POLICY).map_or("delete", String::as_str);
+    let policy = in_effect(new, started, DEFAULT_POLICY).unwrap_or("delete");
     let policy_stays = keeping_more == with_new_policy;
     // The changes of topics' settings to make before the cluster's default cleanup policy changes,
     // and those to make afterwards.
@@ -81,10 +83,14 @@ fn mixed(old: &Settings, new: &Settings, is_new: impl Fn(&str) -> bool) -> Setti
     Settings(kept.chain(new.0.clone().into_iter().filter(|(key, _)| is_new(key))).collect())
 }
 
+/// The value of a cluster's setting, or else that of the nodes' options.
+fn in_effect<'a>(cluster: &'a Settings, started: &'a Settings, key: &str) -> Option<&'a str> {
+    cluster.0.get(key).or(started.0.get(key)).map(|value| value.trim())
+}
+
 /// Ranks the value of a cluster's setting: the higher the rank, the more records stay. `None` for a
 /// setting that deletes no records.
-fn retention_rank(cluster: &Settings, key: &str) -> Option<i64> {
-    let value = cluster.0.get(key).map(|value| value.trim());
+fn retention_rank(key: &str, value: Option<&str>) -> Option<i64> {
     let default = match key {
         "hutong.retention.hold" | "hutong.remote.storage.enable" => {
             return Some(value.is_some_and(|value| value.eq_ignore_ascii_case("true")).into());

@@ -53,14 +53,15 @@ fn any_settings() -> impl Strategy<Value = AllSettings> {
 }
 
 /// For each way in which a topic deletes records, the age or size up to which the topic keeps them.
-fn kept(state: &AllSettings, topic: &str) -> [i64; 8] {
+fn kept(state: &AllSettings, started: &Settings, topic: &str) -> [i64; 8] {
     let changes = |settings: &Settings| {
         Vec::from_iter(
             settings.0.clone().into_iter().map(|(key, value)| (key, ConfigChange::Set(value))),
         )
     };
     let level = FeatureLevel::NEWEST;
-    let cluster = BrokerConfig::default().changed(&changes(&state.cluster), true, level).unwrap();
+    let in_effect = Settings(started.0.clone().into_iter().chain(state.cluster.0.clone()).collect());
+    let cluster = BrokerConfig::default().changed(&changes(&in_effect), true, level).unwrap();
     let all = ForAllTopics { level, defaults: &cluster.topic_defaults };
     let topic = TopicConfig::default().changed(&changes(&state.topics[topic]), true, all).unwrap();
     let unless_held = |bound: Option<i64>| if cluster.holds_retention { None } else { bound };
@@ -119,15 +120,19 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(2000))]
 
     #[test]
-    fn no_step_deletes_what_both_ends_keep(before in any_settings(), after in any_settings()) {
+    fn no_step_deletes_what_both_ends_keep(
+        before in any_settings(),
+        after in any_settings(),
+        started in any_settings().prop_map(|all| all.cluster),
+    ) {
         let mut state = before.clone();
-        for step in settings::between(&before, &after) {
+        for step in settings::between(&before, &after, &started) {
             let of_topic = step.topic.and_then(|name| state.topics.get_mut(&name));
             let replaced = std::mem::replace(of_topic.unwrap_or(&mut state.cluster), step.new);
             prop_assert_eq!(replaced, step.old);
             for topic in state.topics.keys() {
                 let states = [&before, &state, &after];
-                let [old, now, new] = states.map(|settings| kept(settings, topic));
+                let [old, now, new] = states.map(|settings| kept(settings, &started, topic));
                 let is_safe = (0..now.len()).all(|way| now[way] >= old[way].min(new[way]));
                 prop_assert!(is_safe, "{topic} keeps {now:?} in {state:?}");
             }
