@@ -32,6 +32,7 @@ use hutong_client::access::{self, AclsOff};
 use hutong_client::cluster::{Cluster, ConnectArgs};
 use hutong_client::command_line::UsageError;
 use hutong_client::settings;
+use hutong_core::metadata::first_settings::decides_deletions;
 use hutong_protocol::model::text::printable;
 use plan::{Purpose, Step};
 
@@ -173,6 +174,12 @@ pub fn export(args: &ExportArgs) -> Result<()> {
     };
     for (name, _) in file.topics.iter().filter(|(_, topic)| topic.has_more_replicas) {
         complain(&format!("some partitions of topic {name} have more replicas than is exported"));
+    }
+    // A cluster that is made from the file must keep as much, whatever options its nodes have.
+    for (name, value) in settings::started_with(cluster)? {
+        if decides_deletions(&name) {
+            file.cluster.0.entry(name).or_insert(value);
+        }
     }
     let of_topics = file.topics.values_mut().map(|topic| &mut topic.settings);
     for settings in of_topics.chain([&mut file.cluster]) {

@@ -178,7 +178,12 @@ impl<'a> Plan<'a> {
         for (name, own) in &mut after.topics {
             *own = self.target(cluster, Of::Topic(name), own, &self.file.topics[name].settings)?;
         }
-        for step in between(&before, &after) {
+        // Only a user who changes the cluster's settings needs the right to read them.
+        let started = match before.cluster == after.cluster {
+            true => Settings::default(),
+            false => Settings(settings::started_with(cluster)?),
+        };
+        for step in between(&before, &after, &started) {
             match step.topic {
                 Some(name) => self.settings(|topic| Of::Topic(topic), &name, &step.old, &step.new),
                 None => self.settings(|_| Of::Cluster, "", &step.old, &step.new),

@@ -26,7 +26,7 @@ pub struct ServeArgs {
     pub wait_for_config: bool,
 
     /// A setting of the cluster, such as transaction.max.timeout.ms=1h; may be given again for
-    /// others. It counts if the cluster has no value for it yet
+    /// others. It counts unless a command has set another value
     #[arg(long, value_name = "KEY=VALUE")]
     pub set: Vec<String>,
 

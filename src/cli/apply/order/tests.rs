@@ -60,7 +60,8 @@ fn kept(state: &AllSettings, started: &Settings, topic: &str) -> [i64; 8] {
         )
     };
     let level = FeatureLevel::NEWEST;
-    let in_effect = Settings(started.0.clone().into_iter().chain(state.cluster.0.clone()).collect());
+    let in_effect =
+        Settings(started.0.clone().into_iter().chain(state.cluster.0.clone()).collect());
     let cluster = BrokerConfig::default().changed(&changes(&in_effect), true, level).unwrap();
     let all = ForAllTopics { level, defaults: &cluster.topic_defaults };
     let topic = TopicConfig::default().changed(&changes(&state.topics[topic]), true, all).unwrap();

@@ -40,6 +40,11 @@ pub enum ShardMessage {
     /// The sending shard's part of the answer to a client's DescribeQuorum request: the state of
     /// the groups that it was asked about.
     Quorum { request: u64, told: Vec<PartitionData> },
+    /// An encoded question whether an AlterConfigs request would delete records of a group that
+    /// runs on the receiver.
+    AskLosses { number: u64, question: Bytes },
+    /// The encoded answer to the receiver's question with this number.
+    Losses { number: u64, answer: Bytes },
     /// How much of each quota the sending shard's clients have used since the last such message.
     /// Use is measured as the time in which the quota's rate allows that much.
     QuotasSpent { spent: Vec<(u64, Duration)> },
@@ -103,6 +108,8 @@ impl ShardMessage {
                 encoded.len()
             }
             ShardMessage::AskQuorum { groups, .. } => size_of_val(&groups[..]),
+            ShardMessage::AskLosses { question: bytes, .. }
+            | ShardMessage::Losses { answer: bytes, .. } => bytes.len(),
             ShardMessage::QuotasSpent { spent } => size_of_val(&spent[..]),
             ShardMessage::Report(report) => size_of_val(&report.groups[..]),
             ShardMessage::Transactions { messages, .. } => messages.len(),

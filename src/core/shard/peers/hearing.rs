@@ -65,6 +65,10 @@ pub enum PeerEvent {
     AsksQuorum { group: RaftGroupId, reply: ReplyTo },
     /// A leader's description of its group. It is empty if that node doesn't lead or can't answer.
     Quorum { request: u64, told: Bytes },
+    /// Another node asks whether an AlterConfigs request would delete records of a group.
+    AsksLosses { question: Bytes, reply: ReplyTo },
+    /// A leader's answer to that question. It is empty if the leader can't answer.
+    Losses { number: u64, answer: Bytes },
     /// Another node asks for the layout that this node follows.
     AsksLayout { reply: ReplyTo },
     /// A newer layout, from a node that follows it.
@@ -231,6 +235,9 @@ impl Peers {
                 PeerEvent::Raft { from, group, message, reply }
             }
             Request::Leads { group, term } => PeerEvent::Leads { node: from, group, term },
+            Request::Losses { question } => {
+                PeerEvent::AsksLosses { question: bytes.slice_ref(question), reply }
+            }
             Request::Members { group } => PeerEvent::AsksMembers { group, reply },
             Request::Quorum { group } => PeerEvent::AsksQuorum { group, reply },
             Request::Unfit { group, is_full } => PeerEvent::Unfit { node: from, group, is_full },
@@ -291,6 +298,9 @@ impl Peers {
             Asked::Quorum { request } => {
                 self.events.push(PeerEvent::Quorum { request, told: Bytes::new() });
             }
+            Asked::Losses { number } => {
+                self.events.push(PeerEvent::Losses { number, answer: Bytes::new() });
+            }
             Asked::Detoured { to, asked } => self.on_unanswered(to, *asked),
             Asked::Relayed { reply, .. } => self.answer(reply, |_| {}),
             _ => {}
@@ -342,6 +352,10 @@ impl Peers {
             (Asked::Quorum { request }, _) => {
                 let told = Bytes::copy_from_slice(payload);
                 self.events.push(PeerEvent::Quorum { request, told });
+            }
+            (Asked::Losses { number }, _) => {
+                let answer = Bytes::copy_from_slice(payload);
+                self.events.push(PeerEvent::Losses { number, answer });
             }
             (Asked::Layout, _) => {
                 let layout = wire::layout(payload)?;

@@ -117,5 +117,6 @@ requests! {
     Relay    = 42, from Nodes, answer Full;
     Probe    = 43, from Nodes, answer Empty;
     Move     = 44, from Nodes, answer Empty;
+    Losses   = 49, since 12, from Nodes, answer Full;
     Quorum   = 50, since 12, from Nodes, answer Full;
 }

@@ -70,6 +70,19 @@ impl Peers {
         self.ask_member(to, group, Asked::Members { group }, &request)
     }
 
+    /// Asks the leader of a group whether an AlterConfigs request would delete records. The answer
+    /// comes with `number`. Returns whether the question was sent.
+    pub(crate) fn ask_losses(
+        &mut self,
+        to: NodeId,
+        group: RaftGroupId,
+        number: u64,
+        question: &[u8],
+    ) -> bool {
+        let (place, asked) = (self.place_of(to, group), Asked::Losses { number });
+        !self.detours.leads_to(to) && self.ask(place, asked, &Request::Losses { question })
+    }
+
     /// Asks the leader of a group how far its members are. The answer comes with `request`. Returns
     /// whether the question was sent.
     pub(crate) fn ask_quorum(&mut self, to: NodeId, group: RaftGroupId, request: u64) -> bool {

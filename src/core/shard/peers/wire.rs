@@ -57,6 +57,11 @@ pub enum Request<'a> {
     Members {
         group: RaftGroupId,
     },
+    /// Asks whether an AlterConfigs request would delete records of a group that the receiver
+    /// leads. `clients/admin/resets` has the bytes.
+    Losses {
+        question: &'a [u8],
+    },
     /// Asks how far the members of a group are that the receiver leads, for a client's
     /// DescribeQuorum request.
     Quorum {
@@ -186,6 +191,7 @@ impl Request<'_> {
             Request::Leads { .. } => RequestKind::Leads,
             Request::Propose { .. } => RequestKind::Propose,
             Request::Where { .. } => RequestKind::Where,
+            Request::Losses { .. } => RequestKind::Losses,
             Request::Members { .. } => RequestKind::Members,
             Request::Quorum { .. } => RequestKind::Quorum,
             Request::Epoch { .. } => RequestKind::Epoch,
@@ -254,6 +260,7 @@ impl Request<'_> {
                 out.extend(group.0.to_le_bytes());
                 out.extend(*messages);
             }
+            Request::Losses { question } => out.extend(*question),
             Request::Epoch { epoch } => out.extend(epoch.to_le_bytes()),
             Request::Layout | Request::Leaves => {}
             Request::Clock(says) => out.extend(says.0.to_le_bytes()),
@@ -313,6 +320,7 @@ impl Request<'_> {
             }
             RequestKind::Leads => Request::Leads { group: reader.group()?, term: reader.term()? },
             RequestKind::Propose => Request::Propose { command: rest },
+            RequestKind::Losses => Request::Losses { question: rest },
             RequestKind::Where => Request::Where { group: reader.group()? },
             RequestKind::Members => Request::Members { group: reader.group()? },
             RequestKind::Quorum => Request::Quorum { group: reader.group()? },

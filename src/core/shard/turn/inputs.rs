@@ -112,6 +112,10 @@ impl Shard {
                 }
                 self.cluster.learn_node(id, node);
             }
+            ShardMessage::AskLosses { number, question } => {
+                self.admin(now).tell_shard_of_losses(from, number, &question);
+            }
+            ShardMessage::Losses { number, answer } => self.admin(now).on_losses(number, &answer),
             ShardMessage::AskQuorum { request, groups } => {
                 self.admin(now).tell_quorum(from, request, &groups);
             }

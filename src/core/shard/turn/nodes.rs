@@ -204,6 +204,10 @@ impl Shard {
                     filled.on_part(head, bytes, reply, now.time)
                 });
             }
+            PeerEvent::AsksLosses { question, reply } => {
+                self.admin(now).tell_node_of_losses(&question, reply);
+            }
+            PeerEvent::Losses { number, answer } => self.admin(now).on_losses(number, &answer),
             PeerEvent::AsksMembers { group, reply } => self.holding().tell_members(group, reply),
             PeerEvent::Members { group, told } => self.holding().on_members(group, &told),
             PeerEvent::AsksQuorum { group, reply } => self.admin(now).tell_led_quorum(group, reply),

@@ -74,6 +74,7 @@ fn about_groups() -> Vec<Example> {
         (raft(false), "01 06000000 00 72616674"),
         (raft(true), "01 06000000 01 72616674"),
         (Request::Leads { group: GROUP, term: TERM }, "02 06000000 0900000000000000"),
+        (Request::Losses { question: b"ab" }, "31 6162"),
         (Request::Where { group: GROUP }, "04 06000000"),
         (Request::Members { group: GROUP }, "05 06000000"),
         (Request::Quorum { group: GROUP }, "32 06000000"),
