@@ -29,7 +29,7 @@ use hutong_protocol::model::units::seconds;
                   The copy has everything that was acknowledged before the command began: \
                   records with their offsets, topics with their settings, consumer groups with \
                   their committed offsets. If other nodes alone have a part of that, the command \
-                  names it. If they have all records, it fails.\n\n\
+                  names it and fails, unless --partial is given.\n\n\
                   The copy is a data directory. 'hutong serve --data-dir COPY' starts a cluster \
                   with one node on it, even if the copied node was one of several. Don't put it in \
                   the place of a node whose cluster still runs. 'hutong cluster verify' checks a \
@@ -47,6 +47,9 @@ pub struct BackupArgs {
     /// The directory for the copy: new or empty, and best on another disk
     #[arg(value_name = "COPY")]
     to: PathBuf,
+    /// End with 0 even if other nodes alone have some partitions or consumer groups
+    #[arg(long)]
+    partial: bool,
     #[command(flatten)]
     limits: LimitArgs,
     /// Nodes of the cluster, any of them; not needed for a node that is alone
@@ -90,8 +93,8 @@ impl LimitArgs {
 /// Runs the command `hutong backup`.
 ///
 /// # Errors
-/// One sentence. If copying fails, the copy is deleted. If other nodes have all records, the
-/// command fails too, but the copy stays.
+/// One sentence. If copying fails, the copy is deleted. If the copy lacks what only other nodes
+/// have, the command fails too, but the copy stays.
 pub fn run(args: &BackupArgs) -> anyhow::Result<()> {
     let limits = args.limits.checked()?;
     let login = args.login.login()?;
@@ -109,10 +112,16 @@ pub fn run(args: &BackupArgs) -> anyhow::Result<()> {
     if !copied.alone.emptied_coordinators.is_empty() {
         print(&lacking_ids(args, &login, &copied))?;
     }
+    let lack = match (copied.missing.is_empty(), copied.alone.has_records) {
+        (false, false) => "has no record at all",
+        (false, true) => "lacks partitions",
+        (true, _) if copied.alone.emptied_coordinators.is_empty() => return Ok(()),
+        (true, _) => "may lack consumer groups and transactional ids",
+    };
     ensure!(
-        copied.alone.has_records || copied.missing.is_empty(),
-        "{} has no record at all, only the catalog and what this node knows of consumer groups: \
-         copy the nodes that have the partitions ('hutong topic describe' names them)",
+        args.partial,
+        "{} {lack}, since this node has only a part of the cluster: use 'hutong cluster backup', or \
+         ask for a partial copy with --partial",
         args.to.display()
     );
     Ok(())

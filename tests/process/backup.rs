@@ -239,7 +239,8 @@ fn a_copy_of_one_node_of_four_names_the_partitions_and_consumer_groups_that_it_l
 
     let lines = (0..8).map(|it| format!("{{\"partition\":{it},\"value\":\"{it}\"}}\n"));
     console::produce(at, "kept --json --keep-partitions", lines.collect::<String>());
-    let told = Ran::of(&mut backup(&from, &copy.path.join("data"), &["--bootstrap", at])).ok();
+    let options = ["--bootstrap", at, "--partial"];
+    let told = Ran::of(&mut backup(&from, &copy.path.join("data"), &options)).ok();
     let node = told.split(' ').nth(1).unwrap();
     let copy = Broker::start_in(copy, 1, &["--no-pin", "--node-id", node]);
     let lacking = |all: Vec<String>, found: String| {

@@ -70,13 +70,17 @@ pub struct FilePosition {
 impl FilePosition {
     /// Finds a text in the first segment of one of a node's first three groups.
     pub fn find(data_dir: &Path, text: &str) -> FilePosition {
-        let found = (0..3).map(|group| segment_path(data_dir, group, 0)).find_map(|path| {
+        let found = FilePosition::look_for(data_dir, text);
+        found.unwrap_or_else(|| panic!("none of the first segments has {text:.20}"))
+    }
+
+    pub fn look_for(data_dir: &Path, text: &str) -> Option<FilePosition> {
+        (0..3).map(|group| segment_path(data_dir, group, 0)).find_map(|path| {
             let held = fs::read(&path).ok()?;
             // The tests write less than this, and a search of whole segments is slow.
             let at = held.windows(text.len()).take(4 << 20).position(|it| it == text.as_bytes())?;
             Some(FilePosition { path, at: at as u64 })
-        });
-        found.unwrap_or_else(|| panic!("none of the first segments has {text:.20}"))
+        })
     }
 
     /// Changes one bit.

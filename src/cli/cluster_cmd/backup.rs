@@ -167,6 +167,7 @@ impl Cluster<'_> {
             appended: &appended,
             dialer: self.login.dialer(),
             timeout: self.timeout,
+            warn: complain,
         };
         let mut shown = Progress::new();
         let mut progress = |bytes| shown.show(|| format!("{} read", human_bytes(bytes)));

@@ -8,7 +8,7 @@ use anyhow::{Result, anyhow, bail};
 use super::live_source::{Frontier, LiveSource, Pace};
 use super::segment_writer::SegmentWriter;
 use super::source::Source;
-use super::target::{Room, Target};
+use super::target::{Final, Room, Target};
 use hutong_core::journal::format::SEGMENT_HEADER_BYTES;
 use hutong_core::journal::recovery::{Chain, JournalFiles, RecoverError, Recovered, recover};
 use hutong_core::journal::salvage::Salvage;
@@ -24,6 +24,8 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// How long a backup waits for the next entry of a journal before it fails. A running node takes
 /// less time to note in its vote file that an entry is on disk.
 const ENTRY_TIMEOUT: Duration = Duration::from_secs(20);
+/// An entry that is missing for this long isn't just being written.
+const WRITE_TIME: Duration = Duration::from_secs(2);
 /// How many times the copy of a journal may start. It starts again whenever the node has deleted
 /// the segment with the next entry to copy.
 const BEGINNINGS_MAX: u32 = 20;
@@ -49,6 +51,8 @@ pub(crate) struct JournalCopy {
     bytes: u64,
     /// How long the copy waits for the journal's next entry before it fails.
     pub timeout: Duration,
+    /// Whether no other node has this journal. A committed entry that it lacks then never comes.
+    pub is_only_replica: bool,
 }
 
 /// The last entry of a copied journal, as `backup.json` stores it.
@@ -117,6 +121,7 @@ impl JournalCopy {
             beginnings: 0,
             bytes: 0,
             timeout: ENTRY_TIMEOUT,
+            is_only_replica: false,
         })
     }
 
@@ -176,6 +181,7 @@ impl JournalCopy {
         let mut has_begun_anew = false;
         let mut after_gap = false;
         let mut since = Instant::now();
+        let mut has_warned = false;
         // If the copy has no Raft index to end at, only the vote file tells lost last entries from
         // the journal's end: it says how far the journal was flushed.
         let vote = match until {
@@ -218,6 +224,13 @@ impl JournalCopy {
             if has_moved {
                 since = Instant::now();
             } else if since.elapsed() <= self.timeout {
+                if since.elapsed() > WRITE_TIME {
+                    if self.is_only_replica && !matches!(walked, Walked::Failed(_)) {
+                        return Err(self.beyond_repair().into());
+                    } else if !std::mem::replace(&mut has_warned, true) {
+                        (pace.warn)(&self.waiting_for(&walked));
+                    }
+                }
                 std::thread::sleep(PAUSE);
             } else if until.is_none() && self.is_torn(&walked) {
                 self.torn_at = Some(self.end);
@@ -345,6 +358,29 @@ impl JournalCopy {
             Err(error @ RecoverError::Damaged { .. }) => Walked::Gap(error),
             Err(error) => Walked::Failed(error),
         })
+    }
+
+    /// Says what the copy waits for.
+    fn waiting_for(&self, walked: &Walked) -> String {
+        let JournalCopy { group, from, end, .. } = self;
+        let waits = format!("the backup waits up to {} s", self.timeout.as_secs());
+        let entry = format!("the entry at position {end} of group {group}");
+        match walked {
+            Walked::End => format!("{from} lacks {entry}; {waits} for it"),
+            Walked::Unfinished | Walked::Gap(_) => {
+                format!("{entry} is damaged on {from}; {waits} for its repair")
+            }
+            Walked::Failed(error) => format!("{from} can't be read ({error}); {waits} for it"),
+        }
+    }
+
+    fn beyond_repair(&self) -> Final {
+        let JournalCopy { group, from, end, .. } = self;
+        Final(format!(
+            "{from} can't be copied: the entry at position {end} of group {group} is damaged, and \
+             no other node can repair it; keep the earlier backups, and run 'hutong journal \
+             verify' once the node is stopped"
+        ))
     }
 
     /// Says why the next entry can't be copied.

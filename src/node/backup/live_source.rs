@@ -60,6 +60,8 @@ pub struct Pace<'a> {
     catching_up: Option<CatchUp>,
     /// Lets the backup read on even after its time for catching up with the producers has run out.
     pub may_finish: bool,
+    /// Tells the operator what the copy waits for.
+    pub warn: fn(&str),
     progress: &'a mut dyn FnMut(u64),
 }
 
@@ -72,6 +74,7 @@ impl<'a> Pace<'a> {
             read: 0,
             catching_up: None,
             may_finish: false,
+            warn: |_| (),
             progress,
         }
     }

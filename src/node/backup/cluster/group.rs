@@ -20,6 +20,7 @@ use hutong_core::shard::log::checkpoint::{self, Checkpoint};
 use hutong_core::shard::peers::backup_wire::GroupCut;
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 use hutong_protocol::model::ids::{DenseId, NodeId, RaftGroupId, SegmentId};
+use hutong_protocol::model::position::Term;
 
 /// The node id in all files of a cluster's backup, whichever nodes the files were read from.
 pub(super) const BACKUP_NODE: NodeId = NodeId(0);
@@ -31,6 +32,8 @@ pub(super) struct GroupCopy {
     pub dense: DenseCopy,
     /// Whether the dense files have been copied once, so that only newer files are left to copy.
     pub has_most: bool,
+    /// The group's term when `from` was chosen.
+    term: Term,
 }
 
 impl GroupCopy {
@@ -56,6 +59,7 @@ impl GroupCopy {
             journal,
             dense: DenseCopy::new(source, group, target.room()),
             has_most: false,
+            term: led.term,
         };
         target.remove(group).and_then(|()| target.group(group))?;
         let earlier = before.and_then(|before| before.group(group));
@@ -118,7 +122,13 @@ impl GroupCopy {
 
     /// Copies the journal as far as it was committed.
     pub fn follow(&mut self, led: GroupCut, pace: &mut Pace<'_>) -> Result<()> {
-        self.journal.go_on(Some(led.committed), pace).map(drop)
+        self.go_on(led, pace).map(drop)
+    }
+
+    fn go_on(&mut self, led: GroupCut, pace: &mut Pace<'_>) -> Result<bool> {
+        // In a later term, the group's only voter may be another node than the one that is read.
+        self.journal.is_only_replica = led.voters == 1 && led.term == self.term;
+        self.journal.go_on(Some(led.committed), pace)
     }
 
     /// Copies the committed journal, then the checkpoint, and then all further entries that the
@@ -151,7 +161,7 @@ impl GroupCopy {
     /// Copies the journal up to the entry that `cut` names. Fails if the node has deleted entries
     /// before they were copied.
     pub fn end(&mut self, cut: GroupCut, pace: &mut Pace<'_>) -> Result<()> {
-        let has_begun_anew = self.journal.go_on(Some(cut.committed), pace)?;
+        let has_begun_anew = self.go_on(cut, pace)?;
         ensure!(
             !has_begun_anew,
             "group {} of {} lets go of its journal faster than it can be copied: allow more with \

@@ -84,6 +84,8 @@ pub struct Order<'a> {
     pub brokers: &'a dyn Fn() -> Result<Vec<(String, u16)>>,
     /// Asks the leader of each Raft group for the index of its last journal entry.
     pub appended: &'a dyn Fn() -> Result<Indexes>,
+    /// Tells the operator what the backup waits for.
+    pub warn: fn(&str),
 }
 
 impl Order<'_> {
@@ -136,7 +138,8 @@ pub fn back_up(order: &Order<'_>, progress: &mut dyn FnMut(u64)) -> Result<Made>
     let place = BackupsDir::open(order.place)?;
     let mut shared = SharedFiles::default();
     let earlier = Earlier::find(order.place, &hello.cluster_id, &mut shared)?;
-    let pace = Pace::new(order.limits.per_second, progress);
+    let mut pace = Pace::new(order.limits.per_second, progress);
+    pace.warn = order.warn;
     let target = Target::at(&place.partial())?;
     let mut backup = Backup { target, earlier, copies: BTreeMap::new(), pace };
     let mut rounds = 1;

@@ -38,7 +38,7 @@ pub fn back_up(
     let scratch = Scratch::new()?;
     let order = BucketOrder {
         place,
-        maker: Maker::Command { cluster_bucket },
+        maker: Maker::Command { cluster_bucket, warn: asked.warn },
         survey: &|| asked.survey(),
         scratch: &scratch.files(),
         limits: asked.limits,
@@ -197,7 +197,7 @@ fn is_listed(bucket: &Bucket, claim: &ClaimName) -> Result<bool> {
 /// `present` there. They keep their names, so a restored cluster can use that bucket as its own.
 fn copy_packs(order: &BucketOrder<'_>, claim: &Claim, present: &Objects) -> Result<()> {
     for name in claim.missing_packs(present) {
-        let Maker::Command { cluster_bucket: Some(cluster_bucket) } = order.maker else {
+        let Maker::Command { cluster_bucket: Some(cluster_bucket), .. } = order.maker else {
             bail!("old records of this cluster are in its own bucket: name it with --bucket");
         };
         order.place.put(&name.to_string(), read_pack(cluster_bucket, name)?)?;

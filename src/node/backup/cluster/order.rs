@@ -34,6 +34,8 @@ pub(crate) enum Maker<'a> {
     Command {
         /// The cluster's own bucket, from which packs are copied if the backup goes elsewhere.
         cluster_bucket: Option<&'a Bucket>,
+        /// Tells the operator what the backup waits for.
+        warn: fn(&str),
     },
 }
 

@@ -114,10 +114,13 @@ fn attempt(
         progress(bytes);
     };
     let mut target = Target::at(order.scratch)?;
-    let pace = Pace::new(order.limits.per_second, &mut on_read);
+    let mut pace = Pace::new(order.limits.per_second, &mut on_read);
     let found = (order.survey)()?;
-    if let Maker::Node(node, _) = order.maker {
-        target.spare(&node.data_dir, found.leader(CATALOG_GROUP)?.shard.hello().segment_bytes);
+    match order.maker {
+        Maker::Node(node, _) => {
+            target.spare(&node.data_dir, found.leader(CATALOG_GROUP)?.shard.hello().segment_bytes);
+        }
+        Maker::Command { warn, .. } => pace.warn = warn,
     }
     let mut backup = Backup { target, earlier: None, copies: BTreeMap::new(), pace };
     backup.begin_uploads(&found, earlier, uploader)?;
