@@ -4,9 +4,9 @@ mod daily;
 mod faults;
 mod forms;
 mod groups;
-mod queues;
+pub mod queues;
 mod unruly_endpoint;
-mod web_workers;
+pub mod web_workers;
 mod workers;
 
 use std::fs::File;
@@ -35,13 +35,13 @@ impl Tool {
         Tool::start_into(bootstrap, line, None)
     }
 
-    fn start_into(bootstrap: &str, line: &str, output: Option<Stdio>) -> Tool {
+    pub fn start_into(bootstrap: &str, line: &str, output: Option<Stdio>) -> Tool {
         Tool::start_with(bootstrap, line, |command| {
             output.into_iter().fold(command, Command::stdout)
         })
     }
 
-    fn start_with(
+    pub fn start_with(
         bootstrap: &str,
         line: &str,
         change: impl FnOnce(&mut Command) -> &mut Command,
@@ -85,8 +85,12 @@ impl Tool {
         self.printed()
     }
 
+    pub fn id(&self) -> u32 {
+        self.child.0.id()
+    }
+
     pub fn signal(&self, signal: Signal) {
-        kill(Pid::from_raw(self.child.0.id() as i32), signal).unwrap();
+        kill(Pid::from_raw(self.id() as i32), signal).unwrap();
     }
 
     pub fn interrupt(&mut self) -> String {
@@ -113,7 +117,7 @@ fn keyed(numbers: Range<usize>) -> String {
     numbers.map(|number| format!("{number}:{number}\n")).collect()
 }
 
-fn sorted_numbers(lines: &str) -> Vec<usize> {
+pub fn sorted_numbers(lines: &str) -> Vec<usize> {
     let mut numbers: Vec<_> = lines.lines().map(|line| line.parse().unwrap()).collect();
     numbers.sort_unstable();
     numbers

@@ -3,12 +3,14 @@
 //! A thread for each leader fetches and prints (`reader`). The main thread decides what is read
 //! (`session`) and talks to the group. The main thread never writes records, so a slow pipe delays
 //! neither heartbeats nor Ctrl-C. The threads share the state in `progress`. `topics` finds the
-//! topics, and `printer` writes records in the form that `format` or `json` gives them.
+//! topics, and `printer` writes records in the form that `format` or `json` gives them. `pipe`
+//! knows how many of them the reader of a pipe has read.
 //!
 //! `queue` consumes as a member of a share group instead.
 
 mod format;
 mod json;
+mod pipe;
 mod printer;
 mod progress;
 mod queue;
@@ -16,6 +18,7 @@ mod reader;
 mod session;
 mod topics;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,8 +36,10 @@ use hutong_client::command_line::UsageError;
 use hutong_client::command_line::signals::stop_on_signal;
 use hutong_client::records::retry::Interrupted;
 use hutong_protocol::model::units::duration;
+use hutong_protocol::security::secret::Secret;
+use hutong_tls::secret_file::read_password;
 pub(super) use queue::guard;
-use queue::post::url::Url;
+use queue::post::url::{PASSWORD_VARIABLE, Url};
 
 #[derive(Debug, Args)]
 #[command(
@@ -86,9 +91,9 @@ pub struct ConsumeArgs {
     #[arg(long, value_name = "GROUP", value_parser = NonEmptyStringValueParser::new())]
     #[arg(conflicts_with_all = ["group", "partitions", "until", "uncommitted"])]
     queue: Option<String>,
-    /// Run this shell command for each record, which it gets on standard input. Exit code 0 accepts
-    /// the record, 65 rejects it, and any other has it delivered again. HUTONG_TOPIC,
-    /// HUTONG_PARTITION, HUTONG_OFFSET and HUTONG_DELIVERY say which record it is
+    /// Run this shell command for each record, whose value it gets on standard input, byte for
+    /// byte. Exit code 0 accepts the record, 65 rejects it, and any other has it delivered again.
+    /// HUTONG_TOPIC, HUTONG_PARTITION, HUTONG_OFFSET and HUTONG_DELIVERY say which record it is
     #[arg(long, value_name = "COMMAND", value_parser = NonEmptyStringValueParser::new())]
     #[arg(requires = "queue", group = "work")]
     exec: Option<String>,
@@ -97,7 +102,12 @@ pub struct ConsumeArgs {
     /// endpoint is down or answers 429, 502 or 503. Any other status has it delivered again
     #[arg(long, value_name = "URL", requires = "queue", group = "work")]
     #[arg(conflicts_with_all = ["format", "null"])]
-    post: Option<Url>,
+    // clap doesn't parse the URL, since its error would quote the password.
+    post: Option<String>,
+    /// The file with the password of the user in the URL of --post, such as http://shop@HOST/job;
+    /// without it, the password is HUTONG_POST_PASSWORD
+    #[arg(long, value_name = "FILE", requires = "post", conflicts_with = "exec")]
+    post_password_file: Option<PathBuf>,
     /// The Content-Type of the requests of --post, such as application/json [default:
     /// application/octet-stream, and application/json with --json]
     #[arg(long, value_name = "TYPE", requires = "post", conflicts_with = "exec")]
@@ -120,9 +130,10 @@ pub struct ConsumeArgs {
     json: bool,
     /// What to print: %v value, %k key (both also with {hex} or {base64}), %V and %K their sizes,
     /// %h headers, %h{NAME} one header, %t topic, %p partition, %o offset, %d time, %T time in
-    /// milliseconds, %% and escapes such as \n. kcat's %s and %S are the same as %v and %V
-    #[arg(short, long, value_name = "TEXT", default_value = r"%v\n")]
-    format: Format,
+    /// milliseconds, %% and escapes such as \n. kcat's %s and %S are the same as %v and %V [default:
+    /// %v\n, and %v with --exec]
+    #[arg(short, long, value_name = "TEXT")]
+    format: Option<Format>,
     /// What to print for a key or a value that is null [default: nothing]
     #[arg(long, value_name = "TEXT")]
     null: Option<String>,
@@ -156,6 +167,19 @@ impl ConsumeArgs {
         self.exec.is_some() || self.post.is_some()
     }
 
+    /// The URL of `--post`, with the password that a file or a variable has for its user.
+    fn endpoint(&self) -> Result<Option<Url>, String> {
+        let Some(text) = &self.post else { return Ok(None) };
+        let mut url: Url = text.parse().map_err(|cure| format!("--post can't be read: {cure}"))?;
+        let variable = std::env::var_os(PASSWORD_VARIABLE).filter(|value| !value.is_empty());
+        if let Some(file) = &self.post_password_file {
+            url.set_password("--post-password-file", read_password(file)?)?;
+        } else if let Some(value) = variable.filter(|_| !url.has_password()) {
+            url.set_password(PASSWORD_VARIABLE, Secret::new(value.into_encoded_bytes()))?;
+        }
+        Ok(Some(url))
+    }
+
     /// The position at which the consumer stops. `None` if it waits for new records.
     fn stop(&self) -> Option<Position> {
         self.until.or(self.until_end.then_some(Position::END))
@@ -172,12 +196,13 @@ pub fn run(args: &ConsumeArgs) -> Result<()> {
     if args.runs_jobs() && args.queue.is_none() {
         bail!(UsageError("--exec and --post need --queue GROUP".into()));
     }
+    let endpoint = args.endpoint().map_err(UsageError)?;
     let cluster = args.connect.connect()?;
     let stop = Arc::default();
     stop_on_signal(Arc::clone(&stop))?;
     let retry_timeout = args.retry.retry_timeout(stop);
     let outcome = match &args.queue {
-        Some(group) => queue::run(args, group, cluster, retry_timeout),
+        Some(group) => queue::run(args, group, endpoint.as_ref(), cluster, retry_timeout),
         None => session::run(args, cluster, retry_timeout),
     };
     match outcome {

@@ -3,17 +3,22 @@
 use std::fs::File;
 use std::io::{self, IsTerminal, Write};
 use std::os::fd::AsFd;
+use std::sync::Arc;
 
 use anyhow::Result;
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
 use super::format::{Format, Style};
+use super::pipe::{Pipe, Piped};
 use super::{ConsumeArgs, json};
-use crate::cli::output::{StdoutClosed, write_failure};
+use crate::cli::output::write_failure;
 use hutong_client::records::Record;
 
 /// How many bytes of formatted records are collected for one write to standard output.
 const WRITE_BYTES: usize = 32 << 10;
+/// A group's first records go into a pipe one by one, each when the one before is read. Most
+/// programs read all that a pipe has. So `head`, or a program that fails at its first record, would
+/// take many records with it.
+const SINGLE_RECORDS: u32 = 100;
 
 /// Standard output, with the records that are not yet written to it.
 pub struct Printer {
@@ -24,6 +29,11 @@ pub struct Printer {
     format: Option<Format>,
     style: Style,
     records_left: u64,
+    /// Only set if a group needs to know what the reader of the output has read.
+    pipe: Option<Arc<Pipe>>,
+    /// The records for the pipe that `take_piped` hasn't returned yet.
+    piped: Vec<Piped>,
+    singles_left: u32,
 }
 
 impl Printer {
@@ -31,17 +41,30 @@ impl Printer {
     pub fn new(args: &ConsumeArgs) -> Result<Printer> {
         let output = File::from(io::stdout().as_fd().try_clone_to_owned().map_err(write_failure)?);
         let null = args.null.clone().unwrap_or_default();
-        let format = match args.post {
-            Some(_) => "%v".parse().expect("it is a format"),
-            None => args.format.clone(),
-        };
+        let usual = if args.runs_jobs() { "%v" } else { r"%v\n" };
+        let format = args.format.clone().unwrap_or_else(|| usual.parse().expect("it is a format"));
+        let counts_as_done = (args.group.is_some() || args.queue.is_some()) && !args.runs_jobs();
+        let pipe = if counts_as_done { Pipe::of(&output).map_err(write_failure)? } else { None };
         Ok(Printer {
             style: Style { null, is_terminal: output.is_terminal() && !args.runs_jobs() },
             output,
             gathered: Vec::new(),
             format: (!args.json).then_some(format),
             records_left: args.count.unwrap_or(u64::MAX),
+            singles_left: if pipe.is_some() { SINGLE_RECORDS } else { 0 },
+            pipe: pipe.map(Arc::new),
+            piped: Vec::new(),
         })
+    }
+
+    /// The pipe to which a member of a group prints.
+    pub fn pipe(&self) -> Option<Arc<Pipe>> {
+        self.pipe.clone()
+    }
+
+    /// The records that were printed to that pipe since the last call.
+    pub fn take_piped(&mut self) -> Vec<Piped> {
+        std::mem::take(&mut self.piped)
     }
 
     /// How many more records `--count` allows.
@@ -55,13 +78,27 @@ impl Printer {
     }
 
     /// Adds a record to the output. Returns whether this record and all earlier ones are already
-    /// written to standard output.
+    /// written to standard output. If so, the caller goes on with `wait_for_reader`.
     pub fn print(&mut self, topic: &str, partition: i32, record: &Record<'_>) -> Result<bool> {
         self.gather(topic, partition, record)?;
-        if self.gathered.len() < WRITE_BYTES {
+        if let Some(pipe) = &self.pipe {
+            let end = pipe.written() + self.gathered.len() as u64;
+            self.piped.push(Piped { offset: record.offset, end });
+        }
+        if self.gathered.len() < WRITE_BYTES && self.singles_left == 0 {
             return Ok(false);
         }
         self.flush().map(|()| true)
+    }
+
+    /// After each of the first records, waits until the pipe's reader has read it. Returns false if
+    /// `gives_up` has ended the wait.
+    pub fn wait_for_reader(&mut self, gives_up: impl Fn() -> bool) -> Result<bool> {
+        let Some(pipe) = self.pipe.as_ref().filter(|_| self.singles_left > 0) else {
+            return Ok(true);
+        };
+        self.singles_left -= 1;
+        Ok(pipe.wait_until_read(|| gives_up() || pipe.is_shared())? || !gives_up())
     }
 
     /// Returns the bytes that would be printed for a record, and counts the record for `--count`.
@@ -82,16 +119,11 @@ impl Printer {
 
     /// Writes out all records that were added.
     pub fn flush(&mut self) -> Result<()> {
-        let written = self.output.write_all(&self.gathered);
+        let written = match self.pipe.as_deref() {
+            Some(mut pipe) => pipe.write_all(&self.gathered),
+            None => self.output.write_all(&self.gathered),
+        };
         self.gathered.clear();
         written.map_err(write_failure)
     }
-}
-
-/// Fails if the reader of standard output has gone. On a quiet topic, no write would find that out.
-pub fn check_reader() -> Result<()> {
-    let stdout = io::stdout();
-    // `poll` reports errors and hang-ups even if no event is asked for.
-    let events = poll(&mut [PollFd::new(stdout.as_fd(), PollFlags::empty())], PollTimeout::ZERO);
-    if events == Ok(1) { Err(StdoutClosed.into()) } else { Ok(()) }
 }

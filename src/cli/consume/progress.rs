@@ -1,17 +1,19 @@
 //! The state that the threads of a consumer share: how far each partition is printed, and from
 //! which broker it is fetched.
 //!
-//! A partition's offset moves only after the records before it are written out, so it can be
-//! committed at any time. A thread that needs both locks takes the printer's lock first.
+//! The offsets to commit move only after the records before them are written out, and have left the
+//! pipe if the output is one. So they can be committed at any time. A thread that needs both locks
+//! takes the printer's lock first.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
+use super::pipe::{Pipe, Piped, READER_GRACE};
 use super::printer::Printer;
 use crate::cli::limits::CONSOLE_DECOMPRESSED_BYTES_MAX;
 use hutong_client::cluster::Key;
@@ -19,16 +21,16 @@ use hutong_client::group::member::Offsets;
 use hutong_client::records::Fetched;
 use hutong_protocol::model::ids::TopicId;
 
-/// How long a write to a full pipe may delay a rebalance or the end of the command.
-const WRITE_GRACE: Duration = Duration::from_secs(2);
 /// How often the main thread checks whether a write to a full pipe has ended.
 const WRITE_POLL: Duration = Duration::from_millis(2);
 
 /// The state of a partition that this consumer reads.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub struct PartitionCursor {
     /// The offset of the first record that isn't yet written to standard output.
     pub next: i64,
+    /// The records before `next` that may still be in the pipe.
+    pub piped: VecDeque<Piped>,
     /// The offset before which the consumer stops. It is `i64::MAX` if the consumer waits for new
     /// records.
     pub stop: i64,
@@ -46,11 +48,22 @@ impl PartitionCursor {
     pub fn is_done(&self) -> bool {
         self.next >= self.stop
     }
+
+    /// The offset of the first record that doesn't count as done.
+    pub fn first_unread(&self) -> i64 {
+        self.piped.front().map_or(self.next, |record| record.offset)
+    }
+
+    /// Forgets the records within the first `read` bytes of the output.
+    fn forget_read(&mut self, read: u64) {
+        self.piped.drain(..self.piped.partition_point(|record| record.end <= read));
+    }
 }
 
 /// The output, and the partitions that are printed to it.
 pub struct Progress {
     printer: Mutex<Printer>,
+    pub pipe: Option<Arc<Pipe>>,
     cursors: Mutex<BTreeMap<Key, PartitionCursor>>,
     is_releasing: AtomicBool,
     has_enough: AtomicBool,
@@ -60,6 +73,7 @@ impl Progress {
     /// The progress of a consumer that reads no partition yet.
     pub fn new(printer: Printer) -> Progress {
         Progress {
+            pipe: printer.pipe(),
             printer: Mutex::new(printer),
             cursors: Mutex::default(),
             is_releasing: AtomicBool::new(false),
@@ -78,64 +92,78 @@ impl Progress {
         self.has_enough.load(Ordering::SeqCst)
     }
 
-    /// How far each partition is written out.
-    pub fn offsets(&self) -> Offsets {
-        self.cursors().iter().map(|(partition, cursor)| (partition.clone(), cursor.next)).collect()
+    fn read_bytes(&self) -> u64 {
+        self.pipe.as_ref().map_or(0, |pipe| pipe.read())
     }
 
-    /// Stops reading all partitions, and returns how far each is written out.
-    pub fn release(&self) -> Offsets {
+    /// The offsets to commit.
+    pub fn offsets(&self) -> Offsets {
+        let read = self.read_bytes();
+        let mut cursors = self.cursors();
+        cursors.values_mut().for_each(|cursor| cursor.forget_read(read));
+        offsets_of(&cursors)
+    }
+
+    /// Stops reading all partitions, and returns them.
+    pub fn release(&self) -> BTreeMap<Key, PartitionCursor> {
         self.is_releasing.store(true, Ordering::SeqCst);
         let began = Instant::now();
-        while self.printer.try_lock().is_err() && began.elapsed() < WRITE_GRACE {
+        let is_late = || began.elapsed() >= READER_GRACE;
+        while self.printer.try_lock().is_err() && !is_late() {
             std::thread::sleep(WRITE_POLL);
         }
-        let offsets = self.offsets();
-        self.cursors().clear();
+        if let Some(pipe) = &self.pipe {
+            // However the wait ends, the offsets only cover what is read.
+            let _ = pipe.wait_until_read(is_late);
+        }
+        let mut released = std::mem::take(&mut *self.cursors());
+        let read = self.read_bytes();
+        released.values_mut().for_each(|cursor| cursor.forget_read(read));
         self.is_releasing.store(false, Ordering::SeqCst);
-        offsets
+        released
     }
 
     /// Prints the records fetched from one partition. Nothing is printed if the consumer has
     /// meanwhile given the partition up, or if the partition's offset or topic id has changed.
     pub fn print(&self, fetched: &Fetched, topic_id: Option<TopicId>) -> Result<()> {
         let mut printer = self.printer.lock().unwrap_or_else(PoisonError::into_inner);
-        let must_stop =
-            |printer: &Printer| printer.has_enough() || self.is_releasing.load(Ordering::SeqCst);
+        let is_releasing = || self.is_releasing.load(Ordering::SeqCst);
+        let must_stop = |printer: &Printer| printer.has_enough() || is_releasing();
         if must_stop(&printer) {
             return Ok(());
         }
         let partition = &fetched.key();
         let (topic, number) = partition;
         let mut written = fetched.from;
-        let is_current = |cursor: &PartitionCursor| {
+        let is_current = |cursor: &&PartitionCursor| {
             cursor.topic_id == topic_id && cursor.next == written && !cursor.is_done()
         };
-        let cursor = self.cursors().get(partition).copied();
-        let Some(PartitionCursor { stop, .. }) = cursor.filter(is_current) else {
-            return Ok(());
+        let stop = self.cursors().get(partition).filter(is_current).map(|cursor| cursor.stop);
+        let Some(stop) = stop else { return Ok(()) };
+        let mut advance = |printer: &mut Printer, next| {
+            self.advance(partition, topic_id, &mut written, next, printer.take_piped())
         };
         let mut bytes_left = CONSOLE_DECOMPRESSED_BYTES_MAX;
-        let mut printed = Ok(false);
+        let mut goes_on = Ok(true);
         let next = fetched.read(&mut bytes_left, |record| {
             if record.offset >= stop {
                 return ControlFlow::Break(());
             }
-            printed = printer.print(topic, *number, record);
-            let goes_on = match printed {
-                Ok(true) => self.advance(partition, topic_id, &mut written, record.offset + 1),
-                Ok(false) => true,
-                Err(_) => false,
+            goes_on = match printer.print(topic, *number, record) {
+                Ok(true) if !advance(&mut printer, record.offset + 1) => Ok(false),
+                Ok(true) => printer.wait_for_reader(is_releasing),
+                printed => printed.map(|_| true),
             };
-            if goes_on && !must_stop(&printer) {
+            if matches!(goes_on, Ok(true)) && !must_stop(&printer) {
                 ControlFlow::Continue(())
             } else {
                 ControlFlow::Break(())
             }
         })?;
-        printed?;
-        printer.flush()?;
-        self.advance(partition, topic_id, &mut written, next.min(stop));
+        if goes_on? {
+            printer.flush()?;
+            advance(&mut printer, next.min(stop));
+        }
         self.has_enough.store(printer.has_enough(), Ordering::SeqCst);
         Ok(())
     }
@@ -148,15 +176,24 @@ impl Progress {
         topic_id: Option<TopicId>,
         written: &mut i64,
         next: i64,
+        piped: Vec<Piped>,
     ) -> bool {
+        let read = if piped.is_empty() { 0 } else { self.read_bytes() };
         let mut cursors = self.cursors();
         let cursor = cursors.get_mut(partition).filter(|cursor| cursor.topic_id == topic_id);
         let Some(cursor) = cursor.filter(|cursor| cursor.next == *written) else {
             return false;
         };
         cursor.next = next;
+        cursor.piped.extend(piped);
+        cursor.forget_read(read);
         cursor.is_failing = false;
         *written = next;
         true
     }
+}
+
+/// The offsets to commit for these partitions.
+pub fn offsets_of(cursors: &BTreeMap<Key, PartitionCursor>) -> Offsets {
+    cursors.iter().map(|(partition, cursor)| (partition.clone(), cursor.first_unread())).collect()
 }

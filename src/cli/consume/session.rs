@@ -1,18 +1,20 @@
 //! The main thread of a consumer: decides which partitions are read, from where and by whom.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, VecDeque};
 use std::iter::repeat;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::Thread;
+use std::time::Instant;
 
 use anyhow::{Error, Result, ensure};
 use kafka_protocol::messages::TopicName;
 
 use super::ConsumeArgs;
-use super::printer::{Printer, check_reader};
-use super::progress::{PartitionCursor, Progress};
+use super::pipe::check_reader;
+use super::printer::Printer;
+use super::progress::{PartitionCursor, Progress, offsets_of};
 use super::reader::{self, Event};
 use super::topics::Topics;
 use crate::cli::complain;
@@ -65,13 +67,21 @@ pub fn run(args: &ConsumeArgs, mut cluster: Cluster, retry_timeout: RetryTimeout
     if !is_new {
         session.find_range()?;
     }
-    let outcome = match session.follow(&inbox) {
+    let outcome = match session.follow(&inbox).and_then(|()| session.wait_for_reader()) {
         Err(error) if error.is::<Interrupted>() || error.is::<StdoutClosed>() => Ok(()),
         outcome => outcome,
     };
-    let offsets = session.progress.release();
-    outcome
-        .and(session.member.map_or(Ok(()), |member| member.leave(&mut session.cluster, &offsets)))
+    let released = session.progress.release();
+    let is_finished = session.progress.has_enough()
+        || session.retry_timeout.check_stop().is_err()
+        || session.is_done(&released);
+    let offsets = offsets_of(&released);
+    let left = session.member.map_or(Ok(()), |member| member.leave(&mut session.cluster, &offsets));
+    outcome.and(left)?;
+    match (&session.progress.pipe, &args.group) {
+        (Some(pipe), Some(group)) => pipe.check_end(group, is_finished),
+        _ => Ok(()),
+    }
 }
 
 impl Session<'_> {
@@ -153,7 +163,7 @@ impl Session<'_> {
             check_reader()?;
             self.begin_replaced()?;
             self.take_partitions()?;
-            if self.is_done() {
+            if self.is_done(&self.progress.cursors()) {
                 break;
             }
             let mut retriable_error = self.find_leaders().err();
@@ -169,8 +179,20 @@ impl Session<'_> {
         Ok(())
     }
 
-    fn is_done(&self) -> bool {
-        let cursors = self.progress.cursors();
+    /// Stays in the group until the reader of a pipe has read the last records.
+    fn wait_for_reader(&mut self) -> Result<()> {
+        let Some(pipe) = self.progress.pipe.clone() else { return Ok(()) };
+        loop {
+            let began = Instant::now();
+            if pipe.wait_until_read(|| began.elapsed() >= TICK)? {
+                return Ok(());
+            }
+            self.retry_timeout.check_stop()?;
+            self.take_partitions()?;
+        }
+    }
+
+    fn is_done(&self, cursors: &BTreeMap<Key, PartitionCursor>) -> bool {
         let may_get_more =
             cursors.len() < self.stops.len() && self.member.as_ref().is_some_and(Member::is_new);
         self.args.stop().is_some()
@@ -180,21 +202,36 @@ impl Session<'_> {
 
     /// Takes up the partitions that are new in the topic, or that the group assigns.
     fn take_partitions(&mut self) -> Result<()> {
+        let mut released = BTreeMap::new();
         let taken = match &mut self.member {
             None => self.chosen().into_iter().map(|partition| (partition, None)).collect(),
             Some(member) => {
                 member.topics = self.topics.subscription();
                 member.topic_ids = self.topics.ids();
                 let offsets = || self.progress.offsets();
-                let release = || self.progress.release();
+                let release = || {
+                    released = self.progress.release();
+                    offsets_of(&released)
+                };
                 member.keep_up(&mut self.cluster, offsets, release)?
             }
         };
         let late_stop = if self.args.stop().is_some() { 0 } else { i64::MAX };
         let mut cursors = self.progress.cursors();
         for (partition, committed) in taken {
+            // If a rebalance gives a partition back as it was, the records in the pipe aren't
+            // printed a second time.
+            let is_unchanged = |old: &PartitionCursor| {
+                let id = self.topics.found.get(&partition.0).and_then(|topic| topic.id);
+                committed == Some(old.first_unread()) && old.topic_id == id
+            };
+            if let Some(old) = released.remove(&partition).filter(is_unchanged) {
+                cursors.insert(partition, PartitionCursor { leader: None, ..old });
+                continue;
+            }
             cursors.entry(partition.clone()).or_insert_with(|| PartitionCursor {
                 next: committed.or(self.starts.get(&partition).copied()).unwrap_or(0),
+                piped: VecDeque::new(),
                 stop: self.stops.get(&partition).copied().unwrap_or(late_stop),
                 leader: None,
                 topic_id: None,
@@ -302,7 +339,8 @@ impl Session<'_> {
         // The topic may have been created again: some brokers report topic ids, but serve fetches
         // by name.
         self.retry_timeout.clone().retry(|| self.refresh())?;
-        let offsets = self.progress.offsets();
+        let next_of = |(key, cursor): (&Key, &PartitionCursor)| (key.clone(), cursor.next);
+        let offsets: Offsets = self.progress.cursors().iter().map(next_of).collect();
         let firsts = self.find(Position::BEGINNING, partitions, false)?;
         let ends = self.find(Position::END, partitions, false)?;
         for ((partition, first), end) in firsts.into_iter().zip(ends.into_values()) {
@@ -311,7 +349,10 @@ impl Session<'_> {
             {
                 let name = self.name(&partition);
                 complain(&format!("{name} has no offset {next}; going on at {first}"));
-                self.progress.cursors().entry(partition).and_modify(|cursor| cursor.next = first);
+                self.progress.cursors().entry(partition).and_modify(|cursor| {
+                    cursor.next = first;
+                    cursor.piped.clear();
+                });
             }
         }
         Ok(())

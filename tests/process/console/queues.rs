@@ -10,6 +10,9 @@ use crate::program::{Ran, ask, first_block, shell};
 use crate::scrape::Scrape;
 use crate::waiting::{PATIENCE, wait_until};
 
+/// Lets a failed job of group `g` come again at once.
+pub const NO_BACKOFF: &str = "group alter g --config hutong.backoff.ms=0";
+
 pub fn script(bootstrap: &str, script: &str) -> Ran {
     Ran::of(shell(script, &Scratch::new()).env("HUTONG_BOOTSTRAP", bootstrap))
 }
@@ -39,6 +42,7 @@ fn the_exit_code_decides_and_a_long_command_keeps_its_lock() {
     let broker = Broker::start(1, &[]);
     let at = &broker.address();
     run(at, "group alter g --config share.record.lock.duration.ms=3000");
+    run(at, NO_BACKOFF);
     produce(at, "t", "0\n65\n1\n$(exit 9)\n");
     let work = "hutong consume t --queue g --from beginning --until-end --exec";
     script(at, &format!("{work} ./none")).expect(1, "can't be run");

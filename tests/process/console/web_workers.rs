@@ -9,11 +9,11 @@ use nix::sys::socket::{setsockopt, sockopt};
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
-use super::queues::{partitions, script};
+use super::queues::{NO_BACKOFF, partitions, script};
 use super::{Tool, produce, run};
 use crate::broker::{Broker, Scratch, free_ports};
 use crate::program::{ask, block, system};
-use crate::waiting::{PATIENCE, wait_for};
+use crate::waiting::{Background, PATIENCE, wait_for, wait_until};
 use hutong_testkit::or_skip;
 
 pub struct Request<S = TcpStream> {
@@ -45,22 +45,22 @@ impl<S: Read + Write> Request<S> {
         self
     }
 
-    fn answer(mut self, status: u16) {
+    pub fn answer(mut self, status: u16) {
         let rest = "Location: /other\r\nConnection: close\r\nContent-Length: 0";
         write!(self.stream, "HTTP/1.1 {status} So\r\n{rest}\r\n\r\n").unwrap();
     }
 }
 
-struct App(TcpListener);
+pub struct App(TcpListener);
 
 impl App {
-    fn at(port: u16) -> App {
+    pub fn at(port: u16) -> App {
         let listener = TcpListener::bind(("127.0.0.1", port)).unwrap();
         listener.set_nonblocking(true).unwrap();
         App(listener)
     }
 
-    fn port(&self) -> u16 {
+    pub fn port(&self) -> u16 {
         self.0.local_addr().unwrap().port()
     }
 
@@ -72,8 +72,20 @@ impl App {
         })
     }
 
-    fn next(&self) -> Request {
+    pub fn next(&self) -> Request {
         self.next_by(|socket| socket)
+    }
+
+    /// Answers all requests with the status that `status` gives.
+    pub fn serve(self, status: impl Fn() -> u16 + Send + 'static) -> Background {
+        Background::start(move |goes_on| {
+            while goes_on() {
+                match self.0.accept().ok().and_then(|(socket, _)| Request::read(socket)) {
+                    Some(request) => request.answer(status()),
+                    None => std::thread::sleep(Duration::from_millis(2)),
+                }
+            }
+        })
     }
 }
 
@@ -125,6 +137,7 @@ fn a_record_arrives_as_data_whatever_it_holds() {
 fn the_answer_decides_and_a_request_without_one_is_ended() {
     let (broker, app) = (Broker::start(1, &[]), App::at(0));
     let at = &broker.address();
+    run(at, NO_BACKOFF);
     produce(at, "t", "a\n");
     let mut worker = worker(at, app.port(), "--job-timeout 3s --count 7");
     app.next().is("a", 1).answer(500);
@@ -136,14 +149,16 @@ fn the_answer_decides_and_a_request_without_one_is_ended() {
     while endless.write_all(b"working").is_ok() {
         std::thread::sleep(Duration::from_millis(50));
     }
-    worker.wait_for_words("(it took longer than --job-timeout); the job is given up and dropped");
+    worker.wait_for_words(
+        "(it took longer than --job-timeout); the job is given up, with a dead letter",
+    );
     produce(at, "t", "b\nc\n");
     app.next().is("b", 1).answer(400);
     app.next().is("c", 1).answer(422);
     worker.ends_with(0);
-    assert_eq!(["lag", "dead"].map(|it| partitions(at, "g")[0][it].take()), [0, 3]);
-    assert_eq!(worker.said().matches("given up and dropped").count(), 3);
-    worker.wait_for_words("group g drops a job that is rejected or fails in delivery 5");
+    let counts = || ["lag", "dead"].map(|it| partitions(at, "g")[0][it].take());
+    wait_until("the dead letters are written", PATIENCE, || counts() == [0, 3]);
+    assert_eq!(worker.said().matches("given up, with a dead letter").count(), 3);
     assert!(!worker.said().contains("pw"), "{}", worker.said());
 }
 
@@ -176,6 +191,7 @@ fn an_endpoint_that_is_down_or_busy_uses_up_no_deliveries() {
 fn a_job_that_alone_is_turned_away_is_released() {
     let (broker, app) = (Broker::start(1, &[]), App::at(0));
     let at = &broker.address();
+    run(at, NO_BACKOFF);
     produce(at, "t", "bad\n");
     let _worker = worker(at, app.port(), "--jobs 2");
     for _ in 0..5 {
@@ -193,6 +209,7 @@ fn a_success_counts_when_its_body_is_complete() {
     let (broker, app) = (Broker::start(1, &[]), App::at(0));
     let at = &broker.address();
     run(at, "group alter g --config hutong.order=key");
+    run(at, NO_BACKOFF);
     produce(at, "t -K :", "ann:pay\nann:ship\n");
     let mut worker = worker(at, app.port(), "--jobs 2 --until-end");
     let chunked = "Transfer-Encoding: chunked\r\n\r\n2\r\nso\r\n";

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 
-use super::queues::{partitions, script};
+use super::queues::{NO_BACKOFF, partitions, script};
 use super::{Tool, consume, keyed, produce, run, sorted_numbers};
 use crate::broker::{Broker, Scratch};
 use crate::nodes::Nodes;
@@ -51,6 +51,7 @@ fn a_command_ends_when_its_worker_is_killed_or_suspended_or_its_broker_hangs() {
     let broker = Broker::start(1, &[]);
     let at = &broker.address();
     run(at, SHORT_LOCK);
+    run(at, NO_BACKOFF);
     produce(at, "t", "long\n");
     let first = worker(at, "", LONG_JOB);
     wait_for_running(&first, &[1]);
@@ -75,13 +76,14 @@ fn a_command_ends_when_its_worker_is_killed_or_suspended_or_its_broker_hangs() {
 fn a_worker_whose_guard_is_killed_ends_its_commands_and_fails() {
     let broker = Broker::start(1, &[]);
     let at = &broker.address();
+    run(at, NO_BACKOFF);
     produce(at, "t", "long\n");
     for (job, left) in [(LONG_JOB, 1), ("echo done", 0)] {
         let mut worker = worker(at, "", job);
         worker.wait_for_lines(1);
         wait_until("it is busy or idle", PATIENCE, || partitions(at, "g")[0]["lag"] == left);
         // The main thread starts the guard, and no command.
-        let id = worker.child.0.id();
+        let id = worker.id();
         let guard = std::fs::read_to_string(format!("/proc/{id}/task/{id}/children")).unwrap();
         script(at, &format!("kill -KILL {guard}")).ok();
         worker.ends_with(1);
@@ -121,6 +123,7 @@ fn a_timeout_ends_all_processes_of_a_job_and_releases_it() {
     let broker = Broker::start(1, &[]);
     let at = &broker.address();
     run(at, "group alter g --config share.delivery.count.limit=2");
+    run(at, NO_BACKOFF);
     produce(at, "t", "long\n");
     let job = format!("[ $HUTONG_DELIVERY = 1 ] || trap '' TERM; {LONG_JOB}");
     let mut worker = worker(at, "--job-timeout 1s --until-end", &job);
@@ -137,6 +140,7 @@ fn an_ended_command_leaves_no_process_in_any_group_or_session() {
         env -i HUTONG_DELIVERY=$HUTONG_DELIVERY PATH=\"$PATH\" setsid sh -c \"$say\" & wait";
     let broker = Broker::start(1, &[]);
     let at = &broker.address();
+    run(at, NO_BACKOFF);
     produce(at, "t", "long\n");
     let mut timed = worker(at, "--job-timeout 2s --count 1", job);
     timed.ends_with(0);
@@ -155,7 +159,7 @@ fn a_command_that_fails_for_all_jobs_costs_none_of_them() {
     let (at, mended) = (&broker.address(), dir.path.join("mended"));
     run(at, "group alter g --config hutong.backoff.ms=10 --config share.delivery.count.limit=10");
     produce(at, "t -K :", keyed(0..40));
-    let job = format!("[ -e {} ] && cat", mended.display());
+    let job = format!("[ -e {} ] && echo $(cat)", mended.display());
     let mut bounded = worker(at, "--jobs 2 --until-end --outage-timeout 1s", &job);
     bounded.ends_with(1);
     bounded.wait_for_words("(--outage-timeout)");
@@ -174,7 +178,7 @@ fn a_worker_gets_the_first_jobs_of_a_topic_that_was_made_anew() {
     let at = &broker.address();
     run(at, "group alter g --config share.heartbeat.interval.ms=200");
     produce(at, "t", "old\n");
-    let worker = worker(at, "", "cat");
+    let worker = worker(at, "", "cat; echo");
     wait_until("the job is done", PATIENCE, || worker.printed() == "old\n");
     wait_until("it is accepted", PATIENCE, || partitions(at, "g")[0]["lag"] == 0);
     worker.signal(Signal::SIGSTOP);
@@ -191,7 +195,7 @@ fn a_new_worker_gets_all_jobs_of_a_new_topic_while_a_killed_one_is_still_a_membe
     let broker = Broker::start(1, &[]);
     let at = &broker.address();
     produce(at, "t", "old\n");
-    let killed = worker(at, "", "cat");
+    let killed = worker(at, "", "cat; echo");
     killed.wait_for_lines(1);
     killed.signal(Signal::SIGKILL);
     run(at, "topic delete t");
@@ -244,7 +248,7 @@ fn lost_connections_cost_a_running_job_no_delivery() {
     let (sockets, go) = (forward(listener, broker.address()), dir.path.join("go"));
     run(at, "group alter g --config hutong.order=key --config share.delivery.count.limit=2");
     produce(at, "t -K :", "ann:pay\nann:ship\n");
-    let job = format!("cat; until [ -e {} ]; do sleep 0.1; done", go.display());
+    let job = format!("cat; echo; until [ -e {} ]; do sleep 0.1; done", go.display());
     let mut worker = worker(at, "--jobs 4 --until-end", &job);
     worker.wait_for_lines(1);
     for _ in 0..4 {
@@ -307,7 +311,7 @@ fn the_backlog_of_a_second_topic_is_never_skipped() {
     let broker = Broker::start(1, &[]);
     let at = &broker.address();
     ["t", "second"].into_iter().for_each(|topic| drop(produce(at, topic, "a\n")));
-    let first = worker(at, "", "cat");
+    let first = worker(at, "", "cat; echo");
     first.wait_for_lines(1);
     let cure = "group alter g --config share.auto.offset.reset=earliest";
     ask(at, "consume second --queue g --from beginning --until-end").expect_line(1, cure);

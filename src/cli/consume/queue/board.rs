@@ -35,6 +35,8 @@ pub struct Job {
     /// verdicts (accept, release or reject) when it is done.
     pub to_send: Vec<Acknowledgement>,
     pub is_done: bool,
+    /// How many records the job has, once they are all printed and wait for the reader of a pipe.
+    pub unread: Option<u64>,
 }
 
 impl Job {
@@ -142,6 +144,11 @@ impl State {
         }
     }
 
+    fn take_job(&mut self) -> Option<Work> {
+        let PendingJob { id, records, lease } = self.pending.pop_front()?;
+        Some(Work { id, records, lease, takes_last_runner: self.idle_runners == 0 })
+    }
+
     fn end_jobs(&mut self) {
         for job in std::mem::take(&mut self.jobs).values() {
             job.lease.lose();
@@ -203,7 +210,7 @@ impl Board {
             records_left: args.count.unwrap_or(u64::MAX),
             lacks_leader: false,
             breaker: Breaker::new(args.jobs),
-            policy: Policy::Unknown,
+            policy: Policy::default(),
             outage_timeout: args.outage_timeout.or(args.until_end.then_some(OUTAGE_UNTIL_END)),
             retriable_error: None,
             refusal: None,
@@ -250,7 +257,8 @@ impl Board {
         let lease = Lease::new(lock);
         let fetched = Instant::now();
         state.pending.push_back(PendingJob { id, records, lease: lease.clone() });
-        let job = Job { partition, lease, fetched, renewed: sent, to_send, is_done: false };
+        let job =
+            Job { partition, lease, fetched, renewed: sent, to_send, is_done: false, unread: None };
         state.jobs.insert(id, job);
         self.has_job.notify_one();
     }
@@ -262,8 +270,21 @@ impl Board {
         let has_none = |state: &mut State| state.pending.is_empty() && !state.is_over;
         let mut state = self.has_job.wait_while(state, has_none).expect("nothing panics");
         state.idle_runners -= 1;
-        let PendingJob { id, records, lease } = state.pending.pop_front()?;
-        Some(Work { id, records, lease, takes_last_runner: state.idle_runners == 0 })
+        state.take_job()
+    }
+
+    /// Waits for a job to run, but no longer than `time`.
+    pub fn next_job_within(&self, time: Duration) -> Option<Work> {
+        let has_none = |state: &mut State| state.pending.is_empty();
+        let waited = self.has_job.wait_timeout_while(self.lock(), time, has_none);
+        waited.expect("nothing panics").0.take_job()
+    }
+
+    /// Notes that a job is printed, and that so many records of it wait for the reader of a pipe.
+    pub fn set_unread(&self, id: u64, records: u64) {
+        self.change(|state| {
+            state.jobs.entry(id).and_modify(|job| job.unread = Some(records));
+        });
     }
 
     /// Marks a job as done, with the acknowledgements (accept, release or reject) to send to the

@@ -16,6 +16,7 @@ use nix::unistd::{Pid, setsid};
 use super::family::{Family, MARK_VARIABLE, new_mark};
 use super::guard::Guard;
 use super::lease::{LOST, Lease, TIMED_OUT};
+use super::post::url::PASSWORD_VARIABLE;
 use super::task::{Ending, Outcome, Task};
 use hutong_client::records::retry::TICK;
 
@@ -41,7 +42,7 @@ impl Exec<'_> {
     /// outlive its record's lock.
     pub fn run(&self, task: &Task, lease: &Lease) -> Result<Outcome> {
         let mut command = Command::new("sh");
-        command.args(["-c", self.line]).stdin(Stdio::piped());
+        command.args(["-c", self.line]).stdin(Stdio::piped()).env_remove(PASSWORD_VARIABLE);
         for (name, value) in &task.fields {
             command.env(format!("HUTONG_{}", name.to_uppercase()), value);
         }

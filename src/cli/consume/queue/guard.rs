@@ -16,6 +16,7 @@ use nix::sys::signal::SigSet;
 use nix::unistd::{Pid, read};
 
 use super::family::Family;
+use super::post::url::PASSWORD_VARIABLE;
 
 /// The `hutong` program runs as the guard process if its first argument, `argv[0]`, is this name.
 pub const NAME: &str = "hutong-guard";
@@ -32,6 +33,7 @@ impl Guard {
         let (messages, pipe) = io::pipe().context("can't make a pipe")?;
         let mut command = Command::new("/proc/self/exe");
         command.arg0(NAME).process_group(0);
+        command.env_remove(PASSWORD_VARIABLE).env_remove("HUTONG_PASSWORD");
         command.stdin(messages).stdout(Stdio::null()).stderr(Stdio::null());
         command.spawn().context("can't start the guard of --exec, which needs /proc")?;
         Ok(Guard(Arc::new(pipe)))

@@ -241,10 +241,16 @@ impl Link<'_> {
         {
             return 0;
         }
-        let taken = state.running().count() as u64 + state.reserved();
         let Some(slots) = self.slots else {
-            return if taken == 0 { RECORDS_PER_FETCH.min(state.records_left) } else { 0 };
+            // The next records are fetched while the reader of a pipe reads the last ones.
+            return match state.running().map(|job| job.unread).sum::<Option<u64>>() {
+                Some(unread @ ..=RECORDS_PER_FETCH) if state.reserved() == 0 => {
+                    RECORDS_PER_FETCH.min(state.records_left.saturating_sub(unread))
+                }
+                _ => 0,
+            };
         };
+        let taken = state.running().count() as u64 + state.reserved();
         let sharers = if own.empty_fetches == 0 { 1 } else { state.leaders().count().max(1) };
         let capacity = state.breaker.capacity(Instant::now()).min(state.records_left);
         capacity.saturating_sub(taken).min(slots.div_ceil(sharers as u64))

@@ -7,7 +7,8 @@
 //!
 //! - `start` sets the offsets at which a group begins a topic
 //! - `routes` finds the leaders, and `link` talks to one of them
-//! - `runner` prints records, or makes a `task` of each, which may run as long as its `lease`
+//! - `printing` prints records, or `runner` makes a `task` of each, which may run as long as its
+//!   `lease`
 //! - `breaker` decides when a job is tried, and whether a failure is the job's own
 //! - `policy` knows what the group does with a job that keeps failing
 //! - `exec` runs a command for a task, `family` finds the command's processes, and `guard` ends the
@@ -23,6 +24,7 @@ mod lease;
 mod link;
 mod policy;
 pub mod post;
+mod printing;
 mod routes;
 mod runner;
 mod start;
@@ -34,7 +36,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Error, Result};
 
 use super::ConsumeArgs;
-use super::printer::check_reader;
+use super::pipe::check_reader;
+use super::printer::Printer;
 use super::topics::Topics;
 use crate::cli::complain;
 use crate::cli::output::{StdoutClosed, plural};
@@ -42,11 +45,13 @@ use crate::cli::position::Position;
 use board::Board;
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::ClientError;
-use hutong_client::queue::describe::{queues, sum};
+use hutong_client::queue::describe::{Queues, queues, sum};
 use hutong_client::queue::member::Member;
 use hutong_client::records::retry::{Interrupted, RetryTimeout, TICK, is_final};
 use link::Link;
 use policy::Policy;
+use post::url::Url;
+use printing::Printing;
 use runner::Runner;
 
 /// With `--until-end`, the user is warned when this many checks of the queue have found records
@@ -76,6 +81,7 @@ struct Worker<'a> {
 pub fn run(
     args: &ConsumeArgs,
     group: &str,
+    endpoint: Option<&Url>,
     mut cluster: Cluster,
     retry_timeout: RetryTimeout,
 ) -> Result<()> {
@@ -97,8 +103,11 @@ pub fn run(
         }
         board.lock().policy = policy;
     }
-    let runner = &Runner::new(args, board)?;
-    if let Some(post) = &runner.post {
+    let runner = args.runs_jobs().then(|| Runner::new(args, endpoint, board)).transpose()?;
+    let printer = runner.is_none().then(|| Printer::new(args)).transpose()?;
+    let pipe = printer.as_ref().and_then(Printer::pipe);
+    let post = runner.as_ref().and_then(|runner| runner.post.as_ref());
+    if let Some(post) = post {
         post.wait_for_port(&retry_timeout)?;
     }
     board.lock().from_start = args.from == Position::BEGINNING;
@@ -120,22 +129,29 @@ pub fn run(
         let link = move |broker| Link { board, broker, group, member: id, slots };
         let start_link = move |broker| spawn(scope, board, move || link(broker).run());
         spawn(scope, board, move || routes::follow(board, routing_client, name, start_link));
-        runner.start(scope);
-        if let Some(post) = &runner.post {
+        if let Some(runner) = &runner {
+            runner.start(scope);
+        }
+        if let Some(printer) = printer {
+            spawn(scope, board, move || Printing::run(board, name, printer));
+        }
+        if let Some(post) = post {
             spawn(scope, board, || post.keep_trying_port());
             spawn(scope, board, || post.keep_watching());
         }
-        worker.work(runner).unwrap_or_else(|error| board.lock().fail(error));
+        worker.work(runner.as_ref()).unwrap_or_else(|error| board.lock().fail(error));
         worker.drain();
         board.close();
     });
+    let is_cut_off = board.lock().failure.as_ref().is_some_and(|error| error.is::<StdoutClosed>());
+    let is_finished = !is_cut_off || worker.was_at_its_end();
     worker.member.leave(&mut worker.cluster);
     let mut state = board.lock();
     let unanswered = (!state.jobs.is_empty()).then(|| "their broker doesn't answer".into());
     tell_refusal(state.refusal.take().or(unanswered));
     match state.failure.take() {
-        Some(error) if !error.is::<Interrupted>() && !error.is::<StdoutClosed>() => Err(error),
-        _ => Ok(()),
+        Some(error) if !is_cut_off && !error.is::<Interrupted>() => Err(error),
+        _ => pipe.map_or(Ok(()), |pipe| pipe.check_end(group, is_finished)),
     }
 }
 
@@ -152,14 +168,11 @@ fn tell_refusal(why: Option<String>) {
 }
 
 impl Worker<'_> {
-    fn work(&mut self, runner: &Runner<'_>) -> Result<()> {
+    fn work(&mut self, runner: Option<&Runner<'_>>) -> Result<()> {
         let mut records_left = self.board.lock().records_left;
         loop {
             self.retry_timeout.check_stop()?;
-            runner.check_guard()?;
-            if !self.args.runs_jobs() {
-                check_reader()?;
-            }
+            runner.map_or_else(check_reader, Runner::check_guard)?;
             let mut retriable_error = self.member.keep_up(&mut self.cluster).err();
             self.follow_topic();
             self.follow_policy();
@@ -201,18 +214,14 @@ impl Worker<'_> {
         }
     }
 
-    /// Reads the group's settings again from time to time, unless the broker refused them at the
-    /// start. If reading fails, the old settings stay in use.
+    /// Finds out again from time to time what becomes of failed jobs.
     fn follow_policy(&mut self) {
-        if self.policy_read.elapsed() < POLICY_INTERVAL
-            || matches!(self.board.lock().policy, Policy::Unknown)
-        {
+        if !self.args.runs_jobs() || self.policy_read.elapsed() < POLICY_INTERVAL {
             return;
         }
-        let asked = Policy::ask(&mut self.cluster, self.member.group, &self.args.topics[0]);
-        if let Ok(policy @ Policy::Known { .. }) = asked {
-            self.board.lock().policy = policy;
-        }
+        let mut policy = self.board.lock().policy.clone();
+        policy.refresh(&mut self.cluster, self.member.group, &self.args.topics[0]);
+        self.board.lock().policy = policy;
         self.policy_read = Instant::now();
     }
 
@@ -253,8 +262,7 @@ impl Worker<'_> {
         if std::mem::replace(&mut self.empty_rounds, rounds) == rounds || rounds == 0 {
             return Ok(false);
         }
-        let mut own = queues(&mut self.cluster, self.member.group).context("can't read the lag")?;
-        own.retain(|(name, _), _| name.as_str() == self.args.topics[0]);
+        let own = self.own_queues()?;
         if own.is_empty() || own.values().any(|queue| queue.start.is_none()) {
             return Ok(false);
         }
@@ -264,5 +272,20 @@ impl Worker<'_> {
             complain("records wait for their dead letters; the broker's log says what is missing");
         }
         Ok(state.lag == 0)
+    }
+
+    /// Whether a worker whose output was closed would have ended at that point anyway.
+    fn was_at_its_end(&mut self) -> bool {
+        let is_empty = |own: Queues| sum(own.values()).is_some_and(|state| state.lag == 0);
+        let has_enough = self.board.lock().records_left == 0;
+        has_enough
+            || self.retry_timeout.check_stop().is_err()
+            || (self.args.until_end && self.own_queues().is_ok_and(is_empty))
+    }
+
+    fn own_queues(&mut self) -> Result<Queues> {
+        let mut own = queues(&mut self.cluster, self.member.group).context("can't read the lag")?;
+        own.retain(|(name, _), _| name.as_str() == self.args.topics[0]);
+        Ok(own)
     }
 }

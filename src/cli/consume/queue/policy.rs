@@ -1,30 +1,103 @@
-//! The share group's settings that decide what becomes of a job that keeps failing: the limit of
-//! deliveries, and the dead letter topic.
+//! What becomes of a job that keeps failing. That depends on the share group's limit of deliveries
+//! and its dead letter topic, and on the cluster's feature level.
 
 use anyhow::Result;
+use kafka_protocol::messages::ApiVersionsRequest;
 
 use super::breaker::Delivery;
-use hutong_client::cluster::Cluster;
+use hutong_client::cluster::{Cluster, text};
 use hutong_client::settings::{Of, describe};
+use hutong_protocol::kafka::api::LEVEL_FEATURE;
+use hutong_protocol::model::release::FeatureLevel;
 
 const LIMIT: &str = "share.delivery.count.limit";
 const LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 /// The default of `share.delivery.count.limit`, in Hutong and in Kafka.
 const USUAL_LIMIT: u32 = 5;
 
-pub enum Policy {
-    /// The broker doesn't reveal the group's settings to this login.
-    Unknown,
-    Known {
-        limit: u32,
-        letter_topic: Option<String>,
-    },
+#[derive(Clone, Default)]
+pub struct Policy {
+    /// `None` if the broker doesn't reveal the group's settings to this login.
+    settings: Option<Settings>,
+    /// `None` if the cluster isn't Hutong.
+    level: Option<FeatureLevel>,
+}
+
+#[derive(Clone)]
+struct Settings {
+    limit: u32,
+    letter_topic: Option<String>,
 }
 
 impl Policy {
     pub fn ask(cluster: &mut Cluster, group: &str, topic: &str) -> Result<Policy> {
+        Ok(Policy { settings: Settings::ask(cluster, group, topic)?, level: level(cluster)? })
+    }
+
+    /// Asks again, but not for settings that the broker has refused. What can't be read stays as it
+    /// is.
+    pub fn refresh(&mut self, cluster: &mut Cluster, group: &str, topic: &str) {
+        if self.settings.is_some()
+            && let Ok(Some(settings)) = Settings::ask(cluster, group, topic)
+        {
+            self.settings = Some(settings);
+        }
+        if !self.keeps_all_jobs() {
+            self.level = self.level.max(level(cluster).unwrap_or_default());
+        }
+    }
+
+    /// Whether the broker makes a topic for dead letters if the group has none.
+    fn keeps_all_jobs(&self) -> bool {
+        self.level >= Some(FeatureLevel::SAFE_DEFAULTS)
+    }
+
+    /// How often the group delivers a record at most.
+    pub fn limit(&self) -> u32 {
+        self.settings.as_ref().map_or(USUAL_LIMIT, |settings| settings.limit)
+    }
+
+    /// The warning at the worker's start that failed jobs may be dropped. `None` if they are known
+    /// to get dead letters.
+    pub fn warning(&self, group: &str) -> Option<String> {
+        let upgrade = if self.level.is_some() { "run 'hutong cluster upgrade', or " } else { "" };
+        let cure = format!("to keep such jobs, {upgrade}give the group an {LETTER_TOPIC}");
+        match &self.settings {
+            _ if self.keeps_all_jobs() => None,
+            None => Some(format!(
+                "group {group} may drop failed jobs, which the worker can't check without \
+                 DESCRIBE_CONFIGS on the group: {cure}"
+            )),
+            Some(Settings { limit, letter_topic: None }) => Some(format!(
+                "group {group} drops a job that is rejected or fails in delivery {limit}: {cure}"
+            )),
+            Some(_) => None,
+        }
+    }
+
+    /// The words that end the log line about a failed delivery, and say what becomes of the record.
+    /// They are empty if the record will be delivered again.
+    pub fn fate(&self, delivery: Delivery, is_rejected: bool) -> String {
+        if !is_rejected && !delivery.is_last() {
+            return String::new();
+        }
+        let rest = match &self.settings {
+            Some(Settings { letter_topic: Some(topic), .. }) => {
+                format!(", with a dead letter in {topic}")
+            }
+            None if !is_rejected => format!(" unless the group has a higher {LIMIT}"),
+            _ if self.keeps_all_jobs() => ", with a dead letter".into(),
+            Some(_) => " and dropped".into(),
+            None => String::new(),
+        };
+        format!("; the job is given up{rest}")
+    }
+}
+
+impl Settings {
+    fn ask(cluster: &mut Cluster, group: &str, topic: &str) -> Result<Option<Settings>> {
         let Some((_, Ok(settings))) = describe(cluster, &[Of::Group(group)])?.pop() else {
-            return Ok(Policy::Unknown);
+            return Ok(None);
         };
         let value = |name: &str| {
             settings.iter().find(|setting| setting.name.as_str() == name)?.value.as_deref()
@@ -32,45 +105,41 @@ impl Policy {
         let limit = value(LIMIT).and_then(|limit| limit.parse().ok()).unwrap_or(USUAL_LIMIT);
         // The broker writes no dead letter into the topic from which the failed record came.
         let letter_topic = value(LETTER_TOPIC).filter(|name| !name.is_empty() && *name != topic);
-        Ok(Policy::Known { limit, letter_topic: letter_topic.map(str::to_owned) })
+        Ok(Some(Settings { limit, letter_topic: letter_topic.map(str::to_owned) }))
     }
+}
 
-    /// How often the group delivers a record at most.
-    pub fn limit(&self) -> u32 {
-        match self {
-            Policy::Unknown => USUAL_LIMIT,
-            Policy::Known { limit, .. } => *limit,
-        }
-    }
+/// The cluster's feature level, which every login may know.
+fn level(cluster: &mut Cluster) -> Result<Option<FeatureLevel>> {
+    let request = ApiVersionsRequest::default()
+        .with_client_software_name(text("hutong"))
+        .with_client_software_version(text(env!("CARGO_PKG_VERSION")));
+    // A request for metadata replaces a broken connection.
+    cluster.metadata(Some(&[]))?;
+    let features = cluster.any().send(&request)?.finalized_features;
+    let level = features.iter().find(|feature| feature.name.as_str() == LEVEL_FEATURE);
+    Ok(level.map(|level| FeatureLevel(level.max_version_level.unsigned_abs())))
+}
 
-    /// The warning at the worker's start that failed jobs may be dropped. `None` if the group is
-    /// known to have a dead letter topic.
-    pub fn warning(&self, group: &str) -> Option<String> {
-        match self {
-            Policy::Unknown => Some(format!(
-                "group {group} drops failed jobs unless it has an {LETTER_TOPIC}; with \
-                 DESCRIBE_CONFIGS on the group, the worker would check that"
-            )),
-            Policy::Known { limit, letter_topic: None } => Some(format!(
-                "group {group} drops a job that is rejected or fails in delivery {limit}: to keep \
-                 such jobs, give the group an {LETTER_TOPIC}"
-            )),
-            Policy::Known { .. } => None,
-        }
-    }
+#[cfg(test)]
+mod tests {
+    use super::super::breaker::RecordId;
+    use super::*;
 
-    /// The words that end the log line about a failed delivery, and say what becomes of the record.
-    /// They are empty if the record will be delivered again.
-    pub fn fate(&self, delivery: Delivery, is_rejected: bool) -> String {
-        match self {
-            _ if !is_rejected && !delivery.is_last() => String::new(),
-            Policy::Unknown if is_rejected => "; the job is given up".into(),
-            Policy::Unknown => {
-                format!("; the job is given up unless the group has a higher {LIMIT}")
-            }
-            Policy::Known { letter_topic: None, .. } => "; the job is given up and dropped".into(),
-            Policy::Known { letter_topic: Some(topic), .. } => {
-                format!("; the job is given up, with a dead letter in {topic}")
+    #[test]
+    fn a_job_is_only_called_dropped_where_the_broker_drops_it() {
+        let last = Delivery { record: RecordId { partition: 0, offset: 0 }, number: 5, limit: 5 };
+        for (level, cure, fate) in [
+            (None, Some("jobs, give the group"), "given up and dropped"),
+            (Some(5), Some("'hutong cluster upgrade'"), "given up and dropped"),
+            (Some(6), None, "given up, with a dead letter"),
+        ] {
+            let known = Some(Settings { limit: 5, letter_topic: None });
+            let policy = |settings| Policy { settings, level: level.map(FeatureLevel) };
+            assert!(policy(known.clone()).fate(last, false).ends_with(fate));
+            for settings in [known, None] {
+                let warning = policy(settings).warning("g");
+                assert_eq!(warning.map(|it| it.contains(cure.unwrap())), cure.map(|_| true));
             }
         }
     }

@@ -12,6 +12,7 @@ use super::breaker::{Delivery, FAILED_JOBS_MAX, RecordId, Turn};
 use super::exec::Exec;
 use super::guard::Guard;
 use super::lease::{LOST, Lease};
+use super::post::url::Url;
 use super::post::{Post, request};
 use super::task::{Ending, Outcome, Task};
 use crate::cli::complain;
@@ -34,8 +35,7 @@ struct DeliveredTask {
     number: u32,
 }
 
-/// Runs jobs with the command of `--exec` or the endpoint of `--post`. With neither option, it
-/// prints the records.
+/// Runs jobs with the command of `--exec` or the endpoint of `--post`.
 pub struct Runner<'a> {
     board: &'a Board,
     args: &'a ConsumeArgs,
@@ -49,7 +49,11 @@ pub struct Runner<'a> {
 }
 
 impl<'a> Runner<'a> {
-    pub fn new(args: &'a ConsumeArgs, board: &'a Board) -> Result<Runner<'a>> {
+    pub fn new(
+        args: &'a ConsumeArgs,
+        endpoint: Option<&'a Url>,
+        board: &'a Board,
+    ) -> Result<Runner<'a>> {
         let timeout = args.job_timeout.unwrap_or(Duration::MAX);
         let exec = |line| Guard::start().map(|guard| Exec { line, timeout, guard });
         Ok(Runner {
@@ -58,7 +62,7 @@ impl<'a> Runner<'a> {
             topic: &args.topics[0],
             printer: Mutex::new(Printer::new(args)?),
             exec: args.exec.as_deref().map(exec).transpose()?,
-            post: args.post.as_ref().map(|url| Post::new(board, url, args)).transpose()?,
+            post: endpoint.map(|url| Post::new(board, url, args)).transpose()?,
             logged: Mutex::default(),
         })
     }
@@ -68,7 +72,7 @@ impl<'a> Runner<'a> {
     pub fn start<'s>(&'s self, scope: &'s Scope<'s, '_>) {
         let run = move || {
             while let Some(work) = self.board.next_job() {
-                if work.takes_last_runner && self.args.runs_jobs() {
+                if work.takes_last_runner {
                     self.start(scope);
                 }
                 if let Err(error) = self.run_job(&work) {
@@ -99,16 +103,12 @@ impl<'a> Runner<'a> {
             records.judge(&mut { CONSOLE_DECOMPRESSED_BYTES_MAX }, |record, delivery| {
                 if printer.has_enough() || lease.is_lost() {
                     return Ok(Verdict::Release);
-                } else if self.args.runs_jobs() {
-                    let task = self.task(&mut printer, partition, record, delivery)?;
-                    let number = delivery.unsigned_abs().into();
-                    found = Some(DeliveredTask { task, offset: record.offset, number });
-                } else {
-                    printer.print(self.topic, partition, record)?;
                 }
+                let task = self.task(&mut printer, partition, record, delivery)?;
+                let number = delivery.unsigned_abs().into();
+                found = Some(DeliveredTask { task, offset: record.offset, number });
                 Ok(Verdict::Accept)
             })?;
-        printer.flush()?;
         let count = left - printer.records_left();
         drop(printer);
         let Some(DeliveredTask { task, offset, number }) = found else {

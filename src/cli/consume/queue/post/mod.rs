@@ -208,7 +208,7 @@ fn outcome_of(&Answer { status, retry_after, .. }: &Answer) -> Outcome {
     };
     let cure = match status {
         300..=399 => ": give --post the URL to which it leads",
-        401 => ": check USER:PASSWORD@ in the URL",
+        401 => ": check the user in the URL, and its password",
         415 => ": set --content-type",
         431 => ": --json puts the key and the headers in the body",
         _ => "",

@@ -39,7 +39,7 @@ pub fn encode(url: &Url, content_type: &HeaderValue, task: &Task) -> Vec<u8> {
     header("accept", b"*/*");
     header("content-type", content_type.as_bytes());
     header("content-length", task.input.len().to_string().as_bytes());
-    if let Some(authorization) = &url.authorization {
+    if let Some(authorization) = url.authorization() {
         header("authorization", authorization.as_bytes());
     }
     for (name, value) in &task.fields {

@@ -5,23 +5,52 @@ use std::str::FromStr;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use percent_encoding::percent_decode_str;
-use ureq::http::{HeaderValue, Uri};
+use ureq::http::Uri;
 
 use hutong_client::connection::Endpoint;
+use hutong_protocol::security::secret::Secret;
 
-const WRONG: &str = "write a URL such as http://localhost:8080/job, or one with https";
+/// The environment variable with the password of the URL's user.
+pub const PASSWORD_VARIABLE: &str = "HUTONG_POST_PASSWORD";
+
+const WRONG: &str = "write a URL such as http://localhost:8080/job, or one with https, and put a \
+                     password into --post-password-file";
 
 #[derive(Clone, Debug)]
 pub struct Url {
     /// The URL without its user, its password and its fragment.
     pub target: Uri,
-    pub authorization: Option<HeaderValue>,
+    user: Option<Secret>,
+    password: Option<Secret>,
     /// The host and the port. The log names only these, because the rest of a URL may hold a
     /// secret.
     pub server: Endpoint,
 }
 
 impl Url {
+    pub fn has_password(&self) -> bool {
+        self.password.is_some()
+    }
+
+    /// Gives the URL's user a password. An error calls its source `origin`.
+    pub fn set_password(&mut self, origin: &str, password: Secret) -> Result<(), String> {
+        if self.user.is_none() || self.has_password() {
+            return Err(format!(
+                "{origin} needs a URL with a user and without a password: write --post like \
+                 http://USER@HOST/job"
+            ));
+        }
+        self.password = Some(password);
+        Ok(())
+    }
+
+    /// The value of the header `Authorization`, if the URL has a user.
+    pub fn authorization(&self) -> Option<String> {
+        let password = self.password.as_ref().map(Secret::expose).unwrap_or_default();
+        let login = [self.user.as_ref()?.expose(), b":", password].concat();
+        Some(format!("Basic {}", STANDARD.encode(login)))
+    }
+
     pub fn has_tls(&self) -> bool {
         self.target.scheme_str() == Some("https")
     }
@@ -56,28 +85,23 @@ impl FromStr for Url {
             "https" => 443,
             _ => return Err(WRONG),
         };
+        let mut login = login.filter(|login| !login.is_empty()).into_iter().flat_map(decode);
         let query = whole.query().map(|query| format!("?{query}")).unwrap_or_default();
         Ok(Url {
             target: format!("{scheme}://{address}{}{query}", whole.path())
                 .parse()
                 .or(Err(WRONG))?,
-            authorization: login.filter(|login| !login.is_empty()).map(basic),
+            user: login.next(),
+            password: login.next().filter(|password| !password.expose().is_empty()),
             server: Endpoint { host: host.trim_matches(['[', ']']).into(), port },
         })
     }
 }
 
-/// The `Authorization` header for `USER:PASSWORD`, which is percent-encoded in a URL (RFC 3986,
-/// section 3.2.1).
-fn basic(login: &str) -> HeaderValue {
-    let mut plain = Vec::from_iter(percent_decode_str(login));
-    if !login.contains(':') {
-        plain.push(b':');
-    }
-    let header = HeaderValue::try_from(format!("Basic {}", STANDARD.encode(plain)));
-    let mut header = header.expect("Base64 is ASCII");
-    header.set_sensitive(true);
-    header
+/// The user and the password in `USER:PASSWORD`, which a URL has percent-encoded (RFC 3986, section
+/// 3.2.1).
+fn decode(login: &str) -> impl Iterator<Item = Secret> {
+    login.splitn(2, ':').map(|part| Secret::new(Vec::from_iter(percent_decode_str(part))))
 }
 
 #[cfg(test)]
@@ -94,7 +118,7 @@ mod tests {
             ("http://token@h/", "http://h/", 80, "token:"),
         ] {
             let url: Url = text.parse().unwrap();
-            let sent = url.authorization.map(|header| STANDARD.decode(&header.as_bytes()[6..]));
+            let sent = url.authorization().map(|header| STANDARD.decode(&header.as_bytes()[6..]));
             assert_eq!((&*url.target.to_string(), url.server.port), (target, port));
             assert_eq!(sent.transpose().unwrap().unwrap_or_default(), login.as_bytes());
         }
