@@ -32,6 +32,7 @@
 //! - `man`: man pages
 //! - `moment`, `position`: times and places in a partition, as users type them
 //! - `nearest`: the topic or group that a misspelt name may stand for
+//! - `secrets`: hides the passwords in the URLs of the command line
 //! - `progress`: shows the progress of long work on a terminal
 //! - `output`: aligned columns, and readable sizes and times
 
@@ -60,6 +61,7 @@ mod produce;
 mod progress;
 mod quota;
 mod retry;
+mod secrets;
 mod serve;
 mod settings;
 mod top;
@@ -163,7 +165,7 @@ pub fn main() -> ExitCode {
         return consume::guard::run();
     }
     program::set_name(RELEASE);
-    let cli: Cli = match bootstrap::parse(std::env::args_os()) {
+    let cli: Cli = match bootstrap::parse(secrets::take_command_line()) {
         Ok(cli) => cli,
         Err(error) => return answer_parse_error(&error),
     };
@@ -240,6 +242,7 @@ fn exit_code(error: &anyhow::Error) -> ExitCode {
 /// Prints a warning or an error on standard error. It is always one line, whatever the message
 /// holds, because scripts read standard error by lines.
 fn complain(message: &str) {
+    let message = secrets::without_logins(message);
     let line = printable(&message.split_whitespace().collect::<Vec<_>>().join(" "));
     // The suffix "(os error N)" is removed, since the error's text already says the same.
     let line = line.split(" (os error ").enumerate().map(|(at, part)| match at {
@@ -267,7 +270,7 @@ fn answer_parse_error(error: &clap::Error) -> ExitCode {
             ExitCode::from(2)
         }
         _ => {
-            complain(&sentence(&error.render().to_string()));
+            complain(&sentence(&secrets::without_logins(&error.render().to_string())));
             ExitCode::from(2)
         }
     }
