@@ -11,12 +11,26 @@ use hutong_client::settings::{Of, own};
 use hutong_client::topic::change::{self, NewTopic};
 use hutong_client::topic::metadata;
 use hutong_client::topic::offsets::offsets;
-use hutong_protocol::model::MIRROR_SOURCE;
+use hutong_protocol::model::{MIRROR_SOURCE, letters};
 
-/// Whether a setting holds state that a mirror, a restore or a node's first start has stored. Such
-/// a setting is neither exported nor deleted.
+/// Whether a setting holds state that a mirror, a restore, a node's first start or a queue has
+/// stored. Such a setting is neither exported nor deleted.
 pub fn is_state(setting: &str) -> bool {
     [MIRROR_SOURCE, "hutong.retention.hold", "hutong.journals.per.node"].contains(&setting)
+        || [letters::GROUP, letters::SOURCES, letters::OVERRIDES].contains(&setting)
+}
+
+/// Whether the cluster has made the topic with these settings, for dead letters.
+pub fn is_automatic(settings: &Settings) -> bool {
+    settings.0.contains_key(letters::GROUP)
+}
+
+/// Whether the cluster has chosen a setting of a topic for dead letters that it has made.
+pub fn is_chosen(settings: &Settings, setting: &str) -> bool {
+    let overrides = settings.0.get(letters::OVERRIDES).map_or("", String::as_str);
+    is_automatic(settings)
+        && letters::CHOSEN.contains(&setting)
+        && overrides.split(',').all(|name| name != setting)
 }
 
 /// The settings that were set for all brokers.

@@ -172,6 +172,8 @@ pub fn export(args: &ExportArgs) -> Result<()> {
         acls: rules::of_acls(acls),
         quotas: access::quotas(cluster)?.into_iter().map(rules::Quota::from).collect(),
     };
+    // Each cluster makes its own topics for dead letters when it needs them.
+    file.topics.retain(|_, topic| !current::is_automatic(&topic.settings));
     for (name, _) in file.topics.iter().filter(|(_, topic)| topic.has_more_replicas) {
         complain(&format!("some partitions of topic {name} have more replicas than is exported"));
     }

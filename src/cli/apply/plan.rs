@@ -143,7 +143,10 @@ impl<'a> Plan<'a> {
         let mut target = old.clone();
         if self.deletes(Kind::Settings) {
             target.0.retain(|key, _| {
-                named.0.contains_key(key) || current::is_state(key) || controls_access(key)
+                named.0.contains_key(key)
+                    || current::is_state(key)
+                    || current::is_chosen(old, key)
+                    || controls_access(key)
             });
         }
         let mut changed = named.clone();
@@ -279,7 +282,10 @@ impl<'a> Plan<'a> {
         // to brokers and tools.
         let is_unwanted =
             |name: &str| !self.file.topics.contains_key(name) && !name.starts_with('_');
-        for name in current::topics(cluster, is_unwanted)?.into_keys() {
+        let mut unwanted = current::topics(cluster, is_unwanted)?;
+        // No file lists the topics that the cluster makes for dead letters.
+        unwanted.retain(|_, topic| !current::is_automatic(&topic.settings));
+        for name in unwanted.into_keys() {
             if spares_records && current::has_records(cluster, &name)? {
                 self.warn(&format!(
                     "topic {name} stays although the file lacks it, since it has records"

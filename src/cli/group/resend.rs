@@ -23,16 +23,20 @@ use crate::cli::retry::RetryArgs;
 use hutong_client::cluster::{Cluster, Key, topic};
 use hutong_client::command_line::signals::stop_on_signal;
 use hutong_client::connection::{check, code_of};
-use hutong_client::group::settings::settings;
 use hutong_client::produce::{Entry, Receipts, SendOptions, Sender};
-use hutong_client::queue::describe::{Queues, alter_starts, queues};
+use hutong_client::queue::describe::{Queues, alter_starts, altered_starts, queues};
 use hutong_client::records::leaders::Leaders;
 use hutong_client::records::retry::RetryTimeout;
 use hutong_client::records::{FetchOptions, Fetched, Record, fetch};
+use hutong_client::settings::{Of, describe, value_of};
 use hutong_client::topic::offsets::offsets;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::queue_headers::{DELIVER_AT, LETTER_PREFIX, LETTER_SOURCE, of_letter};
+use hutong_protocol::kafka::queue_headers::{
+    DELIVER_AT, LETTER_COPY, LETTER_PREFIX, LETTER_SOURCE, of_letter,
+};
 use hutong_protocol::kafka::record_batch::{CODEC_NONE, CODEC_ZSTD};
+use hutong_protocol::limits::{CONSUMER_GROUP_NAME_BYTES_MAX, RECORD_BATCH_BYTES_MAX};
+use hutong_protocol::model::letters::{AND_MORE, TOPICS};
 use hutong_protocol::model::text::printable;
 
 /// How many milliseconds a producer's clock may be ahead of the broker's.
@@ -47,7 +51,8 @@ const REFUSALS: [ErrorCode; 3] =
     long_about = "Send a share group's dead letters back to their topics.\n\n\
                   Each record is written again to the partition that it came from, so the topic's \
                   other groups get it again, too. The letters stay where they are. The share group \
-                  GROUP.resent remembers which were sent, so a later run only sends new ones.\n\n\
+                  GROUP.resent remembers which were sent, so a later run only sends new ones. The \
+                  command fails if a job is gone, or can't be sent back.\n\n\
                   Examples:\n\n  \
                   hutong group resend-dead workers"
 )]
@@ -55,7 +60,8 @@ pub struct ResendArgs {
     /// The share group's id
     #[arg(value_name = "GROUP")]
     pub group: String,
-    /// The topic with the letters [default: the group's errors.deadletterqueue.topic.name]
+    /// The topic with the letters [default: the group's errors.deadletterqueue.topic.name, and
+    /// the topics that the cluster has made for the group]
     #[arg(long, value_name = "TOPIC")]
     letters: Option<String>,
     /// Send just the letter at this place, which a run has passed over. If the letter has no copy,
@@ -92,6 +98,8 @@ struct Origin {
     died: i64,
     /// The ids of the record's cluster and topic, as `CLUSTER/TOPIC`, if the dead letter has them.
     source: Option<String>,
+    /// Whether the dead letter has a copy of the record.
+    has_copy: bool,
 }
 
 struct Resender<'a> {
@@ -106,29 +114,53 @@ struct Resender<'a> {
     next: i64,
     sent: usize,
     passed_over: usize,
+    /// How many jobs are neither in a letter nor in their topic any more.
+    gone: usize,
+    /// The option that names the current topic of letters, if the group has several.
+    which_topic: String,
 }
 
 /// Sends the dead letters that exist now. Letters that arrive meanwhile are left for the next run.
 pub fn run(cluster: &mut Cluster, args: &ResendArgs) -> Result<()> {
     let group = printable(&args.group);
-    let set = settings(cluster, &args.group)?.unwrap_or_default();
-    let set = set
-        .into_iter()
-        .find(|setting| setting.name.as_str() == "errors.deadletterqueue.topic.name");
-    let letters = args.letters.clone().or(set.and_then(|setting| Some(setting.value?.to_string())));
-    let letters = letters.with_context(|| {
-        format!("group {group} has no topic for dead letters: name one with --letters")
-    })?;
+    let topics = match &args.letters {
+        Some(topic) => vec![topic.clone()],
+        None => letter_topics(cluster, &args.group)?,
+    };
+    ensure!(
+        args.only.is_none() || topics.len() < 2,
+        "group {group} has letters in {}: name one of these topics with --letters",
+        topics.join(", ")
+    );
     let stop = Arc::default();
     stop_on_signal(Arc::clone(&stop))?;
     let retry_timeout = args.retry.retry_timeout(stop);
     let queues = Queues::new();
-    let mut resender =
-        Resender { args, cluster, retry_timeout, queues, next: 0, sent: 0, passed_over: 0 };
-    let outcome = resender.resend_all(&letters);
+    let mut resender = Resender {
+        args,
+        cluster,
+        retry_timeout,
+        queues,
+        next: 0,
+        sent: 0,
+        passed_over: 0,
+        gone: 0,
+        which_topic: String::new(),
+    };
+    let outcome = topics.iter().try_for_each(|letters| {
+        if topics.len() > 1 {
+            resender.which_topic = format!("--letters {letters} ");
+        }
+        resender.resend_all(letters)
+    });
     let sent = plural(resender.sent, "dead letter");
     outcome.with_context(|| format!("stopped with {sent} of group {group} sent back"))?;
-    let passed_over = resender.passed_over;
+    let Resender { passed_over, gone, .. } = resender;
+    ensure!(
+        gone == 0,
+        "{sent} of group {group} sent back, {passed_over} passed over, and {} gone",
+        plural(gone, "job")
+    );
     ensure!(passed_over == 0, "{sent} of group {group} sent back, and {passed_over} passed over");
     ensure!(
         args.only.is_none() || resender.sent > 0,
@@ -137,13 +169,51 @@ pub fn run(cluster: &mut Cluster, args: &ResendArgs) -> Result<()> {
     print(&format!("{sent} of group {group} sent back\n"))
 }
 
+/// The topics that the cluster has made for a group's dead letters, and the one that it names.
+fn letter_topics(cluster: &mut Cluster, id: &str) -> Result<Vec<String>> {
+    let group = printable(id);
+    let told = describe(cluster, &[Of::Group(id)])?.pop().and_then(|(_, told)| told.ok());
+    let settings = told.with_context(|| {
+        format!(
+            "can't read the settings of group {group}: get DESCRIBE_CONFIGS on the group, or name \
+             the topic of its letters with --letters"
+        )
+    })?;
+    let named = value_of(&settings, "errors.deadletterqueue.topic.name");
+    let named = named.filter(|name| !name.is_empty());
+    let made = value_of(&settings, TOPICS);
+    ensure!(
+        named.or(made).is_some(),
+        "group {group} has no topic for dead letters: name one with --letters"
+    );
+    let made = made.unwrap_or_default().split(',').filter(|name| !name.is_empty());
+    let topics = Vec::from_iter(made.filter(|name| Some(*name) != named).chain(named));
+    ensure!(
+        !topics.contains(&AND_MORE),
+        "group {group} has too many topics for dead letters: name each with --letters"
+    );
+    Ok(topics.into_iter().map(str::to_owned).collect())
+}
+
+/// The id of a group's bookmark. The end of an id that leaves no room is replaced by a checksum.
+fn bookmark_of(group: &str) -> String {
+    let plain = format!("{group}.resent");
+    if plain.len() <= CONSUMER_GROUP_NAME_BYTES_MAX {
+        return plain;
+    }
+    let end = format!(".{:08x}.resent", crc32fast::hash(group.as_bytes()));
+    let room = CONSUMER_GROUP_NAME_BYTES_MAX - end.len();
+    format!("{}{end}", &group[..group.floor_char_boundary(room)])
+}
+
 impl Resender<'_> {
     fn resend_all(&mut self, letters: &str) -> Result<()> {
         let topics = self.cluster.metadata(Some(&[letters.to_owned()]))?.topics;
         let code = topics.first().map_or(0, |topic| topic.error_code);
         check(code, None).with_context(|| format!("can't read topic {}", printable(letters)))?;
-        let bookmark = format!("{}.resent", self.args.group);
+        let bookmark = bookmark_of(&self.args.group);
         let starts = queues(self.cluster, &bookmark)?;
+        let reached = altered_starts(self.cluster, &bookmark)?;
         for (key, ends) in offsets(self.cluster, &topics) {
             let (_, partition) = key;
             let ends =
@@ -157,10 +227,25 @@ impl Resender<'_> {
             };
             let end = wanted.end.min(ends.latest);
             self.next = wanted.start.max(ends.earliest);
+            // A bookmark's start moves on with the log start, so only the offset that the last run
+            // has stored shows which letters it hasn't seen.
+            let unseen = reached.get(&key).copied().unwrap_or(wanted.start)..ends.earliest;
+            let has_lost =
+                wanted.start <= unseen.end && !unseen.is_empty() && self.args.only.is_none();
+            if has_lost {
+                let count = (unseen.end - unseen.start) as usize;
+                self.gone += count;
+                complain(&format!(
+                    "partition {partition} of topic {} has lost {} that no run has sent back, to \
+                     its retention or to a deletion",
+                    printable(letters),
+                    plural(count, "letter")
+                ));
+            }
             // The command stores its progress through the dead letter topic once before it sends
             // anything. A user who lacks the right to store it would otherwise send the same dead
             // letters in each run.
-            if self.next < end {
+            if self.next < end || has_lost {
                 self.remember(&bookmark, &key)?;
             }
             while self.next < end {
@@ -222,8 +307,8 @@ impl Resender<'_> {
         let Some(leaders) =
             self.retry_timeout.retry(|| Leaders::find(self.cluster, topic, false))?
         else {
-            let letters = plural(letters.len(), "letter");
-            let topic = printable(topic);
+            self.gone += letters.len();
+            let (topic, letters) = (printable(topic), plural(letters.len(), "letter"));
             complain(&format!("topic {topic} is gone, so {letters} can't be sent back"));
             return Ok(());
         };
@@ -251,7 +336,10 @@ impl Resender<'_> {
     /// Sends records to one topic. A record that the topic refuses is skipped, and doesn't hold up
     /// the others.
     fn send_all(&mut self, mut entries: &[Entry<Origin>]) -> Result<()> {
-        let mut codec = CODEC_NONE;
+        // No broker takes such a record unless it is compressed.
+        let is_huge = entries.iter().any(|entry| entry.bytes() > RECORD_BATCH_BYTES_MAX);
+        let first_codec = if is_huge { CODEC_ZSTD } else { CODEC_NONE };
+        let mut codec = first_codec;
         while !entries.is_empty() {
             let Err(error) = self.send(&mut entries, codec) else { break };
             if !code_of(&error).is_some_and(|code| REFUSALS.contains(&code)) {
@@ -264,7 +352,7 @@ impl Resender<'_> {
             } else {
                 let refused = entries.split_off_first().context("no record was sent")?;
                 self.pass_over(&refused.origin, &format!("{error:#}"));
-                codec = CODEC_NONE;
+                codec = first_codec;
             }
         }
         Ok(())
@@ -288,13 +376,14 @@ impl Resender<'_> {
         let LetterPosition { partition, offset } = origin.letter;
         let why = why.trim_end_matches('.');
         self.passed_over += 1;
-        complain(&format!("{why}; it is passed over, and --only {partition}:{offset} sends it"));
+        let options = format!("{}--only {partition}:{offset}", self.which_topic);
+        complain(&format!("{why}; it is passed over, and {options} sends it"));
     }
 
     /// The record to send for a dead letter. If the letter has no copy of the record, it is read
     /// from its original partition. `None` if the record is gone or is skipped.
     fn filled(&mut self, letter: &Entry<Origin>) -> Result<Option<Entry<Origin>>> {
-        if letter.key.is_some() || letter.value.is_some() {
+        if letter.origin.has_copy {
             return Ok(Some(letter.clone()));
         }
         let origin = &letter.origin;
@@ -308,6 +397,7 @@ impl Resender<'_> {
             ControlFlow::Break(())
         })?;
         let Some((entry, timestamp)) = found else {
+            self.gone += 1;
             complain(&format!("{which} is gone, and its letter has no copy of it"));
             return Ok(None);
         };
@@ -366,15 +456,18 @@ fn origin_of(letter: &Record<'_>, lies_in: i32, group: &str) -> Option<Origin> {
     let died = letter.timestamp;
     let position = LetterPosition { partition: lies_in, offset: letter.offset };
     let source = letter.header(LETTER_SOURCE).flatten().map(str::to_owned);
-    let origin = Origin { topic, partition, offset, letter: position, died, source };
+    let has_copy = letter.key.or(letter.value).is_some() || letter.header(LETTER_COPY).is_some();
+    let origin = Origin { topic, partition, offset, letter: position, died, source, has_copy };
     (of_letter::<String>(letter, "group")? == group).then_some(origin)
 }
 
 /// The record to send back. It lacks the headers that a dead letter adds, and the header that
 /// delays a delivery.
 fn entry_of(record: &Record<'_>, origin: Origin) -> Entry<Origin> {
-    let is_own =
-        |name: &[u8]| !name.starts_with(LETTER_PREFIX.as_bytes()) && name != DELIVER_AT.as_bytes();
+    let is_own = |name: &[u8]| {
+        !name.starts_with(LETTER_PREFIX.as_bytes())
+            && [DELIVER_AT, LETTER_COPY, LETTER_SOURCE].iter().all(|added| name != added.as_bytes())
+    };
     let headers = record.headers.filter(|(name, _)| is_own(name));
     Entry {
         key: record.key.map(Vec::from),

@@ -15,7 +15,7 @@ use hutong_protocol::kafka::mirror::{Excerpt, OFFSET_END};
 use hutong_protocol::kafka::record_batch::{BATCH_HEADER_BYTES, BatchHeader, has_old_format};
 use hutong_protocol::kafka::unpack::Unpacked;
 use hutong_protocol::limits::{
-    ENTRY_BYTES_TARGET, PRODUCE_DECOMPRESSED_BYTES_MAX, RECORD_BATCH_BYTES_MAX,
+    ENTRY_BYTES_TARGET, PRODUCE_DECOMPRESSED_BYTES_MAX, STORED_BATCH_BYTES_MAX,
 };
 
 /// The advice in an error message if the target's topic may not be a prefix of the source's.
@@ -121,7 +121,7 @@ impl Cursor {
         }
         let (next, bytes) = (self.next, batch.len());
         ensure!(
-            bytes <= RECORD_BATCH_BYTES_MAX,
+            bytes <= STORED_BATCH_BYTES_MAX,
             "the batch at offset {next} has {bytes} bytes, and Hutong takes 16 MiB: {TRIM}"
         );
         let (mut batch, mut last) = (Cow::Borrowed(batch), header.last_offset());

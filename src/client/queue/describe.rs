@@ -15,7 +15,8 @@ use crate::connection::check;
 use crate::group::consumer_group::{ConsumerGroup, Member};
 use crate::group::coordinator::{Committed, Subject, group_id};
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::share_offsets::{QUEUE_STATE_TAG, QueueState};
+use hutong_protocol::kafka::share_offsets::{ALTERED_START_TAG, QUEUE_STATE_TAG, QueueState};
+use hutong_protocol::model::codec::Reader;
 
 /// The type and the protocol of share groups.
 pub const SHARE: &str = "share";
@@ -78,10 +79,32 @@ pub fn share_group(cluster: &mut Cluster, id: &str) -> Result<Option<ConsumerGro
 
 /// The queues of all topics that a share group reads.
 pub fn queues(cluster: &mut Cluster, id: &str) -> Result<Queues> {
+    queues_of(&described(cluster, id)?)
+}
+
+/// The offsets to which the starts of a share group's queues were last altered. Only Hutong reports
+/// them.
+pub fn altered_starts(cluster: &mut Cluster, id: &str) -> Result<Committed> {
+    let group = described(cluster, id)?;
+    check(group.error_code, group.error_message.as_ref())?;
+    let all = group.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().filter_map(|partition| {
+            let field = partition.unknown_tagged_fields.get(&ALTERED_START_TAG)?;
+            let key = (topic.topic_name.clone(), partition.partition_index);
+            Some((key, Reader::new(field).i64().ok()?))
+        })
+    });
+    Ok(all.collect())
+}
+
+fn described(
+    cluster: &mut Cluster,
+    id: &str,
+) -> Result<described::DescribeShareGroupOffsetsResponseGroup> {
     let answer = Subject::Group(id).ask(cluster, &queues_request(&[id]), |answer| {
         answer.groups.iter().map(|group| group.error_code).collect()
     })?;
-    queues_of(answer.groups.first().context("the answer names no group")?)
+    answer.groups.into_iter().next().context("the answer names no group")
 }
 
 /// The request for all queues of these groups.

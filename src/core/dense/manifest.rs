@@ -63,6 +63,8 @@ pub struct File {
     pub unerased: Option<SegmentId>,
     /// The deleted keys of compacted partitions whose values the file still has.
     pub deleted: BTreeSet<PartitionKey>,
+    /// The compacted partitions of which the file still has blocks from before the log start.
+    pub expired: BTreeSet<PartitionKey>,
     /// The blocks that must be replaced by another node's copy, by their [`Block::at`].
     pub flaws: BTreeMap<u64, Flaw>,
     /// For each partition, the offset up to which this file's blocks are compacted.
@@ -143,6 +145,7 @@ impl Manifest {
             is_frail,
             unerased: remains.map(|remains| remains.segment),
             deleted: BTreeSet::new(),
+            expired: BTreeSet::new(),
             flaws: BTreeMap::new(),
             compacted: BTreeMap::new(),
         };
@@ -268,6 +271,7 @@ impl Manifest {
                 Offset(i64::MAX)
             });
             if row.blocks.first().is_some_and(|block| block.first < start) {
+                row.note_expiry(*key, start, &mut self.files);
                 row.replace(Offset(i64::MIN)..start, std::iter::empty(), &mut self.files);
             }
             if row.blocks.is_empty() {
@@ -432,6 +436,17 @@ impl Row {
                 && matches!(file.class, Class::Compacted | Class::SegmentWithCompacted)
             {
                 file.deleted.insert(key);
+            }
+        }
+    }
+
+    fn note_expiry(&self, key: PartitionKey, start: Offset, files: &mut BTreeMap<DenseId, File>) {
+        let gone = self.blocks.iter().take_while(|block| block.next <= start);
+        for block in gone.filter(|block| block.bytes > 0) {
+            if let Some(file) = files.get_mut(&block.file)
+                && matches!(file.class, Class::Compacted | Class::SegmentWithCompacted)
+            {
+                file.expired.insert(key);
             }
         }
     }

@@ -5,6 +5,7 @@
 //! compared.
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::rc::Rc;
 
 use rustc_hash::FxHashMap;
@@ -155,6 +156,13 @@ impl Catalog {
     /// All topics, in the order of their names.
     pub fn topics(&self) -> impl Iterator<Item = &Topic> {
         self.by_name.values().filter_map(|&slot| self.slot(slot))
+    }
+
+    /// The topics whose names begin with `prefix`, in the order of their names.
+    pub(super) fn topics_with_prefix(&self, prefix: String) -> impl Iterator<Item = &Topic> {
+        let later = self.by_name.range::<str, _>((Bound::Included(&*prefix), Bound::Unbounded));
+        let found = later.take_while(move |(name, _)| name.starts_with(&prefix));
+        found.filter_map(|(_, &slot)| self.slot(slot))
     }
 
     /// The number of topics.
@@ -373,8 +381,23 @@ impl Catalog {
         }
     }
 
-    /// Replaces the settings of an existing topic.
+    /// Replaces the settings of an existing topic. The topics for its dead letters follow.
     pub(super) fn configure(&mut self, id: &TopicId, config: TopicConfig) {
+        let followers = self.letter_followers(Some(id));
+        self.put_config(id, config);
+        self.let_follow(followers);
+    }
+
+    /// Gives topics for dead letters the settings that their sources now ask for.
+    fn let_follow(&mut self, followers: Vec<(TopicId, TopicId)>) {
+        for (id, source) in followers {
+            if let Some(config) = self.following(&id, &source) {
+                self.put_config(&id, config);
+            }
+        }
+    }
+
+    fn put_config(&mut self, id: &TopicId, config: TopicConfig) {
         let slot = self.by_id.get(id).and_then(|&slot| self.slots.get_mut(slot as usize));
         if let Some(Some(topic)) = slot {
             if let Some(mark) = topic.config.mirror_source()
@@ -389,6 +412,7 @@ impl Catalog {
 
     /// Applies changed defaults to all topics.
     pub(super) fn configure_all(&mut self) {
+        let followers = self.letter_followers(None);
         let all = ForAllTopics { level: self.level, defaults: &self.broker_config.topic_defaults };
         for topic in self.slots.iter_mut().flatten() {
             // Each setting was checked when it was set, so this can't fail.
@@ -396,6 +420,7 @@ impl Catalog {
                 topic.config = config;
             }
         }
+        self.let_follow(followers);
     }
 
     fn slot(&self, slot: u32) -> Option<&Topic> {

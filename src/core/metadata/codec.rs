@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::setting::{SETTING_NAME_BYTES_MAX, SETTING_VALUE_BYTES_MAX, SETTINGS_MAX};
+use super::setting::{LONG_VALUE_BYTES_MAX, SETTING_NAME_BYTES_MAX, SETTINGS_MAX};
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list, put_text};
 
 /// Reads settings. Their names must be in strictly ascending order, so that equal settings have
@@ -13,7 +13,7 @@ pub(super) fn read_settings(
     let mut settings = BTreeMap::new();
     for _ in 0..reader.count("settings", SETTINGS_MAX)? {
         let name = reader.text(SETTING_NAME_BYTES_MAX)?;
-        let value = reader.text(SETTING_VALUE_BYTES_MAX)?;
+        let value = reader.text(LONG_VALUE_BYTES_MAX)?;
         if settings.last_key_value().is_some_and(|(last, _): (&String, _)| **last >= *name) {
             return Err(DecodeError::Inconsistent(format!("setting {name} is out of order")));
         }

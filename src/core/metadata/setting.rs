@@ -13,6 +13,8 @@ pub(crate) const SETTINGS_MAX: usize = 256;
 pub(crate) const SETTING_NAME_BYTES_MAX: usize = 128;
 /// The maximum length of a setting's value.
 pub(crate) const SETTING_VALUE_BYTES_MAX: usize = 1024;
+/// The maximum length of a value with [`Rule::Long`]. It fits into a string of Kafka's protocol.
+pub(crate) const LONG_VALUE_BYTES_MAX: usize = 32_000;
 
 /// A change of one setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -116,6 +118,8 @@ pub(super) enum Rule {
     Ratio,
     /// Any text.
     Any,
+    /// Any text of up to [`LONG_VALUE_BYTES_MAX`] bytes.
+    Long,
     /// The value must be one of these texts.
     OneOf(&'static [&'static str]),
     /// Only this value. `why` explains that to users who try another one.
@@ -201,10 +205,13 @@ impl Setting {
 
     /// Parses a value. The error says why it isn't allowed.
     pub(super) fn parse<'a>(&self, text: &'a str) -> Result<Value<'a>, ConfigError> {
-        if text.len() > SETTING_VALUE_BYTES_MAX {
+        let max = match self.rule {
+            Rule::Long => LONG_VALUE_BYTES_MAX,
+            _ => SETTING_VALUE_BYTES_MAX,
+        };
+        if text.len() > max {
             return Err(ConfigError(format!(
-                "The value for configuration {} is {} bytes long: at most \
-                 {SETTING_VALUE_BYTES_MAX} are allowed",
+                "The value for configuration {} is {} bytes long: at most {max} are allowed",
                 self.name,
                 text.len()
             )));
@@ -264,7 +271,7 @@ impl Rule {
                 let within = text.parse::<f64>().is_ok_and(|ratio| (0.0..=1.0).contains(&ratio));
                 within.then_some(Value::Text(text))
             }
-            Rule::Any => Some(Value::Text(text)),
+            Rule::Any | Rule::Long => Some(Value::Text(text)),
             Rule::OneOf(values) => values.contains(&text).then_some(Value::Text(text)),
             Rule::Only { value, .. } => (text == value).then_some(Value::Text(text)),
             Rule::ListOf(values) => {
@@ -293,7 +300,7 @@ impl Rule {
                 format!("Value must be a whole number from {min} to {max}, or {or}")
             }
             Rule::Ratio => "Value must be a number from 0 to 1".to_owned(),
-            Rule::Any => "Any text is allowed".to_owned(),
+            Rule::Any | Rule::Long => "Any text is allowed".to_owned(),
             Rule::OneOf(values) => format!("String must be one of: {}", values.join(", ")),
             Rule::Only { value, why } => format!("Only {value} is allowed. {why}"),
             Rule::ListOf(values) => {

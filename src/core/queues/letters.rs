@@ -7,21 +7,16 @@ use super::lane::Failure;
 use super::live::Live;
 use super::ranges::size;
 use super::record::Cause;
-use hutong_protocol::kafka::queue_headers::{LETTER_PREFIX, LETTER_SOURCE};
+use hutong_protocol::kafka::queue_headers::{LETTER_COPY, LETTER_PREFIX, LETTER_SOURCE};
 use hutong_protocol::kafka::record_batch::{
-    BatchHeader, CODEC_NONE, NewHeader, NewRecord, Producer, build_full_batch,
+    BatchHeader, CODEC_NONE, CODEC_ZSTD, NewHeader, NewRecord, Producer, build_full_batch,
 };
 use hutong_protocol::kafka::unpack::{Record, Unpacked};
-use hutong_protocol::limits::{
-    ENTRY_BYTES_TARGET, PRODUCE_DECOMPRESSED_BYTES_MAX, RECORD_BATCH_BYTES_MAX,
-};
+use hutong_protocol::limits::{ENTRY_BYTES_TARGET, PRODUCE_DECOMPRESSED_BYTES_MAX};
 use hutong_protocol::model::ids::PartitionKey;
 
 /// The most offsets that one batch of dead letters covers.
 const OFFSETS_AT_ONCE: i64 = 500;
-
-/// An upper bound for the size of a dead letter's own headers plus the header of its batch.
-const ENVELOPE_BYTES: usize = 4096;
 
 /// A batch of dead letters, for a partition of the same Raft group.
 #[derive(Clone, Debug)]
@@ -43,9 +38,12 @@ pub struct Origin<'a> {
 /// A dead letter that is being built.
 struct Letter {
     offset: i64,
+    why: Failure,
     key: Option<Vec<u8>>,
     value: Option<Vec<u8>>,
     headers: Vec<NewHeader>,
+    /// The codec of the batch from which the record was copied.
+    codec: u8,
 }
 
 impl Live {
@@ -65,14 +63,15 @@ impl Live {
     }
 
     /// Finishes the records among the `covered` offsets that wait for a dead letter, and returns
-    /// the batch of their letters. A letter has a copy of its record if the record is in `batches`
-    /// and isn't too large.
+    /// the batch of their letters. A letter has a copy of its record if the record is in `batches`,
+    /// unless no codec gets the letter into a batch of `bytes_max`.
     pub fn write_letters<'a>(
         &mut self,
         origin: Origin<'_>,
         covered: Range<i64>,
         batches: impl Iterator<Item = (&'a [u8], BatchHeader)>,
         now_ms: i64,
+        bytes_max: usize,
     ) -> Option<Vec<u8>> {
         let dying = self.lanes.iter().flat_map(|lane| lane.dying.within(covered.clone()));
         let dying = dying.flat_map(|(offsets, why)| offsets.map(move |offset| (offset, why)));
@@ -84,16 +83,18 @@ impl Live {
         for (batch, header) in batches {
             let at = letters.partition_point(|letter| letter.offset < header.base_offset);
             if letters.get(at).is_some_and(|letter| letter.offset <= header.last_offset()) {
-                copy_records(batch, &mut letters, &mut bytes);
+                copy_records(batch, header.codec(), &mut letters, &mut bytes);
             }
         }
-        self.finish_dying(covered.start..letters.last()?.offset + 1);
-        let records = letters.iter().map(|Letter { key, value, headers, .. }| {
-            let (key, value) = (key.as_deref(), value.as_deref());
-            (NewRecord { key, value, timestamp_delta_ms: 0 }, &headers[..])
+        let Letter { offset: last, codec, why, .. } = *letters.last()?;
+        self.finish_dying(covered.start..last + 1);
+        // A batch that is too large has one letter, whose record only fitted into its own batch
+        // because the producer had compressed it.
+        let mut tries = [CODEC_NONE, CODEC_ZSTD, codec].into_iter();
+        let whole = tries.find_map(|codec| {
+            batch_of(&letters, now_ms, codec).filter(|batch| batch.len() <= bytes_max)
         });
-        let batch = build_full_batch(records, now_ms, Producer::NONE, CODEC_NONE);
-        Some(batch.expect("nothing is compressed"))
+        whole.or_else(|| batch_of(&[Letter::new(origin, last, why)], now_ms, CODEC_NONE))
     }
 
     fn finish_dying(&mut self, offsets: Range<i64>) {
@@ -106,23 +107,28 @@ impl Live {
     }
 }
 
+fn batch_of(letters: &[Letter], now_ms: i64, codec: u8) -> Option<Vec<u8>> {
+    let records = letters.iter().map(|Letter { key, value, headers, .. }| {
+        let (key, value) = (key.as_deref(), value.as_deref());
+        (NewRecord { key, value, timestamp_delta_ms: 0 }, &headers[..])
+    });
+    build_full_batch(records, now_ms, Producer::NONE, codec).ok()
+}
+
 /// Copies the records of a batch into their dead letters, and adds their size to `bytes`. Letters
 /// that don't fit into one batch are removed, and are written with the next batch.
-fn copy_records(batch: &[u8], letters: &mut Vec<Letter>, bytes: &mut usize) {
+fn copy_records(batch: &[u8], codec: u8, letters: &mut Vec<Letter>, bytes: &mut usize) {
     let Ok(batch) = Unpacked::new(batch, &mut { PRODUCE_DECOMPRESSED_BYTES_MAX }) else { return };
     for record in batch.records().map_while(Result::ok) {
         let Ok(at) = letters.binary_search_by_key(&record.offset, |letter| letter.offset) else {
             continue;
         };
         let own = bytes_of(&record);
-        if own + ENVELOPE_BYTES > RECORD_BATCH_BYTES_MAX {
-            continue;
-        }
         if at > 0 && *bytes + own > ENTRY_BYTES_TARGET {
             return letters.truncate(at);
         }
         *bytes += own;
-        letters[at].copy(&record);
+        letters[at].copy(&record, codec);
         if own > ENTRY_BYTES_TARGET {
             return letters.truncate(at + 1);
         }
@@ -137,7 +143,8 @@ fn bytes_of(record: &Record<'_>) -> usize {
 }
 
 impl Letter {
-    fn new(origin: Origin<'_>, offset: i64, Failure { deliveries, cause }: Failure) -> Letter {
+    fn new(origin: Origin<'_>, offset: i64, why: Failure) -> Letter {
+        let Failure { deliveries, cause } = why;
         // The messages are the same as Kafka's, because applications compare them.
         let message = match cause {
             Cause::Rejected => "Offset rejected by client.",
@@ -156,17 +163,20 @@ impl Letter {
         };
         let mut headers = Vec::from(headers.map(header));
         headers.push((LETTER_SOURCE.into(), Some(origin.source.into())));
-        Letter { offset, key: None, value: None, headers }
+        Letter { offset, why, key: None, value: None, headers, codec: CODEC_NONE }
     }
 
     /// Copies a record into its dead letter. The record's headers come first, so that the letter's
     /// own headers win where names are equal.
-    fn copy(&mut self, record: &Record<'_>) {
+    fn copy(&mut self, record: &Record<'_>, codec: u8) {
+        self.codec = codec;
         let owned = |field: Option<&[u8]>| field.map(<[u8]>::to_vec);
         self.key = owned(record.key);
         self.value = owned(record.value);
         if self.key.is_some() || self.value.is_some() {
             self.headers.retain(|(name, _)| name != LETTER_SOURCE.as_bytes());
+        } else {
+            self.headers.push((LETTER_COPY.into(), Some(b"true".into())));
         }
         self.headers.splice(..0, record.headers.map(|(name, value)| (name.to_vec(), owned(value))));
     }

@@ -19,6 +19,10 @@ pub const LETTER_PREFIX: &str = "__dlq.errors.";
 /// another id.
 pub const LETTER_SOURCE: &str = "hutong.letter.source";
 
+/// The header of a dead letter whose copy has neither a key nor a value. Such a letter would
+/// otherwise look like one without a copy.
+pub const LETTER_COPY: &str = "hutong.letter.copy";
+
 /// The number in a header. `Some(None)` if the header is there but has no such number.
 fn number(record: &Record<'_>, name: &str) -> Option<Option<i64>> {
     let digits = record.header(name)?.filter(|text| text.bytes().all(|byte| byte.is_ascii_digit()));

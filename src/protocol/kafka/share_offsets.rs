@@ -4,6 +4,8 @@
 //! Each partition with a queue also has a tagged field that says what the lag consists of. Kafka's
 //! clients skip it.
 
+use std::collections::BTreeMap;
+
 use super::error_code::ErrorCode;
 use super::header::RequestHeader;
 use super::mirror_fields::{Images, MIRROR_TAG};
@@ -15,6 +17,10 @@ use crate::model::ids::TopicId;
 
 /// The tag of the field with a [`QueueState`]. It is far above those that Kafka uses.
 pub const QUEUE_STATE_TAG: i32 = 10_000;
+
+/// The tag of the field with the offset to which a queue's start was last altered. Unlike the start
+/// offset, it stays when retention passes it.
+pub const ALTERED_START_TAG: i32 = 10_001;
 
 /// How far a share group has come in one partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -131,6 +137,8 @@ pub struct TopicOffsets {
     pub id: TopicId,
     /// The number of each partition, with its queue if it has one.
     pub partitions: Vec<(i32, Result<Option<QueueState>, ErrorCode>)>,
+    /// The offsets to which the starts of queues were last altered, by partition.
+    pub altered: BTreeMap<i32, i64>,
 }
 
 /// The frame that answers the request with this header.
@@ -153,7 +161,7 @@ pub fn offsets_response(
             put_count(out, true, topic.partitions.len());
             for (number, found) in &topic.partitions {
                 out.extend(number.to_be_bytes());
-                put_partition(out, header.api_version, *found);
+                put_partition(out, header.api_version, *found, topic.altered.get(number));
             }
             out.push(0);
         }
@@ -209,7 +217,12 @@ pub fn without_lags(body: &[u8]) -> Result<(Vec<u8>, Vec<i64>), super::decode_er
     Ok((kept, lags))
 }
 
-fn put_partition(out: &mut Vec<u8>, version: i16, found: Result<Option<QueueState>, ErrorCode>) {
+fn put_partition(
+    out: &mut Vec<u8>,
+    version: i16,
+    found: Result<Option<QueueState>, ErrorCode>,
+    altered: Option<&i64>,
+) {
     const NO_LEADER_EPOCH: i32 = -1;
     let state = found.ok().flatten();
     out.extend(state.map_or(-1, |state| state.start).to_be_bytes());
@@ -218,10 +231,15 @@ fn put_partition(out: &mut Vec<u8>, version: i16, found: Result<Option<QueueStat
         out.extend(state.map_or(-1, |state| state.lag).to_be_bytes());
     }
     put_told(out, (found.err().unwrap_or_default(), None));
-    out.push(u8::from(state.is_some()));
+    out.push(u8::from(state.is_some()) + u8::from(altered.is_some()));
     if let Some(state) = state {
         put_unsigned(out, QUEUE_STATE_TAG as u32);
         put_unsigned(out, QueueState::BYTES);
         state.encode(true, out);
+    }
+    if let Some(offset) = altered {
+        put_unsigned(out, ALTERED_START_TAG as u32);
+        put_unsigned(out, size_of::<i64>() as u32);
+        out.extend(offset.to_le_bytes());
     }
 }

@@ -7,6 +7,7 @@
 //! - `position`: positions, offsets, and Raft's indexes and terms
 //! - `ack_level`: the levels of acknowledgement
 //! - `moves`: why a partition moves, why its move waits, and why it was cancelled
+//! - `letters`: the names of the settings of topics for dead letters
 //! - `time`: times as values
 //! - `text`: decodes text files, and makes text from outside safe to print
 //! - `units`: durations and sizes as people write them
@@ -19,6 +20,7 @@ pub mod codec;
 pub mod failure;
 pub mod fields;
 pub mod ids;
+pub mod letters;
 pub mod moves;
 pub mod position;
 pub mod release;

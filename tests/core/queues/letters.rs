@@ -4,6 +4,7 @@ use crate::moves::relocate;
 use crate::queues::*;
 use hutong_protocol::kafka::share::Verdict::{Accept, Reject, Release};
 use hutong_protocol::limits::RECORD_BATCH_BYTES_MAX;
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_testkit::shares::Got;
 use hutong_testkit::transactions::{FAR, LAYOUTS, NEAR};
 
@@ -53,7 +54,7 @@ fn letters_still_arrive_after_their_queue_or_their_own_partition_has_moved() {
 
 #[test]
 fn trap_one_bad_record_in_500_makes_one_letter() {
-    let cluster = &mut lone(&[TO_DEAD]);
+    let cluster = &mut lone(&[TO_DEAD, (WITH_COPY.0, "false")]);
     create_letter_topic(cluster);
     fill(cluster, 0..500, 500);
     let (mut own, mut verdicts) = (worker(cluster), Vec::new());
@@ -85,7 +86,7 @@ fn trap_a_letter_waits_for_its_topic_in_plain_sight_even_if_its_record_goes() {
 }
 
 #[test]
-fn dying_records_are_finished_when_their_group_wants_no_letters_any_more() {
+fn dying_records_go_to_an_automatic_topic_when_their_group_names_none_any_more() {
     let cluster = &mut lone(&[TO_DEAD]);
     fill(cluster, 0..1, 1);
     let mut own = worker(cluster);
@@ -94,11 +95,16 @@ fn dying_records_are_finished_when_their_group_wants_no_letters_any_more() {
     configure(cluster, On::Group(G), &[(TO_DEAD.0, "")]);
     cluster.pass_until(100, |_| false);
     assert_eq!(position(cluster), (1, 0));
+    assert!(cluster.catalog().topic(b"dlq.workers").is_some());
 }
 
 #[test]
 fn trap_a_letter_does_not_wait_for_a_sweep_after_a_look_that_found_no_dying_record() {
-    let cluster = &mut lone(&[TO_DEAD]);
+    // Only below level 6 are dying records finished without their letters.
+    let old = Layout::OneGroup.start_with(|config| {
+        (config.formed_level, config.marked_level) = (FeatureLevel::FLOOR, FeatureLevel::FLOOR);
+    });
+    let cluster = &mut with_group(old, &[TO_DEAD]);
     fill(cluster, 0..2, 1);
     let mut own = worker(cluster);
     own.poll(cluster, 2);
@@ -138,5 +144,5 @@ fn trap_records_of_any_size_get_their_letters() {
     }
     assert_eq!(own.ack(cluster, &[(0, 4, Reject)]), NO_ERROR);
     let copied = letters(cluster).into_iter().map(|letter| letter.value.map(|value| value.len()));
-    assert!(copied.eq(sizes.map(|bytes| (bytes <= 10 << 20).then_some(bytes))));
+    assert!(copied.eq(sizes.map(Some)));
 }

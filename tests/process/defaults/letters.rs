@@ -1,1 +1,73 @@
 //! Tests of dead letters of a worker without settings.
+
+use crate::broker::{Broker, Scratch};
+use crate::console::{consume, produce, run};
+use crate::program::{ask, hutong};
+
+/// Lets a group reject all records of a topic.
+fn reject_all(at: &str, group: &str, topic: &str) {
+    let worker = ["consume", topic, "--queue", group, "--until-end", "--exec", "exit 65"];
+    hutong(&[&worker[..], &["--bootstrap", at]].concat()).ok();
+}
+
+#[test]
+fn the_jobs_of_all_topics_of_a_group_come_back_whole_from_their_letters() {
+    let broker = Broker::start(2, &[]);
+    let at = &broker.address();
+    for group in ["workers".to_owned(), "ü/".repeat(341)] {
+        let topics = [format!("mails{}", group.len()), format!("pings{}", group.len())];
+        produce(at, &format!("{} -K :", topics[0]), "ann:welcome\n");
+        produce(at, &format!("{} --json", topics[1]), r#"{"value":null}"#);
+        for topic in &topics {
+            reject_all(at, &group, topic);
+            run(at, &format!("topic trim {topic} --before end --execute"));
+        }
+        ask(at, &format!("group resend-dead {group}")).expect(0, "2 dead letters");
+        ask(at, &format!("group resend-dead {group}")).expect(0, "0 dead letters");
+        assert_eq!(consume(at, &format!("{} --format %k:%v", topics[0])), "ann:welcome");
+        assert_eq!(consume(at, &format!("{} --format %o", topics[1])), "1");
+    }
+    assert_eq!(consume(at, "dlq.workers"), "welcome\n");
+}
+
+#[test]
+fn sending_letters_back_fails_if_a_job_is_gone() {
+    let broker = Broker::start(1, &[]);
+    let at = &broker.address();
+    ask(at, "group resend-dead g").expect(0, "0 dead letters");
+
+    produce(at, "t", "a\n");
+    reject_all(at, "g", "t");
+    ask(at, "group resend-dead g").expect(0, "1 dead letter");
+    reject_all(at, "g", "t");
+    run(at, "topic trim dlq.g --before end --execute");
+    ask(at, "group resend-dead g").expect(1, "has lost 1 letter that no run has sent back");
+    ask(at, "group resend-dead g").expect(0, "0 dead letters");
+
+    run(at, "group alter g --config errors.deadletterqueue.copy.record.enable=false");
+    produce(at, "t", "b\n");
+    reject_all(at, "g", "t");
+    run(at, "topic trim t --before end --execute");
+    ask(at, "group resend-dead g").expect(1, "and 1 job gone");
+
+    produce(at, "t", "c\n");
+    reject_all(at, "g", "t");
+    run(at, "topic delete t");
+    ask(at, "group resend-dead g").expect(1, "topic t is gone");
+}
+
+#[test]
+fn a_file_of_apply_neither_lists_nor_deletes_an_automatic_topic() {
+    let (broker, dir) = (Broker::start(1, &[]), Scratch::new());
+    let at = &broker.address();
+    produce(at, "t", "job\n");
+    reject_all(at, "g", "t");
+    let exported = run(at, "export");
+    assert!(!exported.contains("dlq.g"), "{exported}");
+    let file = dir.path.join("cluster.toml");
+    for more in ["", "[topics.'dlq.g']\n"] {
+        std::fs::write(&file, format!("{exported}\n{more}")).unwrap();
+        run(at, &format!("apply {} --delete topics,settings", file.display()));
+        assert_eq!(consume(at, "dlq.g"), "job\n");
+    }
+}

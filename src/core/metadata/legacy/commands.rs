@@ -20,6 +20,7 @@ pub(crate) fn check(command: &Command, level: FeatureLevel) -> Result<(), Catalo
         | Command::AddPartitionIn { .. } => LEVEL_3,
         Command::ChangeReceipts(_) => LEVEL_4,
         Command::Move(_) | Command::Assigned { .. } => LEVEL_5,
+        Command::CreateLetterTopic(_) => FeatureLevel::SAFE_DEFAULTS,
         _ => return Ok(()),
     };
     if level < needed {

@@ -11,7 +11,7 @@ use hutong_protocol::kafka::control_batch::Marker;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::mirror::{OFFSET_END, filler};
 use hutong_protocol::kafka::record_batch::batches;
-use hutong_protocol::limits::{MOVE_PART_BYTES, RECORD_BATCH_BYTES_MAX};
+use hutong_protocol::limits::{MOVE_PART_BYTES, STORED_BATCH_BYTES_MAX};
 use hutong_protocol::model::position::Offset;
 
 /// A departure's reads of its partition.
@@ -117,5 +117,5 @@ pub(super) fn is_intact(excerpt: &Excerpt) -> bool {
         }
         (next, end) = (header.last_offset() + 1, place.end);
     }
-    end == all.len() && (1..=RECORD_BATCH_BYTES_MAX).contains(&end)
+    end == all.len() && (1..=STORED_BATCH_BYTES_MAX).contains(&end)
 }

@@ -10,6 +10,9 @@
 //! copy. If they have a deadline, they are erased in the same way, and at once
 //! (`moves::Record::Erase`).
 //!
+//! The dead letters of a topic with a deadline are deleted by retention, and not by compaction.
+//! They are erased in the same way once the log start has passed them.
+//!
 //! A kept segment isn't rewritten if it only has such values among its remains. Those are erased in
 //! spare time once the journal has let go of the segment, and at once after a round.
 
@@ -73,7 +76,7 @@ struct JournalErasure {
     /// When it was last decided that the whole journal must be trimmed to get rid of old values.
     decided_at: Option<Time>,
     /// The sum of the offsets up to which all partitions with a deadline were compacted when
-    /// `until` was last set. It changes with each round.
+    /// `until` was last set. It changes with each round, and when dead letters expire.
     compacted_sum: i128,
     /// Before this position, the journal may have records that blocks have as well. `None` stands
     /// for the journal's end.
@@ -170,6 +173,9 @@ impl Eraser {
         for (partition, lag_ms) in partitions_with_deadline(context) {
             let cleaned = context.group.log.settled.manifest.cleaned(partition.key);
             compacted_sum += i128::from(cleaned.map_or(Offset(0), Cleaned::until).0);
+            if has_letters_to_erase(context, partition.key) {
+                compacted_sum += i128::from(partition.log_start().0);
+            }
             if shortest.is_none_or(|(shortest_ms, _)| lag_ms < shortest_ms) {
                 shortest = Some((lag_ms, partition));
             }
@@ -262,6 +268,7 @@ impl Eraser {
         let mut files = BTreeSet::from_iter(
             self.kept_before_deadline(context).chain(with_left_values(context)),
         );
+        files.extend(with_expired_letters(context));
         for key in manifest.with_outdated() {
             let until = match context.compaction(key) {
                 Some(rules) if rules.has_deadline() => Offset(i64::MAX),
@@ -293,6 +300,7 @@ impl Eraser {
         self.kept_before_deadline(context).next().is_some()
             || until.is_some_and(|until| unerased(context, until).count() > 0)
             || with_left_values(context).next().is_some()
+            || with_expired_letters(context).next().is_some()
             || rules.any(|rules| rules.has_deadline())
     }
 }
@@ -324,6 +332,18 @@ fn with_left_values(context: &Context<'_>) -> impl Iterator<Item = DenseId> {
     let (log, files) = (&context.group.log, context.group.log.settled.manifest.files().iter());
     let has_deadline = |key: &PartitionKey| log.stores.moves.deadlines().contains_key(key);
     files.filter(move |(_, file)| file.deleted.iter().any(has_deadline)).map(|(id, _)| *id)
+}
+
+/// Whether a partition has dead letters that must leave the disk when retention deletes them.
+fn has_letters_to_erase(context: &Context<'_>, key: PartitionKey) -> bool {
+    context.settings(key).is_some_and(|topic| topic.takes_letters && topic.deadline_ms().is_some())
+}
+
+/// The dense files that still have such letters.
+fn with_expired_letters(context: &Context<'_>) -> impl Iterator<Item = DenseId> {
+    let files = context.group.log.settled.manifest.files().iter();
+    let must_go = |key: &PartitionKey| has_letters_to_erase(context, *key);
+    files.filter(move |(_, file)| file.expired.iter().any(must_go)).map(|(id, _)| *id)
 }
 
 /// The kept segments with remains that end by `until` and have left the journal, each with its

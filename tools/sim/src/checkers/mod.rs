@@ -111,7 +111,7 @@ impl Checks {
         self.shares.terms.extend(elected.iter().map(|(group, term)| ((place.node, *group), *term)));
         for (group, _) in &elected {
             self.serves_since.remove(&(place.node, *group));
-            self.shares.elected_at.insert(*group, now);
+            self.shares.on_elected(*group, &self.consensus, now);
         }
         self.majority.turned(place.node, shard, &self.consensus)?;
         for group in shard.groups().iter().filter(|group| group.log.is_serving()) {

@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::base::{MS, PartitionId, SECOND, name};
 use crate::checkers::Checker;
+use crate::checkers::consensus::Consensus;
 use crate::kafka::shares::{BACKOFF_MAX_MS, Delivery, Letter, ShareAsk, ShareGroup};
 use crate::kafka::{Asked, Record, Role};
 use hutong_core::shard::Shard;
@@ -40,8 +41,9 @@ pub struct Shares {
     pub with_due_times: BTreeSet<[u8; 16]>,
     /// The last term in which each node has led each Raft group.
     pub terms: BTreeMap<(usize, u32), u64>,
-    /// When each Raft group last got a new leader.
-    pub elected_at: BTreeMap<u32, u64>,
+    /// When each partition last got a new leader, and the end of its committed records at that
+    /// time. The earlier leaders can only have locked records before that end.
+    elections: BTreeMap<PartitionId, (u64, i64)>,
     /// The latest time that any node's wall clock has shown.
     pub latest_clock: i64,
     /// For each share group and topic, when a leader last reported that the queue is stalled at one
@@ -66,6 +68,8 @@ struct Fate {
     may_be_rejected: bool,
     /// The last verdict that a leader has confirmed.
     confirmed: Option<Confirmed>,
+    /// Whether a leader has confirmed its rejection before the record was deleted.
+    needs_letter: bool,
     has_letter: bool,
 }
 
@@ -114,6 +118,17 @@ impl Shares {
     /// Whether a queue has delivered any record.
     pub fn has_delivered(&self, group: usize, partition: PartitionId) -> bool {
         self.fates.contains_key(&(group, partition))
+    }
+
+    /// A Raft group has got a new leader.
+    pub fn on_elected(&mut self, raft_group: u32, consensus: &Consensus, now: u64) {
+        let partitions = self.queues.iter().map(|(_, partition)| *partition);
+        for partition in partitions.filter(|own| consensus.group_of(own) == Some(raft_group)) {
+            let key = consensus.placement.keys.get(&partition);
+            let history = key.and_then(|key| consensus.ledger.history(*key));
+            let end = history.map_or(0, |history| history.records.len() as i64);
+            self.elections.insert(partition, (now, end));
+        }
     }
 
     /// Reads a shard's metrics of queues.
@@ -183,6 +198,7 @@ impl Checker<'_> {
             if !has_ended && (is_newer || verdict != Verdict::Release) {
                 fate.confirmed = Some(Confirmed { verdict, count, term, at });
             }
+            fate.needs_letter |= is_kept && verdict == Verdict::Reject;
             self.report.queues.accepted += u64::from(verdict == Verdict::Accept);
         }
         Ok(())
@@ -367,12 +383,7 @@ impl Checker<'_> {
         let key = self.checks.consensus.placement.keys[&ask.partition];
         let Some((topic, history)) = self.history(key) else { return Ok(()) };
         let stalled_at = shares.stalled_at.get(&(group.name(), topic.name.clone()));
-        // A new leader holds back the records that its predecessor has locked. No consumer has seen
-        // those of a fetch that the change of leader has failed.
-        let raft_group = self.checks.consensus.group_of(&ask.partition);
-        let elected_at = raft_group.and_then(|id| shares.elected_at.get(&id));
         if self.now < healed_at + CALM + TURN + slack_ms as u64 * MS
-            || elected_at.is_some_and(|at| self.now < at + group.lock_ms * MS + TURN)
             || stalled_at.is_some_and(|at| *at >= asked.sent_at)
             || self.plan.transactions.is_some()
         {
@@ -381,9 +392,16 @@ impl Checker<'_> {
         let fates = shares.fates.get(&(group.number, ask.partition));
         let latest = self.wallclock_ms() - slack_ms - (TURN / MS) as i64;
         let busy = (group.lock_ms + BACKOFF_MAX_MS) * MS + TURN;
+        // A new leader holds back the records that its predecessor has locked. No consumer has seen
+        // those of a fetch that the change of leader has failed.
+        let election = shares.elections.get(&ask.partition);
+        let recent = election.filter(|(at, _)| self.now < at + group.lock_ms * MS + TURN);
+        let held_before = recent.map_or(0, |(_, end)| *end);
         let may_wait = |record: &Record| {
             let fate = fates.and_then(|fates| fates.get(&record.offset));
-            record.due > Some(latest) || fate.is_some_and(|fate| fate.touched_at + busy > self.now)
+            record.due > Some(latest)
+                || record.offset < held_before
+                || fate.is_some_and(|fate| fate.touched_at + busy > self.now)
         };
         let late = self.owed((group.number, ask.partition)).find(|offset| {
             let record = &history.records[*offset as usize];
@@ -398,10 +416,21 @@ impl Checker<'_> {
         Err(format!("shares: {ask:?} waits in vain beside {offset}: {record:?}, {fate:?}"))
     }
 
+    /// The offsets of a queue's rejected records that have no dead letter yet. The deletion of such
+    /// a record is no excuse, unless its whole topic is gone.
+    fn lacking_letters(&self, queue: (usize, PartitionId)) -> impl Iterator<Item = i64> {
+        let key = self.checks.consensus.placement.keys.get(&queue.1);
+        let fates =
+            key.and_then(|key| self.history(*key)).and(self.checks.shares.fates.get(&queue));
+        let lacking = fates.into_iter().flatten();
+        lacking.filter(|(_, fate)| fate.needs_letter && !fate.has_letter).map(|(offset, _)| *offset)
+    }
+
     /// Says which record is still owed to a group, if any is.
     pub fn queues_unfinished(&self) -> Option<String> {
         self.checks.shares.queues.iter().find_map(|&(group, partition)| {
-            let offset = self.owed((group, partition)).next()?;
+            let queue = (group, partition);
+            let offset = self.owed(queue).chain(self.lacking_letters(queue)).next()?;
             let fate = self
                 .checks
                 .shares

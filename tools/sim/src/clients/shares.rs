@@ -10,11 +10,14 @@ use uuid::Uuid;
 use crate::base::{Lie, MS, PartitionId, SECOND, ShardAddress, lie};
 use crate::clients::behaviour::{Behaviour, Link, Next};
 use crate::clients::requests::{GROUP, TOPIC, alter, find_coordinator, new_topic};
-use crate::kafka::shares::{Delivery, LETTERS, LONG_POLL, ShareAsk, ShareGroup, VERSION};
+use crate::kafka::shares::{
+    Delivery, LETTERS, LONG_POLL, LetterSettings, ShareAsk, ShareGroup, VERSION,
+};
 use crate::kafka::{Reply, What, response, text, wire};
 use crate::world::{Phase, World};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::share::{ACKNOWLEDGE_KEY, FLAGS_FROM, Flags, Verdict, add_flags};
+use hutong_protocol::model::release::FeatureLevel;
 
 /// After these errors, a request to alter offsets can have no effect any more.
 const UNALTERED: [ErrorCode; 2] =
@@ -42,7 +45,11 @@ pub struct Subscriber {
 
 impl Subscriber {
     pub fn new(group: ShareGroup) -> Subscriber {
-        Subscriber { group, stage: Stage::CreateLetters, subscribed: BTreeSet::new(), starts: None }
+        let stage = match group.letters {
+            LetterSettings::Nothing => Stage::ConfigureGroup,
+            LetterSettings::Topic | LetterSettings::TopicAndCopies => Stage::CreateLetters,
+        };
+        Subscriber { group, stage, subscribed: BTreeSet::new(), starts: None }
     }
 
     fn ask(&mut self, world: &mut World, link: &mut Link) -> Option<()> {
@@ -52,6 +59,13 @@ impl Subscriber {
             self.stage = Stage::ChooseTopic;
         }
         if let Stage::ChooseTopic = self.stage {
+            // The defaults only keep jobs from level 6 on. A leader that knows of a later
+            // subscription also knows of that level.
+            if self.group.letters != LetterSettings::TopicAndCopies
+                && world.checks.consensus.level() < FeatureLevel::SAFE_DEFAULTS
+            {
+                return None;
+            }
             let mut topics =
                 world.topics.by_name.values().filter(|topic| topic.id.is_some() && !topic.doomed);
             let topic = topics.find(|topic| !self.subscribed.contains(&topic.name))?;
@@ -73,10 +87,10 @@ impl Subscriber {
             }
             (Stage::ConfigureGroup, Some(id)) => {
                 let settings = self.group.settings();
-                let settings = settings.each_ref().map(|(name, value)| (*name, value.as_str()));
+                let settings = settings.iter().map(|(name, value)| (*name, value.as_str()));
                 let is_ordered = self.group.is_ordered && world.lie != Lie::IgnoresKeys;
                 let order = is_ordered.then_some(("hutong.order", "key"));
-                let settings = [&settings, order.as_slice()].concat();
+                let settings = Vec::from_iter(settings.chain(order));
                 world.ask(
                     id,
                     1,

@@ -9,7 +9,7 @@ use hutong_protocol::kafka::unpack::{Record, Unpacked};
 /// The version of the share group requests that clients send. It is the only one that
 /// `kafka-protocol` knows.
 pub const VERSION: i16 = 1;
-/// The topic for the dead letters of all groups.
+/// The topic for the dead letters of all groups that name one.
 pub const LETTERS: &str = "dlq.all";
 /// The longest backoff.
 pub const BACKOFF_MAX_MS: u64 = 2000;
@@ -34,6 +34,17 @@ pub struct ShareGroup {
     /// Whether its queues begin at altered offsets.
     pub alters: bool,
     pub is_ordered: bool,
+    pub letters: LetterSettings,
+}
+
+/// What the settings of a share group say about its dead letters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LetterSettings {
+    /// They name a topic and ask for copies, as a group below level 6 must to keep its jobs.
+    TopicAndCopies,
+    Topic,
+    /// Nothing, so the cluster makes topics for the letters.
+    Nothing,
 }
 
 impl ShareGroup {
@@ -50,6 +61,12 @@ impl ShareGroup {
             filters: random.chance(15),
             alters: random.chance(25),
             is_ordered: random.chance(40),
+            letters: random.pick(&[
+                LetterSettings::TopicAndCopies,
+                LetterSettings::Topic,
+                LetterSettings::Nothing,
+                LetterSettings::Nothing,
+            ]),
         }
     }
 
@@ -64,21 +81,26 @@ impl ShareGroup {
     }
 
     /// The settings as a client sets them.
-    pub fn settings(&self) -> [(&'static str, String); 11] {
+    pub fn settings(&self) -> Vec<(&'static str, String)> {
         let isolation = if self.committed { "read_committed" } else { "read_uncommitted" };
-        [
+        let mut all = vec![
             ("share.auto.offset.reset", "earliest".into()),
             ("share.record.lock.duration.ms", self.lock_ms.to_string()),
             ("share.delivery.count.limit", self.limit.to_string()),
             ("share.partition.max.record.locks", self.locks.to_string()),
             ("share.isolation.level", isolation.into()),
-            ("errors.deadletterqueue.topic.name", LETTERS.into()),
-            ("errors.deadletterqueue.copy.record.enable", "true".into()),
             ("hutong.backoff.ms", self.backoff_ms.to_string()),
             ("hutong.backoff.max.ms", BACKOFF_MAX_MS.to_string()),
             ("hutong.delay.ms", self.delay_ms.to_string()),
             ("hutong.filter", if self.filters { "kind=even" } else { "" }.into()),
-        ]
+        ];
+        if self.letters != LetterSettings::Nothing {
+            all.push(("errors.deadletterqueue.topic.name", LETTERS.into()));
+        }
+        if self.letters == LetterSettings::TopicAndCopies {
+            all.push(("errors.deadletterqueue.copy.record.enable", "true".into()));
+        }
+        all
     }
 }
 

@@ -212,7 +212,7 @@ impl Sessions {
     /// The rights of the client whose request is being handled.
     #[inline]
     pub fn rights<'a>(&'a self, catalog: &'a Catalog) -> Rights<'a> {
-        Rights::new(self, catalog.access())
+        Rights::new(self, catalog)
     }
 
     /// The client at the other end of a connection.

@@ -2,6 +2,9 @@
 //!
 //! A handler only names the resource. The operation comes from the table in `needs`. While ACLs
 //! count, everything is denied that has no client or no entry there.
+//!
+//! Dead letters are copies of other topics' records. So a client may only read a topic for dead
+//! letters if it may also read all topics from which the letters come.
 
 use std::rc::Rc;
 
@@ -10,10 +13,12 @@ use kafka_protocol::messages::ApiKey;
 
 use super::{Client, Sessions, needs};
 use crate::metadata::access::Access;
+use crate::metadata::{Catalog, Topic};
 use crate::shard::boundary::request_ids::Ticket;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::{ACL_NAME_BYTES_MAX, DENIALS_PER_TURN_MAX};
 use hutong_protocol::model::ids::ConnectionId;
+use hutong_protocol::model::letters;
 use hutong_protocol::security::acl::{CLUSTER_NAME, Operation, Question, ResourceKind, WILDCARD};
 
 /// A client, and the API of its request.
@@ -44,14 +49,14 @@ pub type Allowed = Result<(), ErrorCode>;
 #[derive(Clone, Copy)]
 pub struct Rights<'a> {
     sessions: &'a Sessions,
-    access: &'a Access,
+    catalog: &'a Catalog,
     asker: Option<Asker>,
 }
 
 impl<'a> Rights<'a> {
     #[inline]
-    pub(super) fn new(sessions: &'a Sessions, access: &'a Access) -> Rights<'a> {
-        Rights { sessions, access, asker: sessions.asker }
+    pub(super) fn new(sessions: &'a Sessions, catalog: &'a Catalog) -> Rights<'a> {
+        Rights { sessions, catalog, asker: sessions.asker }
     }
 
     /// The rights of another request.
@@ -72,6 +77,12 @@ impl<'a> Rights<'a> {
     /// Checks the request's right on a topic.
     pub fn topic(self, name: &str) -> Allowed {
         self.need(ResourceKind::Topic, name)
+    }
+
+    /// Checks the request's right on a topic if it has dead letters. A request that waits for
+    /// records must do that again, since the topic may have got another source.
+    pub(crate) fn letters(self, topic: &Topic) -> Allowed {
+        topic.letter_sources().next().map_or(Ok(()), |_| self.topic(&topic.name))
     }
 
     /// Checks the request's right on a consumer group.
@@ -95,7 +106,7 @@ impl<'a> Rights<'a> {
         let may = |operation: Option<Operation>, kind, name| {
             operation.is_some_and(|operation| self.operations(kind, name) & operation.bit() != 0)
         };
-        !self.access.authorizer
+        !self.catalog.access().authorizer
             || may(self.operation_on(kind), kind, name)
             || may(needs::of(self.api()).or_cluster, ResourceKind::Cluster, CLUSTER_NAME)
     }
@@ -112,7 +123,24 @@ impl<'a> Rights<'a> {
 
     /// The bits of all operations that the client may do on a resource.
     pub fn operations(self, kind: ResourceKind, name: &str) -> u16 {
-        let Access { authorizer, open_without_acl, acls, .. } = self.access;
+        let allowed = self.by_acls(kind, name);
+        match self.closed_source(kind, name) {
+            Some(_) => allowed & !Operation::Read.bit(),
+            None => allowed,
+        }
+    }
+
+    /// For a topic with dead letters: one of their sources that the client may not read.
+    fn closed_source(self, kind: ResourceKind, name: &str) -> Option<&'a str> {
+        if kind != ResourceKind::Topic || !name.starts_with(letters::PREFIX) {
+            return None;
+        }
+        let mut sources = self.catalog.topic(name.as_bytes())?.letter_sources();
+        sources.find(|source| self.by_acls(kind, source) & Operation::Read.bit() == 0)
+    }
+
+    fn by_acls(self, kind: ResourceKind, name: &str) -> u16 {
+        let Access { authorizer, open_without_acl, acls, .. } = self.catalog.access();
         if !authorizer || self.is_super() {
             return u16::MAX;
         }
@@ -132,7 +160,7 @@ impl<'a> Rights<'a> {
 
     /// Whether there is any topic name to which the client may write.
     pub(crate) fn writes_any_topic(self) -> bool {
-        let acls = &self.access.acls;
+        let acls = &self.catalog.access().acls;
         self.operations(ResourceKind::Topic, WILDCARD) & Operation::Write.bit() != 0
             || self
                 .client()
@@ -142,7 +170,7 @@ impl<'a> Rights<'a> {
     /// Whether the client is a super user of the cluster or of this node.
     pub fn is_super(self) -> bool {
         self.client().is_some_and(|client| {
-            self.access.super_users.contains(&client.principal)
+            self.catalog.access().super_users.contains(&client.principal)
                 || self.sessions.config.super_users.contains(&client.principal)
         })
     }
@@ -194,9 +222,13 @@ impl<'a> Rights<'a> {
         {
             let Client { principal, host, .. } = &**client;
             let question = Question { principal, host, operation, kind, name };
-            let why = match self.access.acls.denial(question) {
-                Some(acl) => format!("it lacks the right, because the ACL '{acl}' denies it"),
-                None => "it lacks the right, because no ACL allows it".to_owned(),
+            let source = self.closed_source(kind, name).filter(|_| operation == Operation::Read);
+            let why = match (self.catalog.access().acls.denial(question), source) {
+                (Some(acl), _) => format!("it lacks the right, because the ACL '{acl}' denies it"),
+                (None, Some(source)) => {
+                    format!("it may not read topic {source}, from which the dead letters come")
+                }
+                (None, None) => "it lacks the right, because no ACL allows it".to_owned(),
             };
             let name = &name[..name.floor_char_boundary(ACL_NAME_BYTES_MAX)];
             let action = format!("{operation} on {kind} {name}");

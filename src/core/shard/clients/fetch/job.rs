@@ -59,6 +59,8 @@ pub struct Fetch {
     pub deadline: Time,
     /// How many more bytes must be committed before it is worth checking the request again.
     pub missing: i64,
+    /// The catalog's version when the client's rights were checked.
+    pub catalog_version: u64,
 }
 
 /// A topic as a fetch names it.
@@ -181,6 +183,7 @@ impl Job {
             stays_at_follower,
             deadline: now + Duration::from_millis(wait_ms),
             missing: 0,
+            catalog_version: context.catalog.version,
         });
         let budget = Budget {
             bytes_max,

@@ -273,6 +273,7 @@ mod tests {
             session_id,
             opens_session,
             stays_at_follower: false,
+            catalog_version: 0,
             deadline,
             missing,
         };

@@ -19,6 +19,7 @@
 //!
 //! - `job`: a request, with the partitions and the budget that follow from it
 //! - `long_poll`: a fetch that found too few records waits
+//! - `letters`: a fetch that has waited needs the rights for the dead letters that came meanwhile
 //! - `beyond_end`: a fetch from beyond the log's end waits until the leader knows that it leads
 //! - `incremental`, `session`, `session_cache`: the fetches of a session only name what has changed
 //! - `racks`: consumers read from a follower in their own rack
@@ -68,6 +69,7 @@ mod for_broker;
 mod ids;
 mod incremental;
 mod job;
+mod letters;
 pub mod list_offsets;
 mod long_poll;
 mod lookups;
@@ -229,6 +231,7 @@ impl Fetches {
 
     /// Continues a job until it is answered, or waits for more records or for the disk.
     fn run(&mut self, id: JobId, now: Time, context: &mut FetchContext<'_>) {
+        self.jobs[id].guard_letters(context);
         let (is_crowded, progress) = (self.is_crowded(context.memory), &mut self.jobs[id].progress);
         if self.source.read(id, progress, is_crowded, &mut context.for_reading())
             && !(progress.reads.has_packed && self.waits_for_bucket(id, now, context))

@@ -2,42 +2,103 @@
 
 use super::Sharing;
 use super::spot::Spot;
-use crate::metadata::Command;
+use crate::metadata::{Command, Destination, NewLetterTopic, Topic};
 use crate::queues::{Letters, Origin, QueueId};
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::clients::fetch::{Found, Read, ReadFor};
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::limits::ENTRY_BYTES_TARGET;
-use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
+use hutong_protocol::limits::{ENTRY_BYTES_TARGET, RECORD_BATCH_BYTES_MAX, STORED_BATCH_BYTES_MAX};
+use hutong_protocol::model::ids::{PartitionKey, RaftGroupId, TopicId};
+use hutong_protocol::model::release::FeatureLevel;
 
 /// How many batches of letters a Raft group makes in one turn.
 const LETTER_BATCHES_PER_TURN: usize = 4;
 
-impl Sharing<'_> {
-    /// The partition for a queue's dead letters. It is in the queue's own Raft group, so that a
-    /// letter and the end of its record are one entry. A topic that has none there gets one.
+/// How soon a change of the catalog for a subscription's dead letters is proposed again.
+const PROPOSAL_PAUSE_MS: u32 = 1_000;
+
+/// Why a queue's letters can't be written now: the step that an operator must take, or `None` if
+/// none is needed.
+type Obstacle = Option<String>;
+
+impl Spot<'_> {
+    /// Whether the records that the queue gives up get dead letters.
     ///
-    /// # Errors
-    /// The step that an operator must take, or `None` if none is needed.
-    pub(super) fn letter_partition(
+    /// A dead letter needs none, since it stays in its topic, unless that deletes finished records.
+    pub(super) fn has_letters(&self) -> bool {
+        let config = &self.topic.config;
+        self.letter_topic().is_some()
+            || self.level >= FeatureLevel::SAFE_DEFAULTS
+                && (!config.takes_letters || config.drops_finished)
+    }
+
+    /// Whether the queue's letters in `topic` have copies of their records. Only an automatic topic
+    /// keeps the deadline by which the values of the queue's topic must be erased.
+    fn copies_into(&self, topic: &Topic) -> bool {
+        self.config.letters_copy.unwrap_or_else(|| {
+            self.level >= FeatureLevel::SAFE_DEFAULTS
+                && (self.topic.config.deadline_ms().is_none() || topic.follows(self.topic))
+        })
+    }
+}
+
+impl<'a> Sharing<'a> {
+    /// Asks for a partition for a queue's dead letters if its group names their topic. That way
+    /// their consumers know the partition long before the first letter.
+    pub(super) fn expect_letters(&mut self, spot: &Spot<'_>) {
+        let named = spot.letter_topic().and_then(|name| self.catalog.topic(name.as_bytes()));
+        if let Some(topic) = named.filter(|topic| topic.refuses_letters().is_none()) {
+            self.partition_beside(spot, topic).ok();
+        }
+    }
+
+    /// The topic and the partition for a queue's dead letters. Whatever they lack is proposed.
+    fn letter_partition(&mut self, spot: &Spot<'_>) -> Result<(&'a Topic, PartitionKey), Obstacle> {
+        let subscription = (spot.topic.id, spot.id.subscription);
+        let command =
+            match self.catalog.letter_destination(spot.group, spot.letter_topic(), spot.topic) {
+                Destination::Topic(topic) => {
+                    self.state.preparing.remove(&subscription);
+                    return Ok((topic, self.partition_beside(spot, topic)?));
+                }
+                Destination::Blocked(cure) => return Err(Some(cure)),
+                Destination::Unlisted(command) => command,
+                Destination::Missing => Command::CreateLetterTopic(NewLetterTopic {
+                    id: TopicId(self.random.uuid()),
+                    share_group: spot.group.to_owned(),
+                    source: spot.topic.id,
+                    group: spot.place.group,
+                }),
+            };
+        let (now, preparing) = (self.now.time, &mut self.state.preparing);
+        if preparing.get(&subscription).is_some_and(|again| now < *again) {
+            return Err(None);
+        }
+        self.catalog.check(&command).map_err(|why| format!("they can't get a topic. {why}"))?;
+        preparing.retain(|_, again| now < *again);
+        preparing.insert(subscription, now.after_ms(PROPOSAL_PAUSE_MS));
+        if let Command::CreateLetterTopic(new) = &command
+            && let Ok((name, _)) = self.catalog.checked_letter_topic(new)
+        {
+            let line = format!(
+                "share group {:?} has given up a record of topic {}, and asks for the topic {name} \
+                 for such dead letters",
+                spot.group, spot.topic.name
+            );
+            self.outputs.push_back(Output::Log { level: LogLevel::Info, line });
+        }
+        self.state.proposals.push(command);
+        Err(None)
+    }
+
+    /// The partition of `topic` in the queue's own Raft group, where a letter and the end of its
+    /// record are one entry. A topic that has none there gets one.
+    fn partition_beside(
         &mut self,
         spot: &Spot<'_>,
-    ) -> Result<PartitionKey, Option<String>> {
-        let (name, group) = (spot.letter_topic().ok_or(None)?, spot.place.group);
-        let enable = "errors.deadletterqueue.group.enable=true";
-        let topic = match self.catalog.topic(name.as_bytes()) {
-            None => return Err(Some(format!("create topic {name} with {enable}"))),
-            Some(topic) if !topic.config.takes_letters => {
-                return Err(Some(format!("set {enable} for topic {name}")));
-            }
-            Some(topic) if topic.config.is_mirror => {
-                return Err(Some(format!("run 'hutong mirror promote {name}' with --from")));
-            }
-            Some(topic) if topic.config.compaction.is_some() => {
-                return Err(Some(format!("set cleanup.policy=delete for topic {name}")));
-            }
-            Some(topic) => topic,
-        };
+        topic: &Topic,
+    ) -> Result<PartitionKey, Obstacle> {
+        let (name, group) = (&topic.name, spot.place.group);
         let mut beside = topic.partitions.iter().filter(|placement| placement.group == group);
         let count = beside.clone().count();
         if let Some(place) = beside.nth(spot.partition as usize % count.max(1)) {
@@ -97,11 +158,15 @@ impl Sharing<'_> {
             }
             Some((live.next_dying()?, env.log_start))
         })??;
-        if let Err(cure) = self.letter_partition(&spot) {
-            self.warn(&spot, &format!("has records that wait for their dead letters: {}", cure?));
-            return None;
-        }
-        if spot.config.letters_copy != Some(true) {
+        let topic = match self.letter_partition(&spot) {
+            Ok((topic, _)) => topic,
+            Err(cure) => {
+                let what = format!("has records that wait for their dead letters: {}", cure?);
+                self.warn(&spot, &what);
+                return None;
+            }
+        };
+        if !spot.copies_into(topic) {
             return Some(Some(Ok(Found::nothing(offsets))));
         } else if offsets.start < log_start {
             return Some(Some(Ok(Found::nothing(offsets.start..offsets.end.min(log_start)))));
@@ -126,18 +191,22 @@ impl Sharing<'_> {
             return self.leader(raft_group).into_iter().for_each(|leader| leader.try_again(id));
         }
         let written = Spot::of_queue(self.catalog, id).zip(found.ok()).and_then(|(spot, found)| {
-            let partition = self.letter_partition(&spot).ok()?;
+            let (_, partition) = self.letter_partition(&spot).ok()?;
             // No letter is larger than what was read for it, unless that was compressed.
             let bytes = found.pieces.iter().map(|piece| piece.end - piece.start).sum();
             self.groups.get(raft_group).filter(|group| !group.log.refuses_records(bytes))?;
             let (topic, group) = (&spot.topic.name, spot.group);
             let source = &format!("{}/{}", self.cluster.id(), spot.topic.id);
             let origin = Origin { topic, partition: spot.partition, group, source };
+            // Release 0.5.0 can't move a batch that is larger than those of producers.
+            let bytes_max = match spot.level >= FeatureLevel::SAFE_DEFAULTS {
+                true => STORED_BATCH_BYTES_MAX,
+                false => RECORD_BATCH_BYTES_MAX,
+            };
             self.state.lines.wake(spot.named(), group);
             spot.with_letters(self.groups, self.now, |live, env| {
-                let covered = found.covered.clone();
-                let batch =
-                    live.write_letters(origin, covered, found.batches(), env.now.wallclock.0);
+                let (covered, now_ms) = (found.covered.clone(), env.now.wallclock.0);
+                let batch = live.write_letters(origin, covered, found.batches(), now_ms, bytes_max);
                 (batch.is_some(), batch.map(|batch| Letters { partition, batch }))
             })
         });

@@ -34,7 +34,7 @@ use crate::shard::peers::Peers;
 use crate::shard::repair::Repairs;
 use crate::shard::replication::groups::RaftGroups;
 use calls::Call;
-use hutong_protocol::model::ids::{ConnectionId, PartitionKey, RaftGroupId};
+use hutong_protocol::model::ids::{ConnectionId, PartitionKey, RaftGroupId, TopicId};
 use hutong_protocol::model::time::{Now, Time};
 use lines::Lines;
 use offsets::Questions;
@@ -85,6 +85,9 @@ pub(crate) struct Shares {
     closed: Vec<ConnectionId>,
     /// The share groups that wait for a subscription, each with when it may be proposed again.
     subscribing: BTreeMap<String, Time>,
+    /// The subscriptions that wait for a change of the catalog for their dead letters, each with
+    /// when it may be proposed again.
+    preparing: BTreeMap<(TopicId, u64), Time>,
     questions: Questions,
     upkeep: Upkeep,
     survey: Survey,
@@ -124,6 +127,7 @@ impl Shares {
             grown: Vec::new(),
             closed: Vec::new(),
             subscribing: BTreeMap::new(),
+            preparing: BTreeMap::new(),
             questions: Questions::default(),
             upkeep: Upkeep::default(),
             survey: Survey::default(),

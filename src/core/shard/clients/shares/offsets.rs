@@ -141,8 +141,8 @@ impl Sharing<'_> {
             *room = room.checked_sub(numbers.len()).ok_or(ErrorCode::POLICY_VIOLATION)?;
             let topic = if found == Ok(None) { self.catalog.topic(name.as_bytes()) } else { None };
             let id = topic.map_or(TopicId([0; 16]), |topic| topic.id);
-            let partitions = numbers.map(|number| (number, found));
-            Ok(TopicOffsets { name: name.to_owned(), id, partitions: partitions.collect() })
+            let partitions = numbers.map(|number| (number, found)).collect();
+            Ok(TopicOffsets { name: name.to_owned(), id, partitions, altered: BTreeMap::new() })
         };
         if let Some(topics) = &asked.topics {
             let topics = topics.iter().map(|topic| {
@@ -171,6 +171,7 @@ impl Sharing<'_> {
                     continue;
                 };
                 *found = Err(ErrorCode::LEADER_NOT_AVAILABLE);
+                topic.altered.extend(spot.altered().map(|(_, offset)| (*number, offset)));
                 let asked = Asked { id: spot.id, altered: spot.altered() };
                 let new = OpenQueue { raft_group: spot.place.group, asked, slots: Vec::new() };
                 let slot = ResponseSlot { group: at, topic: topic_at, partition: partition_at };

@@ -1,0 +1,420 @@
+//! The topics for dead letters: which one a queue uses, and how the catalog makes one.
+//!
+//! The *source* of a letter is the topic of its record. A share group that names no topic gets an
+//! *automatic topic* for each of its sources, since sources differ in their readers and in how long
+//! their records may be kept. An automatic topic *follows* its source: it has the source's own
+//! retention, size and deadline, and otherwise keeps its letters for ever.
+//!
+//! All that is known of such a topic is in its settings, so that a mirror copies it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use super::catalog::{Catalog, Topic};
+use super::command::Command;
+use super::setting::{
+    ConfigChange, ConfigError, ConfigKind, DescribedConfig, LONG_VALUE_BYTES_MAX, Rule, Setting,
+    list_items, text,
+};
+use super::topic_config::TopicConfig;
+use super::topic_settings::{
+    CLEANUP_POLICY, DELETE, MAX_LAG_MS, MAX_MESSAGE_BYTES, MIN_LAG_MS, RETENTION_BYTES,
+    RETENTION_MS, TAKES_LETTERS,
+};
+use super::{Applied, CatalogError, name};
+use hutong_protocol::limits::{CONSUMER_GROUP_NAME_BYTES_MAX, RECORD_BATCH_BYTES_MAX};
+use hutong_protocol::model::codec::{DecodeError, Reader, put_text};
+use hutong_protocol::model::ids::{RaftGroupId, TopicId};
+use hutong_protocol::model::letters::{
+    AND_MORE, CHOSEN, GROUP, OVERRIDES, PREFIX, SOURCES, TOPICS,
+};
+use hutong_protocol::model::release::FeatureLevel;
+
+/// How many characters of a group's id and of a source's name a numbered name has at most.
+const NAME_PART_CHARS: usize = 100;
+
+/// The settings in which the cluster notes what it knows of a topic for dead letters.
+pub(super) const OF_LETTER_TOPICS: &[Setting] = &[
+    text(GROUP, "", Rule::Long).about(
+        "The share group for whose dead letters the cluster has made this topic. The cluster sets \
+         it.",
+    ),
+    Setting { kind: ConfigKind::List, ..text(SOURCES, "", Rule::Long) }.about(
+        "The topics whose dead letters this topic has. With ACLs, its readers need READ on all of \
+         them. The cluster sets it, and no topic can be taken off the list.",
+    ),
+    Setting { kind: ConfigKind::List, ..text(OVERRIDES, "", Rule::Any) }.about(
+        "The settings of a topic for dead letters that no longer follow the topic of its jobs, \
+         because somebody has set them. The cluster sets it.",
+    ),
+];
+
+const TOPICS_SETTING: Setting = Setting {
+    kind: ConfigKind::List,
+    ..text(TOPICS, "", Rule::ReadOnly { why: "The cluster makes these topics." })
+}
+.about("The topics that the cluster has made for the dead letters of a share group.");
+
+/// Where the dead letters of a queue go.
+#[derive(Debug)]
+pub(crate) enum Destination<'a> {
+    /// Into this topic.
+    Topic(&'a Topic),
+    /// Into a named topic, once this command has added their source to the topic's list.
+    Unlisted(Command),
+    /// Into an automatic topic that doesn't exist yet.
+    Missing,
+    /// Nowhere, until an operator takes this step.
+    Blocked(String),
+}
+
+/// Creates the automatic topic for a share group and a source, unless they have one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NewLetterTopic {
+    /// The topic's random id.
+    pub id: TopicId,
+    /// The id of the share group.
+    pub share_group: String,
+    /// The topic whose records become the letters.
+    pub source: TopicId,
+    /// The Raft group of the topic's first partition.
+    pub group: RaftGroupId,
+}
+
+impl NewLetterTopic {
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        out.extend(self.id.0);
+        put_text(out, &self.share_group);
+        out.extend(self.source.0);
+        out.extend(self.group.0.to_le_bytes());
+    }
+
+    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<NewLetterTopic, DecodeError> {
+        Ok(NewLetterTopic {
+            id: reader.topic_id()?,
+            share_group: reader.text(CONSUMER_GROUP_NAME_BYTES_MAX)?.to_owned(),
+            source: reader.topic_id()?,
+            group: RaftGroupId(reader.u32()?),
+        })
+    }
+}
+
+/// What bounds the life of letters. `None` sets no bound.
+#[derive(Clone, Copy, Debug)]
+struct Bounds {
+    retention_ms: Option<i64>,
+    retention_bytes: Option<u64>,
+    deadline_ms: Option<i64>,
+}
+
+impl Bounds {
+    /// The bounds that a topic has of its own, apart from these settings. A deadline also counts if
+    /// it is the cluster's, since it is a promise to erase.
+    fn of(config: &TopicConfig, but: &BTreeSet<&str>) -> Bounds {
+        let own = |name| config.raw.get(name).filter(|_| !but.contains(name));
+        Bounds {
+            retention_ms: config.retention_ms.and_then(|_| own(RETENTION_MS)?.parse().ok()),
+            retention_bytes: own(RETENTION_BYTES).and(config.retention_bytes),
+            deadline_ms: config.deadline_ms().filter(|_| !but.contains(CLEANUP_POLICY)),
+        }
+    }
+
+    fn of_source(source: &Topic) -> Bounds {
+        Bounds::of(&source.config, &BTreeSet::new())
+    }
+
+    /// The settings of an automatic topic with these bounds. `None` stands for the default.
+    ///
+    /// Only compacted topics are erased from the disk by a deadline. So the letters of a source
+    /// with a deadline lie in such a topic, in which compaction may touch no letter before
+    /// retention is due for it.
+    fn settings(self, may_compact: bool) -> [(&'static str, Option<String>); CHOSEN.len()] {
+        let ms = self.retention_ms.into_iter().chain(self.deadline_ms).min().unwrap_or(-1);
+        let bytes = self.retention_bytes.map_or("-1".to_owned(), |bytes| bytes.to_string());
+        let lag = self.deadline_ms.filter(|_| may_compact).map(|ms| ms.to_string());
+        let policy = if lag.is_some() { "compact,delete" } else { DELETE };
+        [
+            (RETENTION_MS, Some(ms.to_string())),
+            (RETENTION_BYTES, Some(bytes)),
+            (CLEANUP_POLICY, Some(policy.to_owned())),
+            (MIN_LAG_MS, lag.clone()),
+            (MAX_LAG_MS, lag),
+            (MAX_MESSAGE_BYTES, Some(RECORD_BATCH_BYTES_MAX.to_string())),
+            (TAKES_LETTERS, Some("true".to_owned())),
+        ]
+    }
+
+    /// Puts the settings for these bounds into `raw`, apart from the `overrides`.
+    fn fill(self, raw: &mut BTreeMap<String, String>, overrides: &BTreeSet<&str>, tiers: bool) {
+        let is_timed_by_user =
+            [RETENTION_MS, MIN_LAG_MS, MAX_LAG_MS].iter().any(|name| overrides.contains(name));
+        for (name, value) in self.settings(!is_timed_by_user && !tiers) {
+            match value {
+                _ if overrides.contains(name) => None,
+                Some(value) => raw.insert(name.to_owned(), value),
+                None => raw.remove(name),
+            };
+        }
+    }
+}
+
+impl TopicConfig {
+    /// The topic's `max.compaction.lag.ms`, if it is compacted and has one.
+    pub(crate) fn deadline_ms(&self) -> Option<i64> {
+        self.compaction.filter(|rules| rules.has_deadline()).map(|rules| rules.max_lag_ms)
+    }
+
+    fn items(&self, name: &str) -> impl Iterator<Item = &str> + use<'_> {
+        list_items(self.raw.get(name).map_or("", String::as_str))
+    }
+}
+
+impl Topic {
+    /// The topics whose dead letters this topic may have. The first one of an automatic topic is
+    /// the source for which it was made.
+    pub(crate) fn letter_sources(&self) -> impl Iterator<Item = &str> {
+        self.name.starts_with(PREFIX).then(|| self.config.items(SOURCES)).into_iter().flatten()
+    }
+
+    /// Whether the cluster has made this topic for dead letters.
+    fn is_automatic(&self) -> bool {
+        self.name.starts_with(PREFIX) && self.config.raw.get(GROUP).is_some_and(|id| !id.is_empty())
+    }
+
+    fn overrides(&self) -> BTreeSet<&str> {
+        self.config.items(OVERRIDES).collect()
+    }
+
+    /// The step that an operator must take before this topic can get letters, if there is one.
+    pub(crate) fn refuses_letters(&self) -> Option<String> {
+        let (name, config) = (&self.name, &self.config);
+        let spares_letters = self.is_automatic() && !self.overrides().contains(CLEANUP_POLICY);
+        if !config.takes_letters {
+            Some(format!("set {TAKES_LETTERS}=true for topic {name}"))
+        } else if config.is_mirror {
+            Some(format!("run 'hutong mirror promote {name}' with --from"))
+        } else if config.compaction.is_some() && !spares_letters {
+            Some(format!("set cleanup.policy=delete for topic {name}"))
+        } else {
+            None
+        }
+    }
+
+    /// Whether this is an automatic topic that follows `source`. It doesn't follow a later topic of the same
+    /// name that has other bounds, since its letters are from the earlier one.
+    pub(crate) fn follows(&self, source: &Topic) -> bool {
+        self.is_automatic() && self.letter_sources().next() == Some(&*source.name) && {
+            let overrides = self.overrides();
+            let [ms, bytes, ..] = Bounds::of_source(source).settings(false);
+            [ms, bytes].iter().all(|(name, value)| {
+                overrides.contains(name) || self.config.raw.get(*name) == value.as_ref()
+            })
+        }
+    }
+}
+
+impl Catalog {
+    /// Where a share group's dead letters about the records of `source` go. `named` is the topic
+    /// that the group's settings name.
+    pub(crate) fn letter_destination(
+        &self,
+        share_group: &str,
+        named: Option<&str>,
+        source: &Topic,
+    ) -> Destination<'_> {
+        if let Some(destination) = named.and_then(|name| self.named_destination(name, source)) {
+            destination
+        } else if source.config.takes_letters {
+            Destination::Blocked(format!(
+                "give the group another errors.deadletterqueue.topic.name, since topic {} has dead \
+                 letters itself",
+                source.name
+            ))
+        } else {
+            self.automatic_topic(share_group, source)
+                .map_or(Destination::Missing, Destination::Topic)
+        }
+    }
+
+    /// `None` if the topic's list of sources has no room for this one.
+    fn named_destination(&self, name: &str, source: &Topic) -> Option<Destination<'_>> {
+        let Some(topic) = self.topic(name.as_bytes()) else {
+            let cure = format!("create topic {name} with {TAKES_LETTERS}=true");
+            return Some(Destination::Blocked(cure));
+        };
+        if let Some(cure) = topic.refuses_letters() {
+            return Some(Destination::Blocked(cure));
+        }
+        // The letter of a letter has a copy of the first job, so it needs that job's rights, too.
+        let needed = [&*source.name].into_iter().chain(source.letter_sources());
+        let needed = needed.filter(|name| topic.letter_sources().all(|listed| listed != *name));
+        let unlisted = Vec::from_iter(needed).join(",");
+        if unlisted.is_empty() || self.level < FeatureLevel::SAFE_DEFAULTS {
+            return Some(Destination::Topic(topic));
+        }
+        let bytes = topic.config.raw.get(SOURCES).map_or(0, String::len) + unlisted.len();
+        let changes = vec![(SOURCES.to_owned(), ConfigChange::Append(unlisted))];
+        let command = Command::AlterTopicConfig { id: topic.id, changes, replace_all: false };
+        (bytes < LONG_VALUE_BYTES_MAX).then_some(Destination::Unlisted(command))
+    }
+
+    /// All automatic topics of a share group.
+    fn automatic_topics(&self, share_group: &str) -> impl Iterator<Item = &Topic> + use<'_> {
+        let mark = group_mark(share_group);
+        let topics = self.topics_with_prefix(format!("{PREFIX}{}", name_part(share_group)));
+        topics.filter(move |topic| topic.config.raw.get(GROUP) == Some(&mark))
+    }
+
+    fn automatic_topic(&self, share_group: &str, source: &Topic) -> Option<&Topic> {
+        self.automatic_topics(share_group)
+            .find(|topic| topic.follows(source) && topic.refuses_letters().is_none())
+    }
+
+    /// The read-only setting of a share group that lists its automatic topics.
+    pub(crate) fn describe_letter_topics(&self, share_group: &str) -> Option<DescribedConfig> {
+        (self.level >= FeatureLevel::SAFE_DEFAULTS).then(|| {
+            let (mut names, mut bytes) = (Vec::new(), 0);
+            for topic in self.automatic_topics(share_group) {
+                bytes += topic.name.len() + 1;
+                if bytes > LONG_VALUE_BYTES_MAX {
+                    names.push(AND_MORE);
+                    break;
+                }
+                names.push(&topic.name);
+            }
+            DescribedConfig { value: names.join(","), ..TOPICS_SETTING.describe(None) }
+        })
+    }
+
+    /// The name and the settings of a new automatic topic.
+    pub(crate) fn checked_letter_topic(
+        &self,
+        new: &NewLetterTopic,
+    ) -> Result<(String, TopicConfig), CatalogError> {
+        let source = self.topic_by_id(&new.source).ok_or(CatalogError::UnknownTopic(new.source))?;
+        if let Some(topic) = self.automatic_topic(&new.share_group, source) {
+            return Err(CatalogError::TopicExists(topic.name.to_string()));
+        }
+        if new.id.0 == [0; 16] || self.topic_by_id(&new.id).is_some() {
+            return Err(CatalogError::InvalidTopicId(new.id));
+        }
+        if source.partitions.iter().all(|partition| partition.group != new.group) {
+            let why = format!("Topic {} has no partition in group {}.", source.name, new.group);
+            return Err(CatalogError::InvalidPartitions(why));
+        }
+        self.checked_room(1)?;
+        let mut raw = BTreeMap::from([
+            (GROUP.to_owned(), group_mark(&new.share_group)),
+            (SOURCES.to_owned(), source.name.to_string()),
+        ]);
+        Bounds::of_source(source).fill(&mut raw, &BTreeSet::new(), false);
+        let config = TopicConfig::from_map(&raw, self.for_all_topics())?;
+        Ok((self.free_name(&new.share_group, source), config))
+    }
+
+    pub(super) fn create_letter_topic(
+        &mut self,
+        new: &NewLetterTopic,
+    ) -> Result<Applied, CatalogError> {
+        let (name, config) = self.checked_letter_topic(new)?;
+        let replication_factor = self.layout.holders(new.group).len() as i16;
+        let (id, partitions) = (new.id, self.give_keys(vec![new.group]));
+        let keys = vec![partitions[0].key];
+        let (name, id_bytes) = (Rc::from(name), Rc::from(id.0));
+        self.insert(Topic { name, id, id_bytes, partitions, config, replication_factor });
+        Ok(Applied::TopicCreated { id, keys })
+    }
+
+    /// The first of `dlq.GROUP`, `dlq.GROUP.SOURCE` and `dlq.GROUP.SOURCE.NUMBER` that is valid,
+    /// and that no topic has and no share group names.
+    fn free_name(&self, share_group: &str, source: &Topic) -> String {
+        let groups = &self.group_configs;
+        let named = groups.ids().filter_map(|id| groups.of_share(id).letter_topic.as_deref());
+        let named = BTreeSet::from_iter(named);
+        let plain =
+            [format!("{PREFIX}{share_group}"), format!("{PREFIX}{share_group}.{}", source.name)];
+        // A standby leaves the plain names to the topics that its mirror may bring.
+        let plain = plain.into_iter().filter(|_| !source.config.is_mirror);
+        let stem = format!("{PREFIX}{}.{}", name_part(share_group), name_part(&source.name));
+        let mut names = plain.chain((1_u32..).map(|number| format!("{stem}.{number}")));
+        let is_free = |name: &String| {
+            name::validate(name).is_ok()
+                && self.colliding(name).is_none()
+                && !named.contains(&**name)
+        };
+        names.find(is_free).expect("there are more numbers than topics")
+    }
+
+    /// Completes the settings `next` that these changes have given a topic. Its list of sources
+    /// keeps its items, and an automatic topic keeps the settings that nobody has set.
+    pub(super) fn keep_letter_settings(
+        &self,
+        topic: &Topic,
+        next: TopicConfig,
+        changes: &[(String, ConfigChange)],
+        replace_all: bool,
+    ) -> Result<TopicConfig, ConfigError> {
+        if topic.letter_sources().next().is_none() {
+            return Ok(next);
+        }
+        let (mut raw, mut seen) = (next.raw.clone(), BTreeSet::new());
+        let sources = topic.letter_sources().chain(next.items(SOURCES));
+        let sources = Vec::from_iter(sources.filter(|name| seen.insert(*name)));
+        raw.insert(SOURCES.to_owned(), sources.join(","));
+        // A mirror sets all settings as they are in the other cluster.
+        if topic.is_automatic() && !topic.config.is_mirror {
+            let bounds = self
+                .followed_by(topic)
+                .map_or_else(|| Bounds::of(&topic.config, &topic.overrides()), Bounds::of_source);
+            let mut overrides = if replace_all { BTreeSet::new() } else { topic.overrides() };
+            for name in CHOSEN {
+                match changes.iter().find(|(changed, _)| changed == name) {
+                    Some((_, ConfigChange::Delete)) => overrides.remove(name),
+                    Some(_) => overrides.insert(name),
+                    None => false,
+                };
+            }
+            bounds.fill(&mut raw, &overrides, next.tiering.is_on);
+            raw.insert(GROUP.to_owned(), topic.config.raw[GROUP].clone());
+            raw.insert(OVERRIDES.to_owned(), Vec::from_iter(overrides).join(","));
+            raw.retain(|name, value| name != OVERRIDES || !value.is_empty());
+        }
+        TopicConfig::from_map(&raw, self.for_all_topics())
+    }
+
+    /// The source that a topic follows. A promotion changes the bounds of a copy, and must not
+    /// delete letters, so no copy follows or is followed.
+    fn followed_by(&self, topic: &Topic) -> Option<&Topic> {
+        let source = self.topic(topic.letter_sources().next()?.as_bytes())?;
+        let has_copy = topic.config.is_mirror || source.config.is_mirror;
+        (!has_copy && topic.follows(source)).then_some(source)
+    }
+
+    /// The automatic topics that follow this source, or any source, each with that source.
+    pub(super) fn letter_followers(&self, of: Option<&TopicId>) -> Vec<(TopicId, TopicId)> {
+        let name = of.and_then(|id| self.topic_by_id(id)).map(|source| &*source.name);
+        let topics = self.topics_with_prefix(PREFIX.to_owned());
+        let topics = topics.filter(|topic| of.is_none() || topic.letter_sources().next() == name);
+        topics.filter_map(|topic| Some((topic.id, self.followed_by(topic)?.id))).collect()
+    }
+
+    /// The settings of an automatic topic after those of its source have changed.
+    pub(super) fn following(&self, id: &TopicId, source: &TopicId) -> Option<TopicConfig> {
+        let (topic, source) = (self.topic_by_id(id)?, self.topic_by_id(source)?);
+        let mut raw = topic.config.raw.clone();
+        Bounds::of_source(source).fill(&mut raw, &topic.overrides(), topic.config.tiering.is_on);
+        TopicConfig::from_map(&raw, self.for_all_topics()).ok()
+    }
+}
+
+/// A group's id as the value of a setting, which loses spaces at its ends.
+fn group_mark(id: &str) -> String {
+    id.as_bytes().escape_ascii().to_string().replace(' ', "\\x20")
+}
+
+/// The beginning of a text, with a dash for each character that the name of a topic can't have.
+fn name_part(text: &str) -> String {
+    let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
+    let letters = text.chars().take(NAME_PART_CHARS);
+    letters.map(|letter| if is_allowed(letter) { letter } else { '-' }).collect()
+}
