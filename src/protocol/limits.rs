@@ -30,6 +30,9 @@ pub const GROUP_FRAME_BYTES_MAX: usize = 2 * CONSUMER_GROUP_BYTES_MAX + SMALL_FR
 /// The largest record batch of any topic, whatever its `max.message.bytes` says.
 pub const RECORD_BATCH_BYTES_MAX: usize = 16 << 20;
 
+/// The largest batch in a partition: the dead letter of the largest record, with its own headers.
+pub const STORED_BATCH_BYTES_MAX: usize = RECORD_BATCH_BYTES_MAX + 4096;
+
 /// The largest record batch that a topic allows by default, as in Kafka.
 pub const RECORD_BATCH_BYTES_DEFAULT: usize = 1_048_588;
 
@@ -765,7 +768,7 @@ const _: () = {
     assert!(TRANSACTION_PARTS_MAX * MARKER_RUN_BYTES + 3 * ENTRY_BYTES_TARGET <= ENTRY_BYTES_MAX);
     assert!(2 * CONSUMER_GROUP_BYTES_MAX + 2 * ENTRY_BYTES_TARGET <= ENTRY_BYTES_MAX);
     assert!(RECORD_BATCH_BYTES_DEFAULT <= RECORD_BATCH_BYTES_MAX);
-    assert!(RECORD_BATCH_BYTES_MAX + ENTRY_ALIGN_BYTES <= ENTRY_BYTES_MAX);
+    assert!(STORED_BATCH_BYTES_MAX + ENTRY_ALIGN_BYTES <= ENTRY_BYTES_MAX);
     assert!(RECORD_BATCH_BYTES_MAX <= FRAME_BYTES_MAX);
     assert!(ENTRY_BYTES_TARGET <= ENTRY_BYTES_MAX);
     assert!(ENTRY_BYTES_MAX.is_multiple_of(ENTRY_ALIGN_BYTES));

@@ -113,6 +113,7 @@ fn name(command: &Command) -> String {
         Command::AlterGroupConfig { .. } => "alter group config",
         Command::ChangeShareGroup { id, change } => return format!("{change} {id}"),
         Command::AddPartitionIn { .. } => "add partition for dead letters",
+        Command::CreateLetterTopic(_) => "create topic for dead letters",
         Command::AllocateProducerIds { .. } | Command::AllocateOwnProducerIds { .. } => {
             "allocate producer ids"
         }

@@ -63,6 +63,7 @@ impl Catalog {
             Command::AddPartitionIn { id, group } => {
                 self.checked_partition_in(id, *group).map(drop)
             }
+            Command::CreateLetterTopic(new) => self.checked_letter_topic(new).map(drop),
             Command::AllocateProducerIds { count }
             | Command::AllocateOwnProducerIds { count, .. } => self.checked_producer_ids(*count),
             Command::ChangeReceipts(change) => self.mirrored.check(change),
@@ -124,6 +125,7 @@ impl Catalog {
                 let added = self.give_keys(vec![*group]);
                 Ok(self.grow(id, first, added))
             }
+            Command::CreateLetterTopic(new) => self.create_letter_topic(new),
             Command::AllocateProducerIds { count } => self.allocate(*count, None),
             Command::AllocateOwnProducerIds { count, random } => {
                 self.allocate(*count, Some(*random))
@@ -298,7 +300,7 @@ impl Catalog {
 
     /// Assigns keys to new partitions in these groups. `checked_room` has made sure that there are
     /// enough.
-    fn give_keys(&mut self, groups: Vec<RaftGroupId>) -> Vec<PartitionPlacement> {
+    pub(super) fn give_keys(&mut self, groups: Vec<RaftGroupId>) -> Vec<PartitionPlacement> {
         let mut key = self.next_key;
         let give = |group| {
             let epoch_base = self.epoch_floor.base_in(group);
@@ -413,7 +415,7 @@ impl Catalog {
     }
 
     /// Checks that there is room for `count` more partitions, and that there are keys for them.
-    fn checked_room(&self, count: usize) -> Result<(), CatalogError> {
+    pub(super) fn checked_room(&self, count: usize) -> Result<(), CatalogError> {
         let present = self.partition_count();
         if present + count > PARTITIONS_MAX {
             return Err(CatalogError::TooManyPartitions(format!(
@@ -471,8 +473,9 @@ impl Catalog {
         changes: &[(String, ConfigChange)],
         replace_all: bool,
     ) -> Result<TopicConfig, CatalogError> {
-        let config = &self.checked_topic(id)?.config;
-        Ok(config.changed(changes, replace_all, self.for_all_topics())?)
+        let topic = self.checked_topic(id)?;
+        let next = topic.config.changed(changes, replace_all, self.for_all_topics())?;
+        Ok(self.keep_letter_settings(topic, next, changes, replace_all)?)
     }
 
     pub(super) fn checked_broker_config(

@@ -15,10 +15,11 @@ use super::codec::{put_settings, read_settings};
 use super::epochs::{Terms, put_terms, read_terms};
 use super::first_settings::FirstSettings;
 use super::layout::Layout;
+use super::letter_topics::NewLetterTopic;
 use super::mirrored::ReceiptChange;
 use super::move_target::Target;
 use super::moves::MoveChange;
-use super::setting::{SETTING_NAME_BYTES_MAX, SETTING_VALUE_BYTES_MAX, SETTINGS_MAX};
+use super::setting::{LONG_VALUE_BYTES_MAX, SETTING_NAME_BYTES_MAX, SETTINGS_MAX};
 use super::share_groups::ShareChange;
 use hutong_protocol::limits::{
     CONSUMER_GROUP_NAME_BYTES_MAX, MOVES_MAX, NODES_MAX, TOPIC_NAME_BYTES_MAX,
@@ -128,6 +129,8 @@ pub enum Command {
         /// The group of a partition whose records may become dead letters.
         group: RaftGroupId,
     },
+    /// Creates a topic for the dead letters of a share group that names none.
+    CreateLetterTopic(NewLetterTopic),
     /// Allocates a block of producer ids.
     AllocateProducerIds {
         /// 1 to `PRODUCER_IDS_PER_BLOCK_MAX`.
@@ -224,6 +227,7 @@ impl Command {
                 out.extend_from_slice(&id.0);
                 out.extend_from_slice(&group.0.to_le_bytes());
             }
+            Command::CreateLetterTopic(new) => new.encode(out),
             Command::AllocateProducerIds { count } => out.extend_from_slice(&count.to_le_bytes()),
             Command::AllocateOwnProducerIds { count, random } => {
                 out.extend_from_slice(&count.to_le_bytes());
@@ -277,6 +281,7 @@ impl Command {
             Command::AlterGroupConfig { .. } => 13,
             Command::ChangeShareGroup { .. } => 14,
             Command::AddPartitionIn { .. } => 15,
+            Command::CreateLetterTopic(_) => 22,
             Command::AllocateOwnProducerIds { .. } => 16,
             Command::ChangeReceipts(_) => 17,
             Command::DeleteTopic { .. } => 18,
@@ -347,6 +352,7 @@ impl Command {
                 node: NodeId(reader.u32()?),
                 options: read_settings(reader)?,
             },
+            22 => Command::CreateLetterTopic(NewLetterTopic::decode(reader)?),
             tag => return Err(DecodeError::UnknownTag { what: "command", tag }),
         })
     }
@@ -391,7 +397,7 @@ fn read_changes(reader: &mut Reader<'_>) -> Result<Vec<(String, ConfigChange)>, 
     for _ in 0..reader.count("changes", SETTINGS_MAX)? {
         let name = reader.text(SETTING_NAME_BYTES_MAX)?.to_owned();
         let tag = reader.u8()?;
-        let mut text = || reader.text(SETTING_VALUE_BYTES_MAX).map(str::to_owned);
+        let mut text = || reader.text(LONG_VALUE_BYTES_MAX).map(str::to_owned);
         let change = match tag {
             0 => ConfigChange::Set(text()?),
             1 => ConfigChange::Delete,

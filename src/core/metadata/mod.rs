@@ -38,6 +38,7 @@
 //! - `topic_config`: the settings of one topic, parsed once
 //! - `group_config`: the settings of single consumer groups
 //! - `share_config`, `share_groups`: the settings of share groups, and their subscriptions
+//! - `letter_topics`: the topics for dead letters, and those that the cluster makes by itself
 //! - `without_effect`: Kafka's settings that are accepted but have no effect, and that the first
 //!   release didn't know
 //! - `asked`: translates clients' changes of settings into commands
@@ -70,6 +71,7 @@ mod group_counts;
 mod keeping;
 pub mod layout;
 pub mod legacy;
+mod letter_topics;
 mod mirrored;
 mod move_target;
 mod moves;
@@ -105,6 +107,8 @@ pub use epochs::Terms;
 pub use error::CatalogError;
 pub use group_config::GroupConfigs;
 pub use layout::Layout;
+pub(crate) use letter_topics::Destination;
+pub use letter_topics::NewLetterTopic;
 pub use mirrored::ReceiptChange;
 pub use move_target::Target;
 pub use moves::{Handover, Move, MoveChange};

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
+use super::letter_topics::OF_LETTER_TOPICS;
 use super::setting::{
     ConfigChange, ConfigError, ConfigSource, DescribedConfig, Setting, Value, change_settings,
     find, list_items,
@@ -305,7 +306,9 @@ impl TopicConfig {
             |setting: &&Setting| TOPIC_SETTINGS.iter().any(|listed| listed.name == setting.name);
         let more = KEPT_WITHOUT_EFFECT.iter().chain(KEPT_LATER).filter(|setting| !known(setting));
         let of_queues = OF_QUEUES_AND_MIRRORS.iter().filter(|it| it.name != TAKES_LETTERS);
-        let more = more.chain(of_queues).chain(OF_QUEUE_RETENTION);
+        let of_letters =
+            OF_LETTER_TOPICS.iter().filter(|_| all.level >= FeatureLevel::SAFE_DEFAULTS);
+        let more = more.chain(of_queues).chain(OF_QUEUE_RETENTION).chain(of_letters);
         let settings = TOPIC_SETTINGS.iter().chain(more).filter(|setting| setting.name != HIDDEN);
         let tables = topic_settings::described(all.level);
         let settings = settings.map(|setting| find(tables, setting.name).unwrap_or(setting));

@@ -4,6 +4,7 @@
 //! so that tools which set them work. Their documentation says so.
 
 use super::legacy;
+use super::letter_topics::OF_LETTER_TOPICS;
 use super::setting::{ConfigKind, DefaultValue, Rule, Setting, Tables, boolean, int, long, text};
 use super::topic_config::Compaction;
 use super::without_effect::{KEPT_LATER, KEPT_WITHOUT_EFFECT};
@@ -64,11 +65,12 @@ pub(super) fn described(level: FeatureLevel) -> Tables<'static> {
 }
 
 /// How many of the first [`TABLES`] only a cluster from [`FeatureLevel::SAFE_DEFAULTS`] on has.
-const TABLES_OF_LEVEL_6: usize = 1;
+const TABLES_OF_LEVEL_6: usize = 2;
 
 /// The tables of topic settings. The first table that has a setting counts.
 pub(super) const TABLES: Tables<'static> = &[
     WITH_SAFE_DEFAULTS,
+    OF_LETTER_TOPICS,
     ALL_SIZES,
     OF_COMPACTION,
     TIERING_SETTINGS,

@@ -40,6 +40,10 @@ impl Catalog {
             Command::AddPartitionIn { id, group } => {
                 format!("give topic {} a partition in group {group}", topic(id))
             }
+            Command::CreateLetterTopic(new) => {
+                let (group, source) = (&new.share_group, topic(&new.source));
+                format!("create a topic for the dead letters of group {group} from topic {source}")
+            }
             Command::AllocateProducerIds { count }
             | Command::AllocateOwnProducerIds { count, .. } => {
                 format!("allocate {count} producer ids")

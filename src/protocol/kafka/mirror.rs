@@ -17,7 +17,7 @@ use super::control_batch::{MARKER_BYTES, Marker};
 use super::record_batch::{
     ATTRIBUTES_AT, CODEC_ZSTD, TRANSACTIONAL_BIT, batches, set_base_offset_and_epoch, update_crc,
 };
-use crate::limits::RECORD_BATCH_BYTES_MAX;
+use crate::limits::STORED_BATCH_BYTES_MAX;
 
 /// The `acks` of a mirror. Kafka refuses it, and so does Hutong for a topic that is no mirror.
 pub const MIRROR_ACKS: i16 = 1000;
@@ -99,7 +99,7 @@ pub fn split(excerpt: &[u8]) -> Option<(i64, &[u8])> {
 pub fn check(excerpt: &[u8]) -> Result<(), &'static str> {
     let parts = split(excerpt).filter(|(from, _)| *from >= 0);
     let (mut next, all) = parts.ok_or("a mirror's batches must follow an offset")?;
-    if all.len() > RECORD_BATCH_BYTES_MAX + MARKER_BYTES {
+    if all.len() > STORED_BATCH_BYTES_MAX + MARKER_BYTES {
         return Err("a mirror may send a partition 16 MiB at a time");
     }
     let mut read = 0;

@@ -135,7 +135,9 @@ impl Admin<'_> {
             GROUP => {
                 check_group(name)?;
                 let catalog = &self.control.catalog;
-                Ok(catalog.group_configs().describe(name, catalog.broker_config()))
+                let mut all = catalog.group_configs().describe(name, catalog.broker_config());
+                all.extend(catalog.describe_letter_topics(name));
+                Ok(all)
             }
             kind => Err(unknown_kind(kind)),
         }

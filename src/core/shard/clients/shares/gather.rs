@@ -95,6 +95,12 @@ impl Sharing<'_> {
             part.error = ErrorCode::UNKNOWN_TOPIC_ID;
         }
         let mut spot = Spot::find(self.catalog, &group, part.named)?;
+        if let Err(code) = self.rights().of(call.ticket.into()).letters(spot.topic) {
+            if part.taken.acquired.is_empty() {
+                part.error = code;
+            }
+            return None;
+        }
         if part.raft_group != Some(spot.place.group) {
             // The partition has moved while the request waited. Records that it has are delivered.
             if part.taken.acquired.is_empty() {

@@ -28,7 +28,7 @@ pub(crate) struct Spot<'a> {
     subscription: &'a Subscription,
     /// The version of the catalog.
     version: u64,
-    level: FeatureLevel,
+    pub(super) level: FeatureLevel,
     /// Whether records that the queue skips at its beginning would be deleted at once, although no
     /// group has got them.
     pub(super) drops_skipped: bool,
@@ -125,7 +125,7 @@ impl<'a> Spot<'a> {
         self.altered().map_or(self.subscription.key, |(number, _)| number)
     }
 
-    /// The topic for the queue's dead letters. It is never the queue's own topic, since letters
+    /// The topic that the group names for dead letters. It is never the queue's own topic, since letters
     /// about letters would never end.
     pub(super) fn letter_topic(&self) -> Option<&'a str> {
         self.config.letter_topic.as_deref().filter(|name| **name != *self.topic.name)
@@ -182,7 +182,7 @@ impl<'a> Spot<'a> {
             delay_ms: self.topic.config.delay_ms.max(config.delay_ms.into()),
             has_due_times: self.topic.config.has_due_times,
             expects_due_times: self.topic.config.delay_max_ms > 0,
-            has_letters: self.letter_topic().is_some(),
+            has_letters: self.has_letters(),
             is_ordered: config.is_ordered,
             is_paused: config.is_paused,
             filter: config.filter.as_ref(),

@@ -111,9 +111,7 @@ impl Sharing<'_> {
                     ),
                 );
             }
-            // The partition for dead letters is requested now, so that their consumers know it long
-            // before the first letter.
-            self.letter_partition(spot).ok();
+            self.expect_letters(spot);
             return true;
         }
         self.warn(spot, &format!(
@@ -164,7 +162,7 @@ impl Sharing<'_> {
                 }
                 continue;
             };
-            self.letter_partition(&spot).ok();
+            self.expect_letters(&spot);
             self.state.survey.add(id);
         }
         self.begin_unasked(raft_group, slot.min(slots)..next.slot);
