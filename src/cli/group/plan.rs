@@ -2,12 +2,12 @@
 //!
 //! Each line is `topic,partition,offset`. It is `group,topic,partition,offset` if the tool was
 //! asked for several groups. The tool puts quotes around names that are long or have unusual
-//! characters.
+//! characters. A file with a heading may have these columns in any order, and others beside them.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use csv::{ReaderBuilder, StringRecord};
+use csv::{Reader, ReaderBuilder, StringRecord};
 use kafka_protocol::messages::TopicName;
 
 use crate::cli::complain;
@@ -20,8 +20,11 @@ use hutong_protocol::model::text::printable;
 /// since some languages write numbers with commas.
 const SEPARATORS: [u8; 3] = [b',', b';', b'\t'];
 
-/// The fields' names, which may be in the first line.
-const HEADINGS: [&str; 4] = ["group", "topic", "partition", "offset"];
+/// The names that a heading may have for each column, in lower case and without their punctuation.
+const GROUP_NAMES: &[&str] = &["group", "groupid", "groupname", "consumergroup", "consumergroupid"];
+const TOPIC_NAMES: &[&str] = &["topic", "topicname"];
+const PARTITION_NAMES: &[&str] = &["partition", "partitionid"];
+const OFFSET_NAMES: &[&str] = &["offset", "newoffset"];
 
 /// How many other groups an error names if the requested group isn't in the file.
 const OTHERS_NAMED_MAX: usize = 8;
@@ -33,6 +36,24 @@ pub type Line = ((TopicName, i32), i64);
 struct SkippedLine {
     number: usize,
     group: String,
+}
+
+/// A line of a file that sets an offset.
+struct Row {
+    number: usize,
+    /// The line as messages show it.
+    shown: String,
+    group: Option<String>,
+    offset: Line,
+}
+
+/// The index of each column in a line.
+#[derive(Clone, Copy)]
+struct Columns {
+    group: Option<usize>,
+    topic: usize,
+    partition: usize,
+    offset: usize,
 }
 
 /// Reads a group's offsets from a file. Empty lines and those that begin with `#` are skipped.
@@ -68,25 +89,11 @@ fn offsets_of(
     text: &str,
     skipped: &mut Vec<SkippedLine>,
 ) -> Result<Vec<Line>, String> {
-    let lines = (1..).zip(text.lines().map(str::trim));
-    let told = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
     let mut found = Vec::new();
     let mut seen = BTreeSet::new();
     let mut others = BTreeSet::new();
-    for (number, line) in told {
-        let fields = fields_of(line);
-        let is_first = found.is_empty() && others.is_empty();
-        if fields.is_empty() || (is_first && is_heading(&fields)) {
-            continue;
-        }
-        let (of, offset) = offset_of(&fields).ok_or_else(|| {
-            format!(
-                ", line {number}: '{}' is neither TOPIC,PARTITION,OFFSET nor \
-                 GROUP,TOPIC,PARTITION,OFFSET",
-                printable(line)
-            )
-        })?;
-        if let Some(other) = of.filter(|of| *of != group) {
+    for Row { number, shown, group: of, offset } in rows_of(text)? {
+        if let Some(other) = of.as_deref().filter(|of| *of != group) {
             if other.eq_ignore_ascii_case(group) {
                 let (other, group) = (printable(other), printable(group));
                 return Err(format!(
@@ -100,8 +107,9 @@ fn offsets_of(
         }
         let (partition, _) = &offset;
         if !seen.insert(partition.clone()) {
-            let line = printable(line);
-            return Err(format!(", line {number}: '{line}' names a partition for the second time"));
+            return Err(format!(
+                ", line {number}: '{shown}' names a partition for the second time"
+            ));
         }
         found.push(offset);
     }
@@ -116,46 +124,188 @@ fn offsets_of(
     }
 }
 
-/// Splits a line at the separator that occurs most often in it. Empty fields at the end are left
-/// out, because spreadsheets add them.
-fn fields_of(line: &str) -> Vec<String> {
+/// The lines of a text that set offsets. Lines above a heading are skipped, if they are too short
+/// for that: a title, or the `sep=;` of some spreadsheets.
+fn rows_of(text: &str) -> Result<Vec<Row>, String> {
+    let lines = Vec::from_iter(text.lines());
+    for (at, line) in lines.iter().enumerate() {
+        let fields = fields_of(line);
+        if is_heading(line, &fields) {
+            return rows_below(at + 1, &lines[at..]);
+        }
+        if !is_comment(line) && fields.iter().filter(|field| !field.is_empty()).count() >= 3 {
+            break;
+        }
+    }
+    let mut rows = Vec::new();
+    for (number, line) in (1..).zip(lines.into_iter().map(str::trim)) {
+        let fields = fields_of(line);
+        let tells_separator = rows.is_empty() && line.to_ascii_lowercase().starts_with("sep=");
+        if fields.is_empty() || is_comment(line) || tells_separator {
+            continue;
+        }
+        let columns = match fields.len() {
+            3 => Some(Columns { group: None, topic: 0, partition: 1, offset: 2 }),
+            4 => Some(Columns { group: Some(0), topic: 1, partition: 2, offset: 3 }),
+            _ => None,
+        };
+        let shown = printable(line);
+        let row = columns.and_then(|columns| columns.row(number, &shown, &fields).ok());
+        rows.push(row.ok_or_else(|| {
+            format!(
+                ", line {number}: '{shown}' is neither TOPIC,PARTITION,OFFSET nor \
+                 GROUP,TOPIC,PARTITION,OFFSET, and no heading names these columns"
+            )
+        })?);
+    }
+    Ok(rows)
+}
+
+/// The rows below a heading, which is the first of `lines` and has the number `first`.
+fn rows_below(first: usize, lines: &[&str]) -> Result<Vec<Row>, String> {
+    let (heading, separator) = (fields_of(lines[0]), separator_of(lines[0]));
+    let columns = Columns::named_in(&heading).map_err(|why| format!(", line {first}: {why}"))?;
+    let width = split(lines[0], separator).len();
+    let named = [columns.group, Some(columns.topic), Some(columns.partition), Some(columns.offset)];
+    let has_others = named.iter().flatten().count() < heading.len();
+    let (mut rows, mut at) = (Vec::new(), 1);
+    while let Some(line) = lines.get(at) {
+        let (number, shown) = (first + at, printable(line.trim()));
+        let wrong = |why: &str| format!(", line {number}: '{shown}' {why}");
+        if is_comment(line) {
+            // A cell of another column, such as a ticket's number, may begin like a comment.
+            let cells = split(line, separator);
+            if !named.contains(&Some(0)) && columns.row(number, &shown, &cells).is_ok() {
+                return Err(wrong(
+                    "may be a comment: take it out, or put its first cell in quotes",
+                ));
+            }
+            at += 1;
+            continue;
+        }
+        let (cells, count) = record_at(&lines[at..], separator)
+            .ok_or_else(|| wrong("has a quote that is never closed"))?;
+        at += count;
+        if cells.iter().all(String::is_empty) {
+            continue;
+        }
+        // A separator inside a cell would shift the later ones into the wrong columns.
+        if cells.iter().skip(width).any(|cell| has_others || !cell.is_empty()) {
+            return Err(wrong("has more cells than the heading: put quotes around a cell's text"));
+        }
+        rows.push(columns.row(number, &shown, &cells).map_err(|why| wrong(&why))?);
+    }
+    Ok(rows)
+}
+
+/// The cells of the record that begins with the first line, and how many lines it has. A cell in
+/// quotes may have several. `None` if its quote is never closed.
+fn record_at(lines: &[&str], separator: u8) -> Option<(Vec<String>, usize)> {
+    let mut text = String::new();
+    for (count, line) in (1..).zip(lines) {
+        text.extend([line, "\n"]);
+        // Only a line with a quote can open or close one. What follows is a record of its own,
+        // unless the line has ended inside quotes.
+        let is_whole = match line.contains('"') {
+            true => reader(&format!("{text}."), separator).records().count() > 1,
+            false => count == 1,
+        };
+        if is_whole {
+            return Some((split(&text, separator), count));
+        }
+    }
+    None
+}
+
+impl Columns {
+    fn named_in(heading: &[String]) -> Result<Columns, String> {
+        let find = |names: &[&str]| {
+            let mut all = (0..heading.len()).filter(|at| is_named(&heading[*at], names));
+            match (all.next(), all.next()) {
+                (Some(one), Some(other)) => Err(format!(
+                    "both '{}' and '{}' may be the column of the {}: rename one",
+                    printable(&heading[one]),
+                    printable(&heading[other]),
+                    names[0]
+                )),
+                (only, _) => Ok(only),
+            }
+        };
+        let needed = |names: &[&str]| {
+            let name = names[0].to_uppercase();
+            find(names)?.ok_or(format!("the heading has no column {name}: give one that name"))
+        };
+        Ok(Columns {
+            group: find(GROUP_NAMES)?,
+            topic: needed(TOPIC_NAMES)?,
+            partition: needed(PARTITION_NAMES)?,
+            offset: needed(OFFSET_NAMES)?,
+        })
+    }
+
+    /// Reads a line's cells, or says which of them is wrong.
+    fn row(self, number: usize, shown: &str, cells: &[String]) -> Result<Row, String> {
+        let cell = |at: usize, name: &str| {
+            cells.get(at).filter(|cell| !cell.is_empty()).ok_or(format!("has no {name}"))
+        };
+        let no_number = |name| format!("has no whole number from 0 up as its {name}");
+        let group = self.group.map(|at| cell(at, "group").cloned()).transpose()?;
+        let name = topic(cell(self.topic, "topic")?);
+        let partition = cell(self.partition, "partition")?.parse().ok();
+        let partition = partition.filter(|number: &i32| *number >= 0).ok_or(no_number("partition"));
+        let offset = cell(self.offset, "offset")?.parse().ok();
+        let offset = offset.filter(|offset: &i64| *offset >= 0).ok_or(no_number("offset"));
+        Ok(Row { number, shown: shown.to_owned(), group, offset: ((name, partition?), offset?) })
+    }
+}
+
+fn is_comment(line: &str) -> bool {
+    line.trim_start().starts_with('#')
+}
+
+/// Whether a line names columns.
+fn is_heading(line: &str, fields: &[String]) -> bool {
+    let has = |names| fields.iter().any(|field| is_named(field, names));
+    // Spreadsheets call a column of row numbers `#`.
+    has(TOPIC_NAMES) && has(PARTITION_NAMES) && (!is_comment(line) || fields[0] == "#")
+}
+
+fn is_named(field: &str, names: &[&str]) -> bool {
+    let letters = String::from_iter(field.chars().filter(|letter| letter.is_alphanumeric()));
+    names.iter().any(|name| letters.eq_ignore_ascii_case(name))
+}
+
+/// The separator that occurs most often in a line.
+fn separator_of(line: &str) -> u8 {
     let count = |separator: &u8| line.bytes().filter(|byte| byte == separator).count();
-    let separator = SEPARATORS.into_iter().rev().max_by_key(count).unwrap_or(b',');
-    let mut reader = ReaderBuilder::new()
-        .has_headers(false)
-        .delimiter(separator)
-        .buffer_capacity(line.len())
-        .from_reader(line.as_bytes());
-    let mut record = StringRecord::new();
-    // The result is ignored, since the CSV reader can parse any line of valid text.
-    let _ = reader.read_record(&mut record);
-    let mut fields: Vec<String> = record.iter().map(|field| field.trim().to_owned()).collect();
+    SEPARATORS.into_iter().rev().max_by_key(count).unwrap_or(b',')
+}
+
+/// Splits a line at its own separator. Empty fields at the end are left out, because spreadsheets
+/// add them.
+fn fields_of(line: &str) -> Vec<String> {
+    let mut fields = split(line, separator_of(line));
     while fields.last().is_some_and(String::is_empty) {
         fields.pop();
     }
     fields
 }
 
-fn is_heading(fields: &[String]) -> bool {
-    let same = |headings: &[&str]| {
-        fields.len() == headings.len()
-            && fields.iter().zip(headings).all(|(field, name)| field.eq_ignore_ascii_case(name))
-    };
-    // Some spreadsheets write the separator into the first line: `sep=;`.
-    let tells_separator = fields[0].to_ascii_lowercase().starts_with("sep=");
-    tells_separator || same(&HEADINGS) || same(&HEADINGS[1..])
+/// The fields of the first record in a text.
+fn split(text: &str, separator: u8) -> Vec<String> {
+    let mut record = StringRecord::new();
+    // The result is ignored, since the CSV reader can parse any valid text.
+    let _ = reader(text, separator).read_record(&mut record);
+    record.iter().map(|field| field.trim().to_owned()).collect()
 }
 
-/// The partition and offset in a line, and the group if the line names one.
-fn offset_of(fields: &[String]) -> Option<(Option<&str>, Line)> {
-    let (group, rest) = match fields {
-        [group, rest @ ..] if rest.len() == 3 => (Some(group.as_str()), rest),
-        all => (None, all),
-    };
-    let [name, partition, offset] = rest else { return None };
-    let partition = partition.parse().ok().filter(|partition: &i32| *partition >= 0)?;
-    let offset = offset.parse().ok().filter(|offset: &i64| *offset >= 0)?;
-    (!name.is_empty() && group != Some("")).then(|| (group, ((topic(name), partition), offset)))
+fn reader(text: &str, separator: u8) -> Reader<&[u8]> {
+    ReaderBuilder::new()
+        .has_headers(false)
+        .flexible(true)
+        .delimiter(separator)
+        .buffer_capacity(text.len().max(1))
+        .from_reader(text.as_bytes())
 }
 
 #[cfg(test)]
@@ -190,6 +340,39 @@ mod tests {
             "\"t\",\"3\",\"17\",,",
         ] {
             assert_eq!(read(text), Ok(vec![("t".to_owned(), 3, 17)]), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_heading_says_which_column_is_which() {
+        for text in [
+            "offset,topic,partition\n17,t,3",
+            "Partition\tOffset\tTopic\tConsumer group\n3\t17\tt\tbilling\n3\t1\tt\tother",
+            "GROUP,TOPIC,PARTITION,CURRENT-OFFSET,NEW-OFFSET\nbilling,t,3,99,17",
+            "note\ttopic\tpartition\toffset\n\tt\t3\t17",
+            "Offsets of March\n\n#;topic;note;partition;offset;\n1;t;a, b, c, d, e, f, g;3;17;",
+            "topic,partition,offset,note\n#t,4,1\nt,3,17,\"see\nt,4,1\n\"\n\n",
+            "topic,partition,offset,note\nt,3,17",
+            "# offset,topic,partition\nt,3,17",
+        ] {
+            assert_eq!(read(text), Ok(vec![("t".to_owned(), 3, 17)]), "{text}");
+        }
+    }
+
+    #[test]
+    fn what_is_unclear_below_a_heading_is_told_with_its_line() {
+        for (text, said) in [
+            ("topic,partition,lag\nt,3,17", "line 1: the heading has no column OFFSET"),
+            ("topic,partition,offset,new_offset\nt,3,1,2", "both 'offset' and 'new_offset'"),
+            ("topic,partition,offset,note\nt,3,1,234,", "line 2: 't,3,1,234,' has more cells"),
+            ("topic,offset,partition\n\nt,x,3", "line 3: 't,x,3' has no whole number"),
+            ("group,topic,partition,offset\n,t,3,17", "line 2: ',t,3,17' has no group"),
+            ("topic,partition,offset,note\nt,3,17,\"a\nt,4,1,b", "a quote that is never closed"),
+            ("ticket,topic,partition,offset\n#12,t,3,17", "line 2: '#12,t,3,17' may be a comment"),
+            ("t,3,17\noffset,topic,partition", "line 2: 'offset,topic,partition' is neither"),
+        ] {
+            let found = read(text).unwrap_err();
+            assert!(found.contains(said), "{found}");
         }
     }
 

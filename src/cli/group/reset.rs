@@ -79,7 +79,8 @@ struct To {
     #[arg(long, value_name = "N", allow_hyphen_values = true)]
     shift_by: Option<i64>,
     /// To the offsets in a file with lines of TOPIC,PARTITION,OFFSET, or with GROUP in front: also
-    /// what 'kafka-consumer-groups.sh --reset-offsets --export' prints
+    /// what 'kafka-consumer-groups.sh --reset-offsets --export' prints. Below a heading with these
+    /// names, the columns may be in any order, and others are ignored
     #[arg(long, value_name = "FILE", conflicts_with_all = ["topic", "all_topics"])]
     from_file: Option<PathBuf>,
 }
