@@ -276,6 +276,7 @@ fn another_shards_group_is_refused_and_any_shard_says_where_it_is() {
 #[test]
 fn offsets_go_when_a_group_was_empty_for_long() {
     let mut broker = Node::plain().with_topic("there");
+    broker.cluster.configure(None, "offsets.retention.minutes", "10080");
     assert_eq!(commit(&mut broker, "there", 7, ""), 0);
     let days = |broker: &mut Node, days: u64| {
         broker.cluster.skip_ms(days * 86_400_000);

@@ -182,6 +182,9 @@ pub struct Commits {
     pub offsets: BTreeMap<Key, Commit>,
     /// The partitions whose offsets an open transaction may still change.
     pub unstable: Vec<Key>,
+    /// The partitions among `offsets` that were added while the group read their topic, and in
+    /// which nothing is committed yet. Their offset is that of their first record.
+    pub new: Vec<Key>,
 }
 
 /// Requests the commits of groups from the broker that coordinates them, without retries. Returns
@@ -228,6 +231,9 @@ fn commits_in(answer: OffsetFetchResponse, asked: &str) -> Vec<(String, anyhow::
                         all.unstable.push(key);
                     } else if partition.committed_offset >= 0 {
                         let field = partition.unknown_tagged_fields.get(&MIRROR_TAG);
+                        if field.is_some_and(|field| field.is_empty()) {
+                            all.new.push(key.clone());
+                        }
                         let copied = field.and_then(|field| field.first_chunk().copied());
                         let copied = copied.map(i64::from_le_bytes);
                         let offset = partition.committed_offset;

@@ -43,6 +43,8 @@ pub struct Group {
     /// the leader doesn't answer.
     pub unsettled: BTreeSet<Key>,
     metadata: BTreeMap<Key, StrBytes>,
+    /// The added partitions among `places` in which nothing is committed yet.
+    new: Vec<Key>,
     /// A share group's known lag in each partition, if the cluster only reports the start offsets
     /// of its queues, as Kafka does. `None` if the whole state is known.
     pub lags: Option<BTreeMap<Key, i64>>,
@@ -75,6 +77,7 @@ impl Group {
             self.metadata.insert(key, metadata);
         }
         self.unsettled.extend(commits.unstable);
+        self.new = commits.new;
         self.topics
             .extend(self.places.keys().chain(&self.unsettled).map(|(topic, _)| topic.clone()));
     }
@@ -152,6 +155,16 @@ pub fn read(cluster: &mut Cluster, is_wanted: &dyn Fn(&str) -> bool) -> Result<G
     Ok(all)
 }
 
+/// Like [`read`], for the target. A group's start in an added partition is left out. The target has
+/// chosen it by itself, so it doesn't show that the group has run or was reset there.
+fn read_target(target: &mut Cluster, is_wanted: &dyn Fn(&str) -> bool) -> Result<Groups> {
+    let mut all = read(target, is_wanted)?;
+    for Group { places, new, .. } in all.values_mut() {
+        new.iter().for_each(|key| _ = places.remove(key));
+    }
+    Ok(all)
+}
+
 /// Returns a message for each group whose offsets the mirror's user may not see at the source.
 pub fn hidden(groups: &Groups) -> Vec<String> {
     let ids = groups.iter().filter(|(_, group)| group.is_hidden).map(|(id, _)| id);
@@ -193,7 +206,7 @@ impl Sides {
     /// Reads the groups of both clusters for which `is_wanted` is true.
     pub fn read(pair: &mut Pair, is_wanted: &dyn Fn(&str) -> bool) -> Result<Sides> {
         let failed = |side| format!("can't read the groups of the {side}");
-        let target = read(&mut pair.target, is_wanted).with_context(|| failed("target"))?;
+        let target = read_target(&mut pair.target, is_wanted).with_context(|| failed("target"))?;
         let source = read(&mut pair.source, is_wanted).with_context(|| failed("source"))?;
         Ok(Sides { source, target })
     }
@@ -242,7 +255,7 @@ impl Sides {
         renews: bool,
     ) -> Result<Vec<(&str, Result<bool>)>> {
         let is_wanted = |id: &str| self.source.get(id).is_some_and(|group| group.reads(bounds));
-        let now = read(target, &is_wanted).context("can't read the groups of the target")?;
+        let now = read_target(target, &is_wanted).context("can't read the groups of the target")?;
         let none = Group::default();
         let each = self.source.keys().filter(|id| is_wanted(id)).map(|id| {
             let done = self.copy_one(target, id, now.get(id).unwrap_or(&none), bounds, renews);

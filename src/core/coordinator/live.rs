@@ -16,6 +16,7 @@ use super::store::{Members, Store};
 use crate::replicated::Batch;
 use hutong_protocol::limits::CONSUMER_GROUPS_MAX;
 use hutong_protocol::model::ids::FirstKey;
+use hutong_protocol::model::time::Time;
 
 /// The state that only the leader has.
 #[derive(Debug, Default)]
@@ -25,6 +26,14 @@ pub struct Coordinator {
     /// The last ids that were given to clients of the classic protocol, which must join with them,
     /// and their groups.
     given: VecDeque<(Rc<str>, String)>,
+    /// Whether this leader has looked for groups whose topics aren't recorded.
+    pub(crate) has_found_topics: bool,
+    /// The batch with the last record that expires offsets, or 0.
+    last_expiry: u64,
+    /// Whether the last check has found that the stored groups take too much memory.
+    pub(crate) is_too_large: bool,
+    /// Until when this leader doesn't look for idle groups to delete, since it has found too few.
+    pub(crate) evicts_from: Time,
 }
 
 impl Coordinator {
@@ -133,13 +142,36 @@ impl Coordinator {
     }
 
     /// Records that offsets of a group are too old. If nothing else is left of the group, it goes,
-    /// too.
-    pub(crate) fn expire_offsets(&mut self, record: Record) {
+    /// too. Returns whether it is recorded.
+    pub(crate) fn expire_offsets(&mut self, record: Record) -> bool {
         // Whether this deletes a group without members turns out only when it is applied. A live
         // group can't be right in both cases, so a later check does this, when the group's last
         // record is applied. If a member joins in between, it continues with the stored state. That
         // is right in both cases, since the records of a first member describe the whole group.
-        if self.groups.get(record.group()).is_none_or(|live| !live.is_empty()) {
+        let is_settled = self.groups.get(record.group()).is_none_or(|live| !live.is_empty());
+        if is_settled {
+            self.last_expiry = self.outbox.propose(record, Then::Nothing);
+        }
+        is_settled
+    }
+
+    /// Whether the store still has offsets whose expiry is decided.
+    pub(crate) fn is_expiring(&self) -> bool {
+        !self.outbox.is_applied(self.last_expiry)
+    }
+
+    /// Records that a group has begun to read topics, if there are any.
+    pub(crate) fn begin_topics(&mut self, group: &str, topics: Vec<(FirstKey, i32)>) {
+        if !topics.is_empty() {
+            let record = Record::TopicsBegun { group: group.to_owned(), topics };
+            self.outbox.propose(record, Then::Nothing);
+        }
+    }
+
+    /// Records that a group no longer reads topics or new partitions, if there are any.
+    pub(crate) fn end_topics(&mut self, group: &str, topics: Vec<(FirstKey, Option<i32>)>) {
+        if !topics.is_empty() {
+            let record = Record::TopicsEnded { group: group.to_owned(), topics };
             self.outbox.propose(record, Then::Nothing);
         }
     }

@@ -16,6 +16,7 @@
 //! - `switch`: moves a group with its members from one protocol to the other
 //! - `staging`, `store/staged`: who may send offsets within a transaction, and the offsets that
 //!   wait for its end
+//! - `store/topics`: the topics that a group reads, and which of their partitions are new to it
 //! - `room`: limits how much memory all consumer groups may take
 //!
 //! These modules take events and the time. Callers are plain numbers to them. They hand out

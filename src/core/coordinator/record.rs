@@ -13,6 +13,8 @@
 //! 5 offsets expired    list of: partition key u32 | committed at i64
 //! 6 members changed    a batch, as `modern/record` draws it
 //! 7 offsets staged     producer id i64 | number u64 | list of: partition key u32 | offset
+//! 8 topics begun       list of: key of partition 0 u32 | partitions i32
+//! 9 topics ended       list of: key of partition 0 u32 | ? partition i32
 //! offset    offset i64 | leader epoch i32 | metadata string | committed at i64 | flags u8 |
 //!           with flag 1: expires at i64 | with flag 2: copied offset i64
 //! state     generation i32 | protocol type string | ? protocol string | ? leader string |
@@ -72,6 +74,21 @@ pub enum Record {
         group: String,
         /// The partitions, and when each outdated offset was committed.
         offsets: Vec<(FirstKey, i64)>,
+    },
+    /// The group has begun to read topics. This changes nothing for a topic that it already reads,
+    /// or if the group doesn't exist. From level 6 on.
+    TopicsBegun {
+        /// The consumer group.
+        group: String,
+        /// The key of each topic's partition 0, and how many partitions the topic has.
+        topics: Vec<(FirstKey, i32)>,
+    },
+    /// The group no longer reads topics, or some of their new partitions. From level 6 on.
+    TopicsEnded {
+        /// The consumer group.
+        group: String,
+        /// The key of each topic's partition 0, and a partition or `None` for the whole topic.
+        topics: Vec<(FirstKey, Option<i32>)>,
     },
     /// The members of a group that uses the classic protocol, with their assignments.
     Classic {
@@ -158,6 +175,8 @@ impl Record {
             | Record::OffsetsStaged { group, .. }
             | Record::OffsetsDeleted { group, .. }
             | Record::OffsetsExpired { group, .. }
+            | Record::TopicsBegun { group, .. }
+            | Record::TopicsEnded { group, .. }
             | Record::Classic { group, .. }
             | Record::GroupDeleted { group }
             | Record::Modern { group, .. } => group,
@@ -171,6 +190,8 @@ impl Record {
             Record::OffsetsStaged { .. } => "offsets staged",
             Record::OffsetsDeleted { .. } => "offsets deleted",
             Record::OffsetsExpired { .. } => "offsets expired",
+            Record::TopicsBegun { .. } => "topics begun",
+            Record::TopicsEnded { .. } => "topics ended",
             Record::Classic { .. } => "classic state",
             Record::GroupDeleted { .. } => "group deleted",
             Record::Modern { .. } => "members changed",
@@ -186,6 +207,8 @@ impl Record {
             Record::OffsetsExpired { .. } => 5,
             Record::Modern { .. } => 6,
             Record::OffsetsStaged { .. } => 7,
+            Record::TopicsBegun { .. } => 8,
+            Record::TopicsEnded { .. } => 9,
         }
     }
 
@@ -208,6 +231,14 @@ impl Record {
             Record::OffsetsExpired { offsets, .. } => put_list(out, offsets, |out, (key, at)| {
                 out.extend(key.0.to_le_bytes());
                 out.extend(at.to_le_bytes());
+            }),
+            Record::TopicsBegun { topics, .. } => put_list(out, topics, |out, (key, count)| {
+                out.extend(key.0.to_le_bytes());
+                out.extend(count.to_le_bytes());
+            }),
+            Record::TopicsEnded { topics, .. } => put_list(out, topics, |out, (key, number)| {
+                out.extend(key.0.to_le_bytes());
+                put_option(out, *number, |out, number| out.extend(number.to_le_bytes()));
             }),
             Record::Classic { state, .. } => state.encode(out),
             Record::GroupDeleted { .. } => {}
@@ -260,6 +291,18 @@ impl Record {
                 number: reader.u64()?,
                 offsets: read_list(&mut reader, usize::MAX, read_offset)?,
             },
+            8 => {
+                let topics = read_list(&mut reader, usize::MAX, |reader| {
+                    Ok((FirstKey(reader.u32()?), reader.i32()?))
+                })?;
+                Record::TopicsBegun { group, topics }
+            }
+            9 => {
+                let topics = read_list(&mut reader, usize::MAX, |reader| {
+                    Ok((FirstKey(reader.u32()?), reader.option(|reader| reader.i32())?))
+                })?;
+                Record::TopicsEnded { group, topics }
+            }
             tag => return Err(DecodeError::UnknownTag { what: "record", tag }),
         };
         reader.end()?;
@@ -291,6 +334,12 @@ fn bytes(reader: &mut Reader<'_>) -> Result<Bytes, DecodeError> {
 }
 
 impl CommittedOffset {
+    /// When the offset expires, if it is idle `since` then and the cluster keeps offsets for
+    /// `retention_ms`. `None` if it stays.
+    pub(crate) fn expiry(&self, since: i64, retention_ms: Option<i64>) -> Option<i64> {
+        self.expires_at.or(retention_ms.map(|ms| since.saturating_add(ms)))
+    }
+
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         out.extend(self.offset.to_le_bytes());
         out.extend(self.leader_epoch.to_le_bytes());

@@ -11,7 +11,8 @@
 //!     id string | list of, by ascending key: partition key u32 | offset
 //!     kind of its members u8: 0 none, 1 classic, followed by a classic state, 2 new protocol,
 //!     followed by a list of byte strings: batches of records, as `modern/record` draws them
-//!     in format version 2: its staged offsets, as `staged` draws them
+//!     from format version 2 on: its staged offsets, as `staged` draws them
+//!     in format version 3: the topics that it reads, as `topics` draws them
 //! ```
 
 use std::collections::BTreeMap;
@@ -28,13 +29,22 @@ mod draft;
 mod staged;
 #[cfg(test)]
 mod tests;
+mod topics;
 
 pub(crate) use draft::Draft;
 pub use staged::Staged;
+pub use topics::{ReadTopic, ReadTopics};
 
 /// The format of a store without staged offsets. Releases without transactions know no other.
 const PLAIN: u8 = 1;
 const WITH_STAGED: u8 = 2;
+/// The format of a store in which a group reads topics. There is none below level 6.
+const WITH_TOPICS: u8 = 3;
+
+/// About how much memory a group takes without its id and offsets.
+const GROUP_BYTES: usize = 1024;
+/// About how much memory an offset takes without its metadata.
+const OFFSET_BYTES: usize = 128;
 
 /// The consumer groups of one Raft group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -50,6 +60,8 @@ pub struct StoredGroup {
     pub offsets: BTreeMap<FirstKey, CommittedOffset>,
     /// The offsets that wait for the end of a transaction.
     pub staged: Staged,
+    /// The topics that the group reads. They alone don't keep the group.
+    pub topics: ReadTopics,
     /// The consumer group's members, in the form of the protocol that it uses.
     pub members: Members,
 }
@@ -80,6 +92,12 @@ impl StoredGroup {
     /// items. Four offsets weigh as much as one member.
     pub(crate) fn items(&self) -> usize {
         1 + self.offsets.len() / 4 + self.member_count()
+    }
+
+    /// About how much memory the group takes without its members and staged offsets.
+    pub(crate) fn bytes(&self, id: &str) -> usize {
+        let offsets = self.offsets.values().map(|offset| OFFSET_BYTES + offset.metadata.len());
+        GROUP_BYTES + id.len() + offsets.sum::<usize>()
     }
 
     /// How many members the consumer group has.
@@ -144,6 +162,16 @@ impl Store {
                     self.groups.remove(&group);
                 }
             }
+            Record::TopicsBegun { group, topics } => {
+                if let Some(stored) = self.groups.get_mut(&group) {
+                    stored.begin_topics(topics);
+                }
+            }
+            Record::TopicsEnded { group, topics } => {
+                if let Some(stored) = self.groups.get_mut(&group) {
+                    stored.end_topics(topics);
+                }
+            }
             Record::Classic { group, state } => {
                 self.groups.entry(group).or_default().members = Members::Classic(state);
             }
@@ -195,17 +223,27 @@ impl Store {
 
     /// Appends the encoded store.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        let has_staged = self.encode_head(out);
-        self.groups.iter().for_each(|(id, group)| encode_group(id, group, has_staged, out));
+        let format = self.encode_head(out);
+        self.groups.iter().for_each(|(id, group)| encode_group(id, group, format, out));
     }
 
-    /// Appends the format version and the number of consumer groups. Returns whether each group's
-    /// encoding must list the offsets that open transactions have sent.
-    fn encode_head(&self, out: &mut Vec<u8>) -> bool {
-        let has_staged = self.staged_bytes() > 0;
-        out.push(if has_staged { WITH_STAGED } else { PLAIN });
+    /// Appends the format version and the number of consumer groups. Returns the format version.
+    fn encode_head(&self, out: &mut Vec<u8>) -> u8 {
+        let format = self.format();
+        out.push(format);
         put_count(out, self.groups.len());
-        has_staged
+        format
+    }
+
+    /// The oldest format version that can hold the store.
+    fn format(&self) -> u8 {
+        if self.groups.values().any(|group| !group.topics.is_empty()) {
+            WITH_TOPICS
+        } else if self.staged_bytes() > 0 {
+            WITH_STAGED
+        } else {
+            PLAIN
+        }
     }
 
     /// Reads the store in `bytes`, which must contain nothing else.
@@ -214,17 +252,19 @@ impl Store {
     /// The bytes are cut short, out of order, or of an unknown version.
     pub fn decode(bytes: &[u8]) -> Result<Store, DecodeError> {
         let mut reader = Reader::new(bytes);
-        let has_staged = match reader.u8()? {
-            PLAIN => false,
-            WITH_STAGED => true,
+        let format = match reader.u8()? {
+            format @ PLAIN..=WITH_TOPICS => format,
             version => return Err(DecodeError::UnknownVersion(version)),
         };
         let mut store = Store::default();
         for _ in 0..reader.u32()? {
             let id = reader.text(usize::MAX)?.to_owned();
             let mut group = decode_group(&mut reader)?;
-            if has_staged {
+            if format >= WITH_STAGED {
                 group.staged = store.index.decode(&id, &mut reader)?;
+            }
+            if format >= WITH_TOPICS {
+                group.topics = topics::decode(&mut reader)?;
             }
             if store.groups.last_key_value().is_some_and(|(last, _)| *last >= id) {
                 return Err(DecodeError::OutOfOrder("consumer groups"));
@@ -233,8 +273,9 @@ impl Store {
         }
         reader.end()?;
         // Equal stores must have equal bytes.
-        if has_staged && store.staged_bytes() == 0 {
-            return Err(DecodeError::Inconsistent("the staged offsets are missing".to_owned()));
+        if format != store.format() {
+            let what = if format == WITH_TOPICS { "topics" } else { "staged offsets" };
+            return Err(DecodeError::Inconsistent(format!("the {what} are missing")));
         }
         Ok(store)
     }
@@ -263,7 +304,7 @@ fn commit(all: &mut BTreeMap<FirstKey, CommittedOffset>, key: FirstKey, new: Com
     }
 }
 
-fn encode_group(id: &str, group: &StoredGroup, has_staged: bool, out: &mut Vec<u8>) {
+fn encode_group(id: &str, group: &StoredGroup, format: u8, out: &mut Vec<u8>) {
     put_bytes(out, id.as_bytes());
     put_list(out, &group.offsets, put_offset);
     match &group.members {
@@ -277,8 +318,11 @@ fn encode_group(id: &str, group: &StoredGroup, has_staged: bool, out: &mut Vec<u
             encode_modern(state, out);
         }
     }
-    if has_staged {
+    if format >= WITH_STAGED {
         staged::encode(group, out);
+    }
+    if format >= WITH_TOPICS {
+        topics::encode(&group.topics, out);
     }
 }
 

@@ -9,6 +9,7 @@
 //! | Metadata | empty | the response has a [`Memory`] |
 //! | OffsetCommit | empty | the offsets count as copied |
 //! | OffsetFetch | empty | a partition in the response has the offset i64 that was copied last |
+//! | | | or an empty field, if it is new to the group and has no committed offset |
 //! | DescribeAcls | a list's key u64 | the response only has the list's receipts, each a u64 |
 //! | CreateAcls | a change of receipts | it makes only that change, and has one result |
 //! | AlterShareGroupOffsets | empty | it only subscribes the group to the topics |

@@ -54,6 +54,7 @@ fn a_checkpoint_in_steps_has_the_state_of_its_first_step() {
 #[test]
 fn retention_reaches_all_partitions_and_groups_a_few_at_a_time() {
     let mut cluster = with_small_steps();
+    cluster.configure(None, "offsets.retention.minutes", "10080");
     let left = |cluster: &Cluster| {
         let with_records = log(cluster).partitions.iter().filter(|it| it.log_start().0 == 0);
         [with_records.count(), log(cluster).stores.consumer_groups.len()]

@@ -69,6 +69,7 @@ scripts! {
     ";
 
     offsets_of_a_group_without_members_expire_and_so_does_the_group: "
+        > set offsets.retention.minutes=10080
         > topic a 1
         > topic b 1
         > join one a
@@ -92,6 +93,7 @@ scripts! {
     ";
 
     offsets_of_what_members_read_stay_and_the_others_grow_old: "
+        > set offsets.retention.minutes=10080
         > topic a 1
         > topic b 1
         > set group.consumer.session.timeout.ms=2000000000

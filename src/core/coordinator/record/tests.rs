@@ -120,6 +120,10 @@ fn record() -> impl Strategy<Value = Record> {
                 Record::OffsetsStaged { group, producer_id, number, offsets }
             }
         ),
+        (group, prop::collection::vec((key(), 1..4), 0..4))
+            .prop_map(|(group, topics)| Record::TopicsBegun { group, topics }),
+        (group, prop::collection::vec((key(), prop::option::of(1..6)), 0..4))
+            .prop_map(|(group, topics)| Record::TopicsEnded { group, topics }),
         (group, state()).prop_map(|(group, state)| Record::Classic { group, state }),
         (group, modern()).prop_map(|(group, records)| Record::Modern { group, records }),
         group.prop_map(|group| Record::GroupDeleted { group }),

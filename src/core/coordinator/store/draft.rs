@@ -9,7 +9,7 @@ use super::{Store, encode_group};
 /// change of a group.
 #[derive(Clone, Debug)]
 pub(crate) struct Draft {
-    has_staged: bool,
+    format: u8,
     /// The id of the first consumer group that isn't encoded yet.
     next: String,
     /// The original bytes of the consumer groups that have changed before their turn to be encoded.
@@ -20,7 +20,7 @@ pub(crate) struct Draft {
 impl Draft {
     /// Begins to encode the store, and appends its header.
     pub fn begin(store: &Store, out: &mut Vec<u8>) -> Draft {
-        Draft { has_staged: store.encode_head(out), next: String::new(), saved: BTreeMap::new() }
+        Draft { format: store.encode_head(out), next: String::new(), saved: BTreeMap::new() }
     }
 
     /// Keeps the current bytes of a consumer group that is about to be created, changed or deleted,
@@ -29,7 +29,7 @@ impl Draft {
         if *id >= *self.next && !self.saved.contains_key(id) {
             let bytes = self.saved.entry(id.to_owned()).or_default();
             if let Some(group) = store.group(id) {
-                encode_group(id, group, self.has_staged, bytes);
+                encode_group(id, group, self.format, bytes);
             }
         }
     }
@@ -51,7 +51,7 @@ impl Draft {
                 out.extend(saved.remove());
             }
             if !was_saved {
-                encode_group(id, group, self.has_staged, out);
+                encode_group(id, group, self.format, out);
             }
         }
         self.saved.values().for_each(|bytes| out.extend(bytes));

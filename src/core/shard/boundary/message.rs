@@ -78,20 +78,23 @@ pub enum ShardMessage {
     Queues { group: RaftGroupId, message: Bytes },
     /// An encoded message about a move, for the leader of a group that runs on the receiver.
     Move { group: RaftGroupId, message: Bytes },
+    /// An encoded message about log starts, for the leader of a group that runs on the receiver.
+    Starts { group: RaftGroupId, message: Bytes },
 }
 
 impl ShardMessage {
     /// Whether the message may be dropped if the receiving shard's mailbox is full. Messages about
-    /// transactions, queues and moves may, since they are repeated until they are answered. News of
-    /// a newer catalog and reports of groups are repeated, too. A report of used quota may be
-    /// dropped because it would be outdated by the time it is read, and would throttle clients for
-    /// no reason.
+    /// transactions, queues, moves and log starts may, since they are repeated until they are
+    /// answered. News of a newer catalog and reports of groups are repeated, too. A report of used
+    /// quota may be dropped because it would be outdated by the time it is read, and would throttle
+    /// clients for no reason.
     pub fn may_be_dropped(&self) -> bool {
         matches!(
             self,
             ShardMessage::Transactions { .. }
                 | ShardMessage::Queues { .. }
                 | ShardMessage::Move { .. }
+                | ShardMessage::Starts { .. }
                 | ShardMessage::NewerCatalog(_)
                 | ShardMessage::Report(_)
                 | ShardMessage::QuotasSpent { .. }
@@ -113,9 +116,9 @@ impl ShardMessage {
             ShardMessage::QuotasSpent { spent } => size_of_val(&spent[..]),
             ShardMessage::Report(report) => size_of_val(&report.groups[..]),
             ShardMessage::Transactions { messages, .. } => messages.len(),
-            ShardMessage::Queues { message, .. } | ShardMessage::Move { message, .. } => {
-                message.len()
-            }
+            ShardMessage::Queues { message, .. }
+            | ShardMessage::Move { message, .. }
+            | ShardMessage::Starts { message, .. } => message.len(),
             // Answers to the receiving shard's own requests count as 0 bytes, since that shard's
             // limits on requests already bound them.
             ShardMessage::Done { .. } | ShardMessage::Quorum { .. } => 0,

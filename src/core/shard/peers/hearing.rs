@@ -102,6 +102,8 @@ pub enum PeerEvent {
     Queues { group: RaftGroupId, message: Bytes },
     /// A message about a move, for the leader of a group.
     Move { group: RaftGroupId, message: Bytes },
+    /// A message about log starts, for the leader of a group.
+    Starts { group: RaftGroupId, message: Bytes },
     /// The cluster is about to rise to this level, and this node must mark its data directory for
     /// it.
     AsksMark { level: FeatureLevel, reply: ReplyTo },
@@ -265,6 +267,9 @@ impl Peers {
             }
             Request::Move { group, message } => {
                 PeerEvent::Move { group, message: bytes.slice_ref(message) }
+            }
+            Request::Starts { group, message } => {
+                PeerEvent::Starts { group, message: bytes.slice_ref(message) }
             }
             Request::Damaged { group } => PeerEvent::AsksDamaged { group, reply },
             Request::Give { node, place, entry } => {

@@ -119,4 +119,5 @@ requests! {
     Move     = 44, from Nodes, answer Empty;
     Losses   = 49, since 12, from Nodes, answer Full;
     Quorum   = 50, since 12, from Nodes, answer Full;
+    Starts   = 51, since 12, from Nodes, answer Empty;
 }

@@ -149,6 +149,12 @@ impl Peers {
         self.ask_member(to, group, Asked::Nothing, &Request::Transact { group, messages });
     }
 
+    /// Sends a message about log starts to the leader of a group. Only a cluster of level 6 has
+    /// such messages, so the nodes on a detour know them, too.
+    pub(crate) fn tell_starts(&mut self, to: NodeId, group: RaftGroupId, message: &[u8]) {
+        self.ask_member(to, group, Asked::Nothing, &Request::Starts { group, message });
+    }
+
     /// Sends a message about queues to the leader of a group.
     pub(crate) fn tell_queues(&mut self, to: NodeId, group: RaftGroupId, message: &[u8]) {
         self.ask_member(to, group, Asked::Nothing, &Request::Queues { group, message });

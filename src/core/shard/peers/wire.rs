@@ -134,6 +134,11 @@ pub enum Request<'a> {
         group: RaftGroupId,
         message: &'a [u8],
     },
+    /// A message for the leader of a group, in the format of `consumer_groups/log_starts`.
+    Starts {
+        group: RaftGroupId,
+        message: &'a [u8],
+    },
     /// A message for the leader of a group, in the format of `moves/message`.
     Move {
         group: RaftGroupId,
@@ -212,6 +217,7 @@ impl Request<'_> {
             Request::Settled { question, .. } => question.kind(),
             Request::Transact { .. } => RequestKind::Transact,
             Request::Queues { .. } => RequestKind::Queues,
+            Request::Starts { .. } => RequestKind::Starts,
             Request::Move { .. } => RequestKind::Move,
             Request::Damaged { .. } => RequestKind::Damaged,
             Request::Give { .. } => RequestKind::Give,
@@ -256,6 +262,7 @@ impl Request<'_> {
             }
             Request::Transact { group, messages }
             | Request::Queues { group, message: messages }
+            | Request::Starts { group, message: messages }
             | Request::Move { group, message: messages } => {
                 out.extend(group.0.to_le_bytes());
                 out.extend(*messages);
@@ -368,6 +375,7 @@ impl Request<'_> {
             RequestKind::Transact => {
                 Request::Transact { group: reader.group()?, messages: reader.rest }
             }
+            RequestKind::Starts => Request::Starts { group: reader.group()?, message: reader.rest },
             RequestKind::Queues => Request::Queues { group: reader.group()?, message: reader.rest },
             RequestKind::Move => Request::Move { group: reader.group()?, message: reader.rest },
             RequestKind::Give => {

@@ -4,11 +4,14 @@
 //! Both are returned in parts, with a turn between any two. There may be millions of them, and a
 //! shard does nothing else while it collects a part.
 
+use std::collections::BTreeMap;
+
 use crate::coordinator::{Coordinator, LiveGroup, StoredGroup};
 use crate::metadata::Catalog;
 use crate::partition::Partition;
 use crate::shard::Shard;
 use crate::shard::boundary::ends::{EndsPart, PartitionEnds};
+use crate::shard::clients::consumer_groups::new_partitions;
 use crate::shard::log::partitions::PartitionSlot;
 use hutong_protocol::limits::METRICS_PART_MAX;
 use hutong_protocol::model::ids::{FirstKey, PartitionKey, RaftGroupId};
@@ -129,14 +132,18 @@ impl OffsetsPart {
         *room -= 1;
         let mut offsets = Vec::new();
         let mut next = None;
-        for (key, committed) in stored.offsets.range(from..) {
+        let committed = stored.offsets.range(from..).take(*room + 1);
+        // The lag leaves deleted records out, so 0 stands for the first record of a new partition.
+        let new = new_partitions(catalog, stored).filter(|key| *key >= from).map(|key| (key, 0));
+        let all = committed.map(|(key, committed)| (*key, committed.offset)).chain(new);
+        for (key, offset) in BTreeMap::from_iter(all) {
             if *room == 0 {
-                next = Some(*key);
+                next = Some(key);
                 break;
             }
             *room -= 1;
             // Offsets of deleted topics aren't removed at once.
-            let key = catalog.present_key(*key);
+            let key = catalog.present_key(key);
             let Some((topic, partition)) = catalog.partition(key) else { continue };
             if self.topics.last().is_none_or(|last| **last != *topic.name) {
                 self.topics.push(topic.name.to_string());
@@ -146,7 +153,7 @@ impl OffsetsPart {
                 group: topic.partitions[partition as usize].group,
                 topic: self.topics.len() - 1,
                 partition,
-                offset: committed.offset,
+                offset,
             });
         }
         self.consumer_groups.push(ConsumerGroupOffsets { id: id.to_owned(), members, offsets });

@@ -49,12 +49,12 @@ impl Expired {
             counts.expired += expired.min(finished).0 - start.0;
             counts.all += partition.log_end().0 - start.0;
         }
-        let kept = catalog.broker_config().consumer_groups.offsets_retention_minutes * 60_000;
+        let kept = catalog.broker_config().offsets_retention_ms(catalog.level());
         for (id, stored) in group.stores.consumer_groups.groups() {
             let mut offsets = stored.offsets.values();
-            if offsets.any(|offset| {
-                offset.expires_at.unwrap_or(offset.committed_at.saturating_add(kept)) <= now
-            }) {
+            if offsets
+                .any(|offset| offset.expiry(offset.committed_at, kept).is_some_and(|at| at <= now))
+            {
                 self.consumer_groups.insert(id.to_owned());
             }
         }

@@ -56,8 +56,9 @@ fn producer_ids(group: &Checkpoint) -> impl Iterator<Item = i64> {
 /// offsets that consumer groups have committed for it.
 fn partition_keys(group: &Checkpoint) -> impl Iterator<Item = PartitionKey> {
     let consumers = group.stores.consumer_groups.groups();
-    let of_offsets =
-        consumers.flat_map(|(_, stored)| stored.offsets.keys().chain(stored.staged.keys()));
+    let of_offsets = consumers.flat_map(|(_, stored)| {
+        stored.offsets.keys().chain(stored.staged.keys()).chain(stored.topics.keys())
+    });
     group
         .partitions
         .iter()

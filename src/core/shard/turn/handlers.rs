@@ -49,14 +49,15 @@ impl Shard {
         Coordination {
             now: self.clocks.for_dates(now),
             gate: &self.gate,
-            initial_rebalance_delay_ms: self.config.initial_rebalance_delay_ms,
-            memory: &self.config.memory,
+            config: &self.config,
             catalog: &self.control.catalog,
             cluster: &self.cluster,
             groups: &mut self.groups,
             connections: &mut self.connections,
             random: &mut self.random,
             rights: self.sessions.rights(&self.control.catalog),
+            peers: &mut self.peers,
+            outputs: &mut self.outputs,
             state: &mut self.consumer_groups,
         }
     }

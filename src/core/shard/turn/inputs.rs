@@ -135,6 +135,9 @@ impl Shard {
             }
             ShardMessage::Queues { group, message } => self.shares.on_message(group, message, true),
             ShardMessage::Move { group, message } => self.moves.on_message(group, message, true),
+            ShardMessage::Starts { group, message } => {
+                self.coordination(now).on_starts_message(group, &message, true);
+            }
             ShardMessage::QuotasSpent { spent } => {
                 for (budget, cost) in spent {
                     self.quotas.note_spent(budget, cost, now.time);

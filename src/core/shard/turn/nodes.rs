@@ -231,6 +231,9 @@ impl Shard {
             }
             PeerEvent::Queues { group, message } => self.shares.on_message(group, message, false),
             PeerEvent::Move { group, message } => self.moves.on_message(group, message, false),
+            PeerEvent::Starts { group, message } => {
+                self.coordination(now).on_starts_message(group, &message, false)
+            }
             PeerEvent::Leaves { node } => self.on_node_leaves(node, now),
             PeerEvent::Clock { node, says } => {
                 self.clocks.heard(node, says, self.cluster.members())

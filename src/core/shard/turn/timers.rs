@@ -1,7 +1,6 @@
 //! The table of a shard's timers. Each part keeps its own deadlines, and a phase of the turn acts
 //! on them. A deadline that is missing here is only noticed when an event causes a turn.
 
-use crate::shard::clients::consumer_groups;
 use crate::shard::log::Log;
 use crate::shard::{Shard, State};
 use hutong_protocol::model::time::Time;
@@ -26,7 +25,7 @@ impl Shard {
             self.fetches.next_deadline(),
             self.admin_requests.next_deadline(),
             self.producer_ids.next_deadline(),
-            consumer_groups::next_deadline(&self.groups),
+            self.consumer_groups.next_deadline(&self.groups),
             match self.transactions.is_used {
                 true => self.transactions.next_deadline(&self.groups, self.state == State::Serving),
                 false => None,

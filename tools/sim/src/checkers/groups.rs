@@ -2,7 +2,8 @@
 //!
 //! No partition may have two owners in the same generation or epoch. If the coordinator assigns, or
 //! may do so later, there must not be two owners at the same time either. Acknowledged offsets must
-//! neither vanish nor go back by themselves.
+//! neither vanish nor go back by themselves. A partition that existed before a group began has no
+//! offset until one is committed. `clients/grower` checks the partitions that are added later.
 //!
 //! All commits of a group to a partition have increasing numbers, whoever makes them. A new owner
 //! continues after the offset that it finds, and former owners are refused. So if a number is
@@ -333,7 +334,8 @@ impl Groups {
                 name(&partition)
             ));
         }
-        if found > commits.sent {
+        // Commits begin with 1, so nobody has committed 0.
+        if found > commits.sent || offset == 0 {
             return Err(format!(
                 "groups: node {node} says that {group} has read {} up to {offset}, and nobody \
                  committed more than {}",

@@ -4,12 +4,13 @@
 //! `behaviour` has what they have in common, and `requests` the requests that several of them send.
 //! Each other file or folder is a kind of client: `admin`, `operator`, `warden`, `producer`,
 //! `consumer`, `member`, `keyed`, `transactions`, `shares`, `mirror`, `vandal`, `auditor`,
-//! `offset_auditor`, `mover`, `prober`, `steward` and `tenant`.
+//! `offset_auditor`, `grower`, `mover`, `prober`, `steward` and `tenant`.
 
 mod admin;
 mod auditor;
 pub mod behaviour;
 mod consumer;
+mod grower;
 mod keyed;
 pub mod member;
 mod mirror;
@@ -34,6 +35,7 @@ use crate::clients::admin::Admin;
 use crate::clients::auditor::Auditor;
 use crate::clients::behaviour::{Behaviour, Link};
 use crate::clients::consumer::Consumer;
+use crate::clients::grower::Grower;
 use crate::clients::keyed::{Reader, Writer};
 use crate::clients::member::Member;
 use crate::clients::mirror::{Mirror, Owner};
@@ -108,6 +110,7 @@ impl Clients {
         }
         if world.plan.consumer_groups > 0 {
             self.add(Member::solo(0, &mut world.random), world);
+            self.add(Grower::default(), world);
         }
         if world.plan.secured {
             world.checks.access.sent(Fact::Password(FIRST_USER), FIRST_PASSWORD);

@@ -66,7 +66,7 @@ pub enum What {
     /// Makes a mirror topic an ordinary one.
     Promote,
     /// A request of the `tenant` client, which deletes a topic and creates another of the same
-    /// name.
+    /// name, or of the `grower`. They read the responses themselves.
     Reuse,
     /// A request to move a partition, or to switch its uploads. The catalog shows what has come of
     /// it.

@@ -119,7 +119,7 @@ impl Coordination<'_> {
             Err(code) => return self.connections.respond(ticket, &sync_refused(code)),
         };
         self.connections.hold(ticket.id);
-        let caller = self.wait(ticket, Reply::Sync, vec![raft_group]);
+        let caller = self.wait(ticket, Reply::Sync(request.group_id.clone()), vec![raft_group]);
         let assignments = request.assignments.iter();
         let sync = Sync {
             caller,

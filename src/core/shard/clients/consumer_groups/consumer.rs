@@ -59,7 +59,8 @@ impl Coordination<'_> {
         let host = self.connections.host(ticket.connection());
         let beat = word_heartbeat(member_id, client_id, &host, request);
         self.connections.hold(ticket.id);
-        let caller = self.wait(ticket, Reply::Heartbeat, vec![raft_group]);
+        let caller =
+            self.wait(ticket, Reply::Heartbeat(request.group_id.clone()), vec![raft_group]);
         // No other request reads a setting that a group can have of its own.
         let settings =
             &super::modern_settings(&self.catalog.consumer_group_config(&request.group_id));

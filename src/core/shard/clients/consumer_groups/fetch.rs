@@ -1,4 +1,5 @@
-//! The response to OffsetFetch: the committed offsets of groups.
+//! The response to OffsetFetch: the committed offsets of groups, and the log starts of the new
+//! partitions in which they have none.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,36 +14,64 @@ use kafka_protocol::messages::{OffsetFetchRequest, OffsetFetchResponse, TopicNam
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
+use super::log_starts::LogStarts;
+use super::new_partitions::{assigned_among, new_partitions, reading};
 use super::{Coordination, code_of, group_of, text};
 use crate::coordinator::{CommittedOffset, StoredGroup};
+use crate::metadata::Topic;
 use crate::shard::boundary::request_ids::Ticket;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::mirror_fields::MIRROR_TAG;
 use hutong_protocol::kafka::topic_id_requests::TOPIC_IDS_FROM;
-use hutong_protocol::model::ids::FirstKey;
+use hutong_protocol::model::ids::{FirstKey, TopicId};
 
 /// The first version whose request names many groups.
 pub(super) const MANY_GROUPS_FROM: i16 = 8;
 /// The first version that has one error for a whole group.
 const GROUP_ERROR_FROM: i16 = 2;
 
+/// How an OffsetFetch request wants its answer.
+#[derive(Clone, Copy)]
+struct Form {
+    /// Whether topics are named by their ids.
+    by_id: bool,
+    /// Whether the client wants no offset that an open transaction may still change.
+    stable: bool,
+}
+
 impl Coordination<'_> {
-    /// Answers an OffsetFetch request from the recorded state.
-    pub(super) fn answer_fetch(&mut self, ticket: Ticket, request: &OffsetFetchRequest) {
+    /// Answers an OffsetFetch request from the recorded state, or lets it wait for log starts.
+    pub(super) fn answer_fetch(&mut self, ticket: Ticket, request: OffsetFetchRequest) {
+        let mut starts = LogStarts::default();
+        let response = self.fetch_response(ticket, &request, &mut starts);
+        if starts.missing().next().is_some() {
+            return self.wait_for_starts(ticket, request, starts);
+        }
+        self.connections.respond(ticket, &response);
+    }
+
+    /// The response with the log starts that are known so far.
+    pub(super) fn fetch_response(
+        &mut self,
+        ticket: Ticket,
+        request: &OffsetFetchRequest,
+        starts: &mut LogStarts,
+    ) -> OffsetFetchResponse {
         // The request may have waited, so the shard may be working for another client by now.
         let own = self.rights.of(ticket.into());
         let other = std::mem::replace(&mut self.rights, own);
-        let by_id = ticket.version() >= TOPIC_IDS_FROM;
+        let form =
+            Form { by_id: ticket.version() >= TOPIC_IDS_FROM, stable: request.require_stable };
         let response = if ticket.version() >= MANY_GROUPS_FROM {
             let groups = request.groups.iter().map(|group| {
                 let answer =
                     OffsetFetchResponseGroup::default().with_group_id(group.group_id.clone());
                 let (member, epoch) = (group.member_id.as_deref(), group.member_epoch);
-                match self.stored(&group.group_id, member, epoch) {
-                    Ok(stored) => {
-                        let asked = group.topics.as_deref();
-                        let stable = request.require_stable;
-                        let mut topics = self.topics(by_id, stable, stored, asked);
+                let found = self.stored(&group.group_id, member, epoch).and_then(|stored| {
+                    Ok((stored, self.topics(form, stored, group.topics.as_deref(), starts)?))
+                });
+                match found {
+                    Ok((stored, mut topics)) => {
                         if let Some(stored) = stored
                             && request.unknown_tagged_fields.contains_key(&MIRROR_TAG)
                         {
@@ -55,38 +84,46 @@ impl Coordination<'_> {
             });
             OffsetFetchResponse::default().with_groups(groups.collect())
         } else {
-            self.fetch_of_one(ticket.version(), request)
+            self.fetch_of_one(ticket.version(), form, request, starts)
         };
         self.rights = other;
-        self.connections.respond(ticket, &response);
+        response
     }
 
     /// Adds to a mirror's OffsetFetch response the offset that the mirror last committed in each
-    /// partition.
+    /// partition. The field is empty for a new partition, whose offset nobody has committed.
     fn add_copied(&self, stored: &StoredGroup, topic: &mut OffsetFetchResponseTopics) {
         for told in &mut topic.partitions {
-            let key = self.key_of(&topic.name, told.partition_index).ok();
-            if let Some(copied) = key.and_then(|key| stored.offsets.get(&key)?.copied) {
-                told.unknown_tagged_fields.insert(MIRROR_TAG, copied.to_le_bytes().to_vec().into());
-            }
+            let Ok(key) = self.key_of(&topic.name, told.partition_index) else { continue };
+            let field = match stored.offsets.get(&key) {
+                Some(offset) => offset.copied.map(|copied| copied.to_le_bytes().to_vec()),
+                None => (told.committed_offset >= 0).then(Vec::new),
+            };
+            told.unknown_tagged_fields.extend(field.map(|field| (MIRROR_TAG, field.into())));
         }
     }
 
     /// The response to older versions. They use other types for the same content.
-    fn fetch_of_one(&self, version: i16, request: &OffsetFetchRequest) -> OffsetFetchResponse {
-        let (stored, code) = match self.stored(&request.group_id, None, -1) {
-            Ok(stored) => (stored, ErrorCode::NONE),
-            Err(code) => (None, code),
-        };
-        let failed = !code.is_none();
+    fn fetch_of_one(
+        &self,
+        version: i16,
+        form: Form,
+        request: &OffsetFetchRequest,
+        starts: &mut LogStarts,
+    ) -> OffsetFetchResponse {
         let asked: Option<Vec<OffsetFetchRequestTopics>> =
             request.topics.as_ref().map(|topics| topics.iter().map(in_new_words).collect());
+        let mut topics_of = |stored| self.topics(form, stored, asked.as_deref(), starts);
         let mut response = OffsetFetchResponse::default();
-        if failed && version >= GROUP_ERROR_FROM {
-            response.error_code = code.code();
-            return response;
-        }
-        let topics = self.topics(false, request.require_stable, stored, asked.as_deref());
+        let (topics, code) = match self.stored(&request.group_id, None, -1).and_then(&mut topics_of)
+        {
+            Ok(topics) => (topics, ErrorCode::NONE),
+            Err(code) if version >= GROUP_ERROR_FROM => {
+                return response.with_error_code(code.code());
+            }
+            Err(code) => (topics_of(None).unwrap_or_default(), code),
+        };
+        let failed = !code.is_none();
         let old = topics.into_iter().map(|topic| {
             let partitions = topic.partitions.into_iter().map(|partition| {
                 OffsetFetchResponsePartition::default()
@@ -131,29 +168,51 @@ impl Coordination<'_> {
         Ok(stored)
     }
 
+    /// The `asked` partitions of a group, or all that it has offsets in.
+    ///
+    /// # Errors
+    /// A consumer must ask again, because the log start of one of its new partitions is unknown.
     fn topics(
         &self,
-        by_id: bool,
-        stable: bool,
+        form: Form,
         stored: Option<&StoredGroup>,
         asked: Option<&[OffsetFetchRequestTopics]>,
-    ) -> Vec<OffsetFetchResponseTopics> {
-        let Some(asked) = asked else { return self.all_topics(by_id, stable, stored) };
+        starts: &mut LogStarts,
+    ) -> Result<Vec<OffsetFetchResponseTopics>, ErrorCode> {
+        let Some(asked) = asked else { return Ok(self.all_topics(form, stored, starts)) };
+        let mut lacks_start = false;
         let topics = asked.iter().map(|topic| {
-            let partitions = topic.partition_indexes.iter().map(|number| {
-                let key = match by_id {
-                    true => self.key_of_id(topic.topic_id, *number),
-                    false => self.key_of(&topic.name, *number),
+            let known = match form.by_id {
+                true => self.catalog.topic_by_id(&TopicId(*topic.topic_id.as_bytes())),
+                false => self.catalog.topic(topic.name.as_bytes()),
+            };
+            let read = stored.zip(known).and_then(|(stored, known)| reading(stored, known));
+            let unheard_of = stored.zip(known).filter(|_| read.is_some());
+            let unheard_of = unheard_of.map_or_else(BTreeSet::new, |(stored, known)| {
+                unheard_of_among(stored, known, &topic.partition_indexes)
+            });
+            let partitions = topic.partition_indexes.iter().map(|&number| {
+                let key = match form.by_id {
+                    true => self.key_of_id(topic.topic_id, number),
+                    false => self.key_of(&topic.name, number),
                 };
-                let partition = match (key, stored) {
-                    (Ok(key), Some(stored)) => stored_partition(*number, key, stable, stored),
-                    _ => to_partition(*number, None),
-                };
-                match key {
-                    Err(code) if code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
-                        partition.with_error_code(code.code())
+                let found = key.map(|key| {
+                    (key, stored.and_then(|stored| stored_partition(number, key, form, stored)))
+                });
+                match found {
+                    Ok((_, Some(partition))) => partition,
+                    Ok((key, None)) if read.is_some_and(|read| read.is_new(number)) => {
+                        let start = starts.get(key);
+                        lacks_start |= start.is_none();
+                        new_partition(number, start)
                     }
-                    _ => partition,
+                    Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) if unheard_of.contains(&number) => {
+                        new_partition(number, None)
+                    }
+                    Ok(_) | Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
+                        to_partition(number, None)
+                    }
+                    Err(code) => to_partition(number, None).with_error_code(code.code()),
                 }
             });
             OffsetFetchResponseTopics::default()
@@ -161,22 +220,26 @@ impl Coordination<'_> {
                 .with_topic_id(topic.topic_id)
                 .with_partitions(partitions.collect())
         });
-        topics.collect()
+        let topics = topics.collect();
+        if lacks_start { Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS) } else { Ok(topics) }
     }
 
-    /// A group's offsets in partitions that still exist.
+    /// A group's offsets in partitions that still exist. Tools ask for these, and must work while a
+    /// partition has no leader. So an unknown log start is no error here.
     fn all_topics(
         &self,
-        by_id: bool,
-        stable: bool,
+        form: Form,
         stored: Option<&StoredGroup>,
+        starts: &mut LogStarts,
     ) -> Vec<OffsetFetchResponseTopics> {
         let Some(stored) = stored else { return Vec::new() };
-        let keys = stored.offsets.keys().chain(stored.staged.keys().filter(|_| stable));
+        let keys = stored.offsets.keys().chain(stored.staged.keys().filter(|_| form.stable));
+        let keys = keys.copied().chain(new_partitions(self.catalog, stored));
         let mut topics = BTreeMap::<&str, Vec<_>>::new();
-        for key in keys.copied().collect::<BTreeSet<_>>() {
+        for key in keys.collect::<BTreeSet<_>>() {
             if let Some((topic, number)) = self.catalog.partition(self.catalog.present_key(key)) {
-                let partition = stored_partition(number, key, stable, stored);
+                let partition = stored_partition(number, key, form, stored)
+                    .unwrap_or_else(|| new_partition(number, starts.get(key)));
                 topics.entry(&*topic.name).or_default().push(partition);
             }
         }
@@ -184,7 +247,7 @@ impl Coordination<'_> {
         let topics = visible.map(|(name, partitions)| {
             let answer = OffsetFetchResponseTopics::default().with_partitions(partitions);
             match self.catalog.topic(name.as_bytes()) {
-                Some(topic) if by_id => answer.with_topic_id(Uuid::from_bytes(topic.id.0)),
+                Some(topic) if form.by_id => answer.with_topic_id(Uuid::from_bytes(topic.id.0)),
                 _ => answer.with_name(TopicName(text(name))),
             }
         });
@@ -192,19 +255,32 @@ impl Coordination<'_> {
     }
 }
 
-/// A partition of a stored group. A client that wants `stable` offsets must ask again while an open
-/// transaction may still change the offset.
+/// The `asked` partitions that a group's members have, but that this node's catalog lacks. They
+/// were added a moment ago.
+fn unheard_of_among(stored: &StoredGroup, topic: &Topic, asked: &[i32]) -> BTreeSet<i32> {
+    let count = topic.partitions.len() as i32;
+    let unknown = BTreeSet::from_iter(asked.iter().copied().filter(|number| *number >= count));
+    if unknown.is_empty() { unknown } else { assigned_among(stored, topic, unknown) }
+}
+
+/// A partition in which a group has an offset. A client that wants stable offsets must ask again
+/// while an open transaction may still change it.
 fn stored_partition(
     number: i32,
     key: FirstKey,
-    stable: bool,
+    form: Form,
     stored: &StoredGroup,
-) -> OffsetFetchResponsePartitions {
-    if stable && stored.staged.contains_key(&key) {
-        return to_partition(number, None)
-            .with_error_code(ErrorCode::UNSTABLE_OFFSET_COMMIT.code());
+) -> Option<OffsetFetchResponsePartitions> {
+    if form.stable && stored.staged.contains_key(&key) {
+        let code = ErrorCode::UNSTABLE_OFFSET_COMMIT.code();
+        return Some(to_partition(number, None).with_error_code(code));
     }
-    to_partition(number, stored.offsets.get(&key))
+    stored.offsets.get(&key).map(|offset| to_partition(number, Some(offset)))
+}
+
+/// A partition that a group begins at its first record.
+fn new_partition(number: i32, log_start: Option<i64>) -> OffsetFetchResponsePartitions {
+    to_partition(number, None).with_committed_offset(log_start.unwrap_or(0))
 }
 
 fn in_new_words(topic: &OffsetFetchRequestTopic) -> OffsetFetchRequestTopics {

@@ -6,11 +6,19 @@
 //!
 //! If a response depends on a record, it waits until that record is applied. The record is Durable
 //! then.
+//!
+//! - `classic`, `consumer`: the requests of members, in the two protocols
+//! - `describe`: the requests that describe, list and delete groups
+//! - `offsets`, `staging`, `fetch`: commit offsets, with or without a transaction, and tell them
+//! - `new_partitions`, `log_starts`: a group begins an added partition at its first record
+//! - `retention`, `eviction`: delete offsets that have expired, and idle groups when room runs out
+//! - `topics`: the part of the catalog that the coordinator sees
 
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use kafka_protocol::messages::{
-    DeleteGroupsResponse, LeaveGroupResponse, OffsetCommitResponse, OffsetDeleteResponse,
+    DeleteGroupsResponse, GroupId, LeaveGroupResponse, OffsetCommitResponse, OffsetDeleteResponse,
     OffsetFetchRequest, TxnOffsetCommitResponse,
 };
 use kafka_protocol::protocol::StrBytes;
@@ -19,6 +27,8 @@ use crate::coordinator::Coordinator;
 use crate::coordinator::classic::{Answer, Caller, Context, Fault, GroupSettings};
 use crate::coordinator::modern::{Assignor, Env, Settings};
 use crate::metadata::{Catalog, ConsumerGroupConfig};
+use crate::shard::boundary::config::ShardConfig;
+use crate::shard::boundary::output::Output;
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::access::rights::Rights;
 use crate::shard::clients::connections::Connections;
@@ -27,6 +37,7 @@ use crate::shard::clients::shares::is_share_group;
 use crate::shard::clients::waitlist::{Waiting, Waitlist};
 use crate::shard::cluster::Cluster;
 use crate::shard::log::evidence::Gate;
+use crate::shard::peers::Peers;
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::kafka::authorized_operations::{GROUP_OPERATIONS, told_if};
@@ -37,6 +48,7 @@ use hutong_protocol::limits::{
     CONSUMER_GROUP_MEMBERS_MAX, CONSUMER_GROUP_NAME_BYTES_MAX, MemorySizes,
 };
 use hutong_protocol::model::ids::RaftGroupId;
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::{Now, Time};
 use hutong_protocol::security::acl::ResourceKind;
 use topics::Known;
@@ -44,12 +56,17 @@ use topics::Known;
 mod classic;
 mod consumer;
 mod describe;
+mod eviction;
 mod fetch;
 mod find;
+mod log_starts;
+mod new_partitions;
 mod offsets;
 mod retention;
 mod staging;
 mod topics;
+
+pub(crate) use new_partitions::new_partitions;
 
 /// The requests that wait for a shard's coordinators.
 #[derive(Debug, Default)]
@@ -59,14 +76,16 @@ pub struct ConsumerGroups {
     next_retention: Time,
     /// The consumer group with which the running check for expired offsets goes on.
     retention: Option<retention::Cursor>,
+    /// The OffsetFetch requests that wait for the leaders of new partitions.
+    questions: BTreeMap<u64, log_starts::Question>,
 }
 
 /// The response that is sent once nothing is missing.
 #[derive(Debug)]
 pub(crate) enum Reply {
     Join,
-    Sync,
-    Heartbeat,
+    Sync(GroupId),
+    Heartbeat(GroupId),
     /// The errors are filled in, either for the one member that leaves or for each of them.
     Leave(LeaveGroupResponse),
     Commit(OffsetCommitResponse),
@@ -80,10 +99,7 @@ pub(crate) enum Reply {
 /// The parts of the shard that the handlers need.
 pub(crate) struct Coordination<'a> {
     pub now: Now,
-    /// The delay of a consumer group's first rebalance that the node was started with. A setting of
-    /// the cluster overrides it.
-    pub initial_rebalance_delay_ms: u32,
-    pub memory: &'a MemorySizes,
+    pub config: &'a ShardConfig,
     pub catalog: &'a Catalog,
     pub cluster: &'a Cluster,
     pub(crate) gate: &'a Gate,
@@ -91,12 +107,17 @@ pub(crate) struct Coordination<'a> {
     pub connections: &'a mut Connections,
     pub random: &'a mut Random,
     pub rights: Rights<'a>,
+    pub peers: &'a mut Peers,
+    pub outputs: &'a mut VecDeque<Output>,
     pub state: &'a mut ConsumerGroups,
 }
 
-/// When a coordinator next has something to do without a request.
-pub(crate) fn next_deadline(groups: &RaftGroups) -> Option<Time> {
-    groups.coordinators().filter_map(|(_, coordinator)| coordinator.next_deadline()).min()
+impl ConsumerGroups {
+    /// When there is next something to do without a request.
+    pub(crate) fn next_deadline(&self, groups: &RaftGroups) -> Option<Time> {
+        let own = groups.coordinators().filter_map(|(_, coordinator)| coordinator.next_deadline());
+        own.chain(self.questions.values().map(|question| question.ask_at)).min()
+    }
 }
 
 /// Passes the coordinators' decisions to the journals. Returns whether there were any.
@@ -202,7 +223,8 @@ impl Coordination<'_> {
         decide: impl FnOnce(&mut Coordinator, Context<'_>, &Env<'_>) -> T,
     ) -> T {
         let config = &self.catalog.broker_config().consumer_groups;
-        let settings = group_settings(config, self.initial_rebalance_delay_ms, self.memory);
+        let settings =
+            group_settings(config, self.config.initial_rebalance_delay_ms, &self.config.memory);
         let modern = modern_settings(config);
         let topics = &Known { catalog: self.catalog, rights: self.rights };
         let env = Env { now: self.now.time, topics, settings: &modern };
@@ -236,6 +258,26 @@ impl Coordination<'_> {
         for raft_group in due.map(|(group, _)| group.log.id).collect::<Vec<RaftGroupId>>() {
             self.with_env(raft_group, Coordinator::expire);
         }
+        if !self.state.questions.is_empty() {
+            self.repeat_questions();
+        }
+        if self.catalog.level() >= FeatureLevel::SAFE_DEFAULTS {
+            self.tend_stores();
+        }
+    }
+
+    /// Does the work on stored groups that can't wait for the next check for expired offsets.
+    fn tend_stores(&mut self) {
+        let work = self.groups.coordinators().filter_map(|(group, coordinator)| {
+            let is_new = !coordinator.has_found_topics;
+            let is_crowded = group.log.stores.consumer_groups.len() >= eviction::GROUPS_CROWDED;
+            let has_work =
+                (is_new || is_crowded || coordinator.is_too_large) && !group.log.refuses_records(0);
+            has_work.then_some((group.log.id, is_new))
+        });
+        for (raft_group, is_new) in Vec::from_iter(work) {
+            if is_new { self.find_topics(raft_group) } else { self.evict(raft_group) }
+        }
     }
 
     fn answered(&mut self, raft_group: RaftGroupId, caller: Caller, answer: Answer) {
@@ -249,15 +291,16 @@ impl Coordination<'_> {
         }
         let Some(waiting) = self.state.waitlist.requests.remove(&caller) else { return };
         let Waiting { ticket, reply, .. } = waiting;
+        self.note_assignment(raft_group, &reply, &answer);
         let (version, clients) = (ticket.version(), &mut *self.connections);
         match (reply, answer) {
             (Reply::Join, Answer::Join(joined)) => {
                 clients.respond(ticket, &classic::join_response(version, joined))
             }
-            (Reply::Sync, Answer::Sync(synced)) => {
+            (Reply::Sync(_), Answer::Sync(synced)) => {
                 clients.respond(ticket, &classic::sync_response(synced))
             }
-            (Reply::Heartbeat, Answer::Heartbeat(beaten)) => {
+            (Reply::Heartbeat(_), Answer::Heartbeat(beaten)) => {
                 clients.respond(ticket, &consumer::response(beaten))
             }
             (Reply::Leave(response), Answer::Left(left)) => {
@@ -267,7 +310,7 @@ impl Coordination<'_> {
             (Reply::Stage(response), Answer::Done) => clients.respond(ticket, &response),
             (Reply::DeleteGroups(response), Answer::Done) => clients.respond(ticket, &response),
             (Reply::DeleteOffsets(response), Answer::Done) => clients.respond(ticket, &response),
-            (Reply::Fetch(request), Answer::Done) => self.answer_fetch(ticket, &request),
+            (Reply::Fetch(request), Answer::Done) => self.answer_fetch(ticket, request),
             (reply, answer) => panic!("{answer:?} is no answer for {reply:?}"),
         }
     }
@@ -280,8 +323,8 @@ impl Coordination<'_> {
                 let response = classic::join_refused(ticket.version(), code, StrBytes::default());
                 self.connections.respond(ticket, &response);
             }
-            Reply::Sync => self.connections.respond(ticket, &classic::sync_refused(code)),
-            Reply::Heartbeat => self.connections.respond(ticket, &consumer::refused(code, None)),
+            Reply::Sync(_) => self.connections.respond(ticket, &classic::sync_refused(code)),
+            Reply::Heartbeat(_) => self.connections.respond(ticket, &consumer::refused(code, None)),
             Reply::Leave(_) => {
                 let response = LeaveGroupResponse::default().with_error_code(code.code());
                 self.connections.respond(ticket, &response);
@@ -309,7 +352,7 @@ impl Coordination<'_> {
             }
             // The response has the groups that this shard still coordinates, and an error for the
             // others.
-            Reply::Fetch(request) => self.answer_fetch(ticket, &request),
+            Reply::Fetch(request) => self.answer_fetch(ticket, request),
         }
     }
 }

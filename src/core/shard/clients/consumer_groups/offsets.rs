@@ -18,6 +18,7 @@ use kafka_protocol::messages::{
 };
 use uuid::Uuid;
 
+use super::new_partitions::ended_by;
 use super::{Coordination, Reply, code_of, group_of};
 use crate::coordinator::classic::{Caller, ClassicGroup, Context, Fault, MemberRef, State};
 use crate::coordinator::modern::Readers;
@@ -76,8 +77,11 @@ impl Coordination<'_> {
             Ok(raft_group) => {
                 let caller = self.wait(ticket, Reply::Commit(response), vec![raft_group]);
                 let group = request.group_id.to_string();
+                let begun = self.begun_by(raft_group, &group, offsets.iter().map(|(key, _)| *key));
                 return self.record_offsets(ticket, raft_group, caller, |coordinator, context| {
-                    coordinator.commit(context, caller, group, offsets)
+                    coordinator.commit(context, caller, group, offsets)?;
+                    coordinator.begin_topics(&request.group_id, begun);
+                    Ok(())
                 });
             }
             Err(code) => refuse_commit(&mut response, code),
@@ -181,7 +185,7 @@ impl Coordination<'_> {
         let missing: Vec<RaftGroupId> =
             raft_groups.into_iter().filter(|raft_group| !drained(raft_group)).collect();
         if missing.is_empty() {
-            return self.answer_fetch(ticket, &request);
+            return self.answer_fetch(ticket, request);
         }
         self.connections.hold(ticket.id);
         let caller = self.wait(ticket, Reply::Fetch(request), missing.clone());
@@ -232,7 +236,14 @@ impl Coordination<'_> {
         self.connections.hold(ticket.id);
         let caller = self.wait(ticket, Reply::DeleteOffsets(response), vec![raft_group]);
         let group = request.group_id.to_string();
-        self.with(raft_group, |coordinator, _| coordinator.delete_offsets(caller, group, keys));
+        let catalog = self.catalog;
+        self.with(raft_group, |coordinator, context| {
+            if let Some(stored) = context.store.group(&group) {
+                let lost = keys.iter().copied().collect();
+                coordinator.end_topics(&group, ended_by(catalog, stored, &lost));
+            }
+            coordinator.delete_offsets(caller, group, keys);
+        });
     }
 
     /// The topics that a group's members subscribe to.

@@ -1,15 +1,19 @@
 //! Deletes committed offsets that nobody needs any more.
 //!
-//! The leader checks its offsets soon after its election, and every ten minutes. They expire
-//! after `offsets.retention.minutes`. If a group has no members, that time begins when the last one
-//! left. It begins at the commit for consumers that never were members, and for groups of the new
-//! protocol. It also begins at the commit for topics that a group's members no longer read. Offsets
-//! of deleted topics are deleted at the next check. A group is deleted, too, once nothing is left
-//! of it. The store keeps the offset of a partition for which a transaction has staged another one.
+//! The leader checks its offsets soon after its election, and every ten minutes. An offset can lead
+//! to records for as long as its partition exists, so by default only those of deleted topics go.
+//! A group is deleted, too, once nothing is left of it.
+//!
+//! Offsets expire as in Kafka if `offsets.retention.minutes` or their commit says so, and below
+//! level 6. If a group has no members, that time begins when the last one left. It begins at the
+//! commit for consumers that never were members, and for groups of the new protocol. It also begins
+//! at the commit for topics that a group's members no longer read. The store keeps the offset of a
+//! partition for which a transaction has staged another one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::new_partitions::{ended_by, unrecorded};
 use super::offsets::Subscribed;
 use super::{ConsumerGroups, Coordination};
 use crate::coordinator::classic::State;
@@ -27,6 +31,19 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(600);
 pub(super) struct Cursor {
     raft_group: RaftGroupId,
     id: String,
+    /// How much memory the Raft group's earlier consumer groups take.
+    bytes: usize,
+}
+
+/// What a check has found in one consumer group.
+struct Outdated {
+    id: String,
+    /// The record that expires its offsets, if any.
+    expiry: Option<Record>,
+    /// The topics and new partitions that end with those offsets.
+    ended: Vec<(FirstKey, Option<i32>)>,
+    /// The topics that it reads, but that couldn't be recorded when it began.
+    begun: Vec<(FirstKey, i32)>,
 }
 
 impl ConsumerGroups {
@@ -38,7 +55,7 @@ impl ConsumerGroups {
     /// Begins a check for expired offsets. `apply_offset_retention` does it in steps.
     pub(crate) fn begin_retention(&mut self, now: Time) {
         self.next_retention = now + CHECK_INTERVAL;
-        self.retention = Some(Cursor { raft_group: RaftGroupId(0), id: String::new() });
+        self.retention = Some(Cursor { raft_group: RaftGroupId(0), id: String::new(), bytes: 0 });
     }
 }
 
@@ -56,7 +73,7 @@ impl Coordination<'_> {
         if self.catalog.broker_config().holds_retention {
             return false;
         }
-        let mut expired = Vec::new();
+        let mut checked = Vec::new();
         for (group, coordinator) in self.groups.coordinators() {
             let log = &group.log;
             // A Raft group whose disk is full is left to the next check.
@@ -64,32 +81,67 @@ impl Coordination<'_> {
             {
                 continue;
             }
-            let first = if log.id == from.raft_group { from.id.as_str() } else { "" };
-            let mut records = Vec::new();
+            let (first, mut bytes) =
+                if log.id == from.raft_group { (from.id.as_str(), from.bytes) } else { ("", 0) };
+            let mut found = Vec::new();
             for (id, stored) in log.stores.consumer_groups.groups_from(first) {
                 if items == 0 {
-                    self.state.retention = Some(Cursor { raft_group: log.id, id: id.to_owned() });
+                    let id = id.to_owned();
+                    self.state.retention = Some(Cursor { raft_group: log.id, id, bytes });
                     break;
                 }
                 items = items.saturating_sub(stored.items());
-                records.extend(self.expired_of_group(coordinator, id, stored));
+                bytes += stored.bytes(id);
+                found.extend(self.outdated(coordinator, id, stored));
             }
-            expired.push((log.id, records));
+            let is_too_large = self.state.retention.is_none() && bytes > self.offsets_bytes_max();
+            checked.push((log.id, found, is_too_large));
         }
-        for (raft_group, records) in expired {
+        for (raft_group, found, is_too_large) in checked {
             self.with(raft_group, |coordinator, _| {
-                records.into_iter().for_each(|record| coordinator.expire_offsets(record));
+                coordinator.is_too_large = is_too_large;
+                for Outdated { id, expiry, ended, begun } in found {
+                    coordinator.begin_topics(&id, begun);
+                    if expiry.is_some_and(|record| coordinator.expire_offsets(record)) {
+                        coordinator.end_topics(&id, ended);
+                    }
+                }
             });
         }
         self.state.retention.is_some()
     }
 
+    fn outdated(
+        &self,
+        coordinator: &Coordinator,
+        id: &str,
+        stored: &StoredGroup,
+    ) -> Option<Outdated> {
+        let offsets = self.expired_of_group(coordinator, id, stored)?;
+        let lost = offsets.iter().map(|(key, _)| *key);
+        let lost = BTreeSet::from_iter(lost.filter(|key| !stored.staged.contains_key(key)));
+        let mut ended = ended_by(self.catalog, stored, &lost);
+        ended.extend(stored.topics.keys().filter(|key| self.is_gone(key)).map(|key| (*key, None)));
+        let is_over = coordinator.group(id).is_none() && stored.is_unused();
+        let expiry = (is_over || !offsets.is_empty() || !ended.is_empty())
+            .then(|| Record::OffsetsExpired { group: id.to_owned(), offsets });
+        let begun = if lost.is_empty() { unrecorded(self.catalog, stored) } else { Vec::new() };
+        (expiry.is_some() || !begun.is_empty()).then(|| Outdated {
+            id: id.to_owned(),
+            expiry,
+            ended,
+            begun,
+        })
+    }
+
+    /// The expired offsets of a group, each with the time of its commit. `None` if the group must
+    /// wait for a later check.
     fn expired_of_group(
         &self,
         coordinator: &Coordinator,
         id: &str,
         stored: &StoredGroup,
-    ) -> Option<Record> {
+    ) -> Option<Vec<(FirstKey, i64)>> {
         // A group that has no recorded state, or that is rebalancing, can wait until a later check.
         let live = coordinator.group(id);
         let read_by = |mut subscribed: Subscribed<'_>| {
@@ -99,7 +151,7 @@ impl Coordination<'_> {
                     && !topic.is_some_and(|(topic, _)| subscribed.contains(&topic.name))
             })
         };
-        let old = match live {
+        Some(match live {
             None => self.old_of_empty(stored),
             Some(LiveGroup::Modern(group)) => read_by(Subscribed::As(group.state().readers())),
             Some(LiveGroup::Classic(group))
@@ -108,10 +160,7 @@ impl Coordination<'_> {
                 read_by(Subscribed::of(group))
             }
             Some(LiveGroup::Classic(_)) => return None,
-        };
-        let over = live.is_none() && stored.is_unused();
-        (over || !old.is_empty())
-            .then(|| Record::OffsetsExpired { group: id.to_owned(), offsets: old })
+        })
     }
 
     fn old_of_empty(&self, stored: &StoredGroup) -> Vec<(FirstKey, i64)> {
@@ -129,18 +178,21 @@ impl Coordination<'_> {
         offsets: &BTreeMap<FirstKey, CommittedOffset>,
         mut is_old: impl FnMut(&FirstKey, &CommittedOffset) -> bool,
     ) -> Vec<(FirstKey, i64)> {
-        let gone = |key: &FirstKey| self.catalog.was_deleted(self.catalog.present_key(*key));
-        let old = offsets.iter().filter(|(key, offset)| gone(key) || is_old(key, offset));
+        let old = offsets.iter().filter(|(key, offset)| self.is_gone(key) || is_old(key, offset));
         old.map(|(key, offset)| (*key, offset.committed_at)).collect()
     }
 
-    fn is_past(&self, offset: &CommittedOffset, since: i64) -> bool {
-        let minutes = self.catalog.broker_config().consumer_groups.offsets_retention_minutes;
-        let until = offset.expires_at.unwrap_or(since.saturating_add(minutes * 60_000));
-        self.agreed_time().is_some_and(|as_of| as_of.0 >= until)
+    fn is_gone(&self, key: &FirstKey) -> bool {
+        self.catalog.was_deleted(self.catalog.present_key(*key))
     }
 
-    fn agreed_time(&self) -> Option<Wallclock> {
+    fn is_past(&self, offset: &CommittedOffset, since: i64) -> bool {
+        let retention_ms = self.catalog.broker_config().offsets_retention_ms(self.catalog.level());
+        let until = offset.expiry(since, retention_ms);
+        until.zip(self.agreed_time()).is_some_and(|(until, as_of)| as_of.0 >= until)
+    }
+
+    pub(super) fn agreed_time(&self) -> Option<Wallclock> {
         self.gate.evidence(self.now)?.wallclock()
     }
 }

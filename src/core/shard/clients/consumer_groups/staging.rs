@@ -82,10 +82,13 @@ impl Coordination<'_> {
             return self.connections.respond(ticket, &response);
         }
         let (group, producer_id) = (request.group_id.to_string(), request.producer_id.0);
+        let begun = self.begun_by(raft_group, &group, offsets.iter().map(|(key, _)| *key));
         let record = Record::OffsetsStaged { group, producer_id, number, offsets };
         let caller = self.wait(ticket, Reply::Stage(response), vec![raft_group]);
         self.record_offsets(ticket, raft_group, caller, |coordinator, context| {
-            coordinator.stage(context, caller, record)
+            coordinator.stage(context, caller, record)?;
+            coordinator.begin_topics(&request.group_id, begun);
+            Ok(())
         });
     }
 

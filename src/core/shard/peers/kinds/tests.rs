@@ -81,6 +81,7 @@ fn about_groups() -> Vec<Example> {
         (Request::Transact { group: GROUP, messages: b"ab" }, "18 06000000 6162"),
         (Request::Queues { group: GROUP, message: b"ab" }, "1d 06000000 6162"),
         (Request::Move { group: GROUP, message: b"ab" }, "2c 06000000 6162"),
+        (Request::Starts { group: GROUP, message: b"ab" }, "33 06000000 6162"),
         (Request::Leaves, "1c"),
         (Request::Clock(Wallclock(7)), "1e 0700000000000000"),
         (Request::Unfit { group: GROUP, is_full: false }, "0d 06000000 00"),

@@ -1,0 +1,229 @@
+//! A coordinator asks the leaders of new partitions for their log starts, to answer OffsetFetch.
+//!
+//! Offset 0 wouldn't do. If the first records are gone, it is out of range, and most consumers then
+//! skip to the end.
+//!
+//! A message first goes to the shard of this node that runs the receiving Raft group, or would run
+//! it. Only that shard is sure to have a connection to the group's leader on another node.
+//! `docs/dev/peer-protocol.md` has the bytes.
+
+use std::collections::BTreeMap;
+
+use kafka_protocol::messages::OffsetFetchRequest;
+
+use super::Coordination;
+use crate::shard::boundary::message::ShardMessage;
+use crate::shard::boundary::output::Output;
+use crate::shard::boundary::request_ids::Ticket;
+use hutong_protocol::model::codec::{DecodeError, Reader, put_list, read_list};
+use hutong_protocol::model::ids::{FirstKey, PartitionKey, RaftGroupId, shard_of_group};
+use hutong_protocol::model::time::Time;
+
+/// How long a coordinator waits for answers before it asks again, and how often it asks.
+const ASK_MS: u32 = 250;
+const ASKS_MAX: u32 = 4;
+
+/// How many partitions one message is about at most.
+const PARTITIONS_PER_MESSAGE: usize = 10_000;
+
+/// The log starts that a response needs.
+#[derive(Debug, Default)]
+pub(super) struct LogStarts {
+    known: BTreeMap<FirstKey, Option<i64>>,
+}
+
+impl LogStarts {
+    /// A partition's log start, if its leader has told it. Otherwise it is noted as needed.
+    pub(super) fn get(&mut self, key: FirstKey) -> Option<i64> {
+        *self.known.entry(key).or_default()
+    }
+
+    /// The partitions whose log starts are needed, and still unknown.
+    pub(super) fn missing(&self) -> impl Iterator<Item = FirstKey> {
+        self.known.iter().filter(|(_, start)| start.is_none()).map(|(key, _)| *key)
+    }
+}
+
+/// An OffsetFetch request that waits for log starts.
+#[derive(Debug)]
+pub(super) struct Question {
+    ticket: Ticket,
+    request: OffsetFetchRequest,
+    starts: LogStarts,
+    pub(super) ask_at: Time,
+    asks: u32,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Message {
+    /// Asks for the log starts of partitions. The answer goes to the leader of the group `from`.
+    Question { number: u64, from: RaftGroupId, keys: Vec<PartitionKey> },
+    /// The log starts of those partitions that the leader has.
+    Answer { number: u64, starts: Vec<(PartitionKey, i64)> },
+}
+
+impl Message {
+    fn encode(&self) -> Vec<u8> {
+        let mut out = Vec::new();
+        match self {
+            Message::Question { number, from, keys } => {
+                out.push(1);
+                out.extend(number.to_le_bytes());
+                out.extend(from.0.to_le_bytes());
+                put_list(&mut out, keys, |out, key| out.extend(key.0.to_le_bytes()));
+            }
+            Message::Answer { number, starts } => {
+                out.push(2);
+                out.extend(number.to_le_bytes());
+                put_list(&mut out, starts, |out, (key, start)| {
+                    out.extend(key.0.to_le_bytes());
+                    out.extend(start.to_le_bytes());
+                });
+            }
+        }
+        out
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Message, DecodeError> {
+        let key = |reader: &mut Reader<'_>| reader.u32().map(PartitionKey);
+        let start = |reader: &mut Reader<'_>| Ok((key(reader)?, reader.i64()?));
+        let reader = &mut Reader::new(bytes);
+        let message = match (reader.u8()?, reader.u64()?) {
+            (1, number) => {
+                let from = RaftGroupId(reader.u32()?);
+                let keys = read_list(reader, PARTITIONS_PER_MESSAGE, key)?;
+                Message::Question { number, from, keys }
+            }
+            (2, number) => {
+                let starts = read_list(reader, PARTITIONS_PER_MESSAGE, start)?;
+                Message::Answer { number, starts }
+            }
+            (tag, _) => return Err(DecodeError::UnknownTag { what: "message about starts", tag }),
+        };
+        reader.end().map(|()| message)
+    }
+}
+
+impl Coordination<'_> {
+    /// Lets an OffsetFetch request wait for the log starts that its response lacks.
+    pub(super) fn wait_for_starts(
+        &mut self,
+        ticket: Ticket,
+        request: OffsetFetchRequest,
+        starts: LogStarts,
+    ) {
+        self.connections.hold(ticket.id);
+        // The number is random, so that an answer meant for another coordinator fits no request.
+        let number = self.random.next_u64();
+        let question = Question { ticket, request, starts, ask_at: self.now.time, asks: 0 };
+        self.state.questions.insert(number, question);
+        self.ask_leaders(number);
+    }
+
+    /// Repeats the questions that are due, or gives them up.
+    #[cold]
+    pub(super) fn repeat_questions(&mut self) {
+        let all = self.state.questions.iter();
+        let due = all.filter(|(_, question)| question.ask_at <= self.now.time);
+        for number in Vec::from_iter(due.map(|(number, _)| *number)) {
+            self.ask_leaders(number);
+        }
+    }
+
+    fn ask_leaders(&mut self, number: u64) {
+        let Some(question) = self.state.questions.get_mut(&number) else { return };
+        question.ask_at = self.now.time.after_ms(ASK_MS);
+        question.asks += 1;
+        // A partition may have moved since the last time.
+        let mut by_group = BTreeMap::<_, Vec<_>>::new();
+        let keys = question.starts.missing().map(|key| self.catalog.present_key(key));
+        for place in keys.filter_map(|key| self.catalog.placement(key)) {
+            by_group.entry(place.group).or_default().push(place.key);
+        }
+        let goes_on = question.asks <= ASKS_MAX && !by_group.is_empty();
+        let from = self.groups.coordinators().next().map(|(group, _)| group.log.id);
+        let Some(from) = from.filter(|_| goes_on) else { return self.end_question(number) };
+        for (to, keys) in by_group {
+            for keys in keys.chunks(PARTITIONS_PER_MESSAGE).map(<[_]>::to_vec) {
+                self.send(to, &Message::Question { number, from, keys });
+            }
+        }
+    }
+
+    fn end_question(&mut self, number: u64) {
+        if let Some(Question { ticket, request, mut starts, .. }) =
+            self.state.questions.remove(&number)
+        {
+            let response = self.fetch_response(ticket, &request, &mut starts);
+            self.connections.respond(ticket, &response);
+        }
+    }
+
+    fn send(&mut self, group: RaftGroupId, message: &Message) {
+        let (to, message) = (shard_of_group(group, self.config.shards), message.encode());
+        if to == self.config.shard {
+            self.on_starts_message(group, &message, true);
+        } else {
+            let message = ShardMessage::Starts { group, message: message.into() };
+            self.outputs.push_back(Output::SendShard { to, message });
+        }
+    }
+
+    /// Handles a message for the leader of a group. One that comes from this node is passed on if
+    /// another node leads the group.
+    pub(crate) fn on_starts_message(&mut self, group: RaftGroupId, bytes: &[u8], is_own: bool) {
+        let led = self.groups.get(group).map(|group| &group.log).filter(|log| log.is_serving());
+        match (Message::decode(bytes), led) {
+            (Ok(Message::Question { number, from, keys }), Some(log)) => {
+                let partitions = keys.into_iter().filter_map(|key| log.partitions.by_key(key));
+                let starts = partitions.map(|partition| (partition.key, partition.log_start().0));
+                let starts = starts.collect();
+                self.send(from, &Message::Answer { number, starts });
+            }
+            (Ok(Message::Answer { number, starts }), _)
+                if self.state.questions.contains_key(&number) =>
+            {
+                self.on_starts(number, starts);
+            }
+            (Ok(_), None) if is_own => {
+                if let Some(leader) = self.cluster.leading(group) {
+                    self.peers.tell_starts(leader.node, group, bytes);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn on_starts(&mut self, number: u64, starts: Vec<(PartitionKey, i64)>) {
+        let Some(question) = self.state.questions.get_mut(&number) else { return };
+        for (key, start) in starts {
+            if let Some(place) = self.catalog.placement(key) {
+                question.starts.known.insert(place.first_key, Some(start));
+            }
+        }
+        if question.starts.missing().next().is_none() {
+            self.end_question(number);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bytes_stay_what_they_are() {
+        let (number, key) = (7, PartitionKey(4));
+        let question = Message::Question { number, from: RaftGroupId(2), keys: vec![key] };
+        let answer = Message::Answer { number, starts: vec![(key, 9)] };
+        let (number, list) = (&number.to_le_bytes()[..], &[1, 0, 0, 0, 4, 0, 0, 0][..]);
+        for (message, bytes) in [
+            (question, [&[1][..], number, &[2, 0, 0, 0], list].concat()),
+            (answer, [&[2][..], number, list, &9i64.to_le_bytes()].concat()),
+        ] {
+            assert_eq!(message.encode(), bytes);
+            assert_eq!(Message::decode(&bytes), Ok(message));
+            assert!((0..bytes.len()).all(|end| Message::decode(&bytes[..end]).is_err()));
+        }
+    }
+}

@@ -1,0 +1,194 @@
+//! Keeps track of the topics that groups read, so that they begin added partitions at the first
+//! record.
+//!
+//! A client asks its `auto.offset.reset` where to begin if OffsetFetch tells it no offset, and most
+//! clients then skip to the end. So OffsetFetch tells the log start of a *new* partition: one that
+//! was added after the group began to read its topic. A group begins when a member is assigned a
+//! partition of the topic, or with its first commit there. Only the number of partitions at that
+//! moment is recorded. So adding a partition needs no record for each group, and no consumer can
+//! ask before one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Coordination, Reply, group_of};
+use crate::coordinator::classic::Answer;
+use crate::coordinator::modern::embedded::{self, CONSUMER};
+use crate::coordinator::modern::{ModernState, TopicPartition};
+use crate::coordinator::store::ReadTopic;
+use crate::coordinator::{ClassicState, StoredGroup};
+use crate::metadata::{Catalog, Topic};
+use hutong_protocol::model::ids::{FirstKey, RaftGroupId};
+use hutong_protocol::model::release::FeatureLevel;
+
+/// The new partitions in which a group has no committed offset.
+pub(crate) fn new_partitions<'a>(
+    catalog: &'a Catalog,
+    stored: &'a StoredGroup,
+) -> impl Iterator<Item = FirstKey> {
+    let topics = stored.topics.iter();
+    let topics = topics.filter_map(|(key, read)| Some((topic_of(catalog, *key)?, read)));
+    let new = topics.flat_map(|(topic, read)| {
+        let added = topic.partitions.iter().enumerate().skip(read.partitions as usize);
+        added.filter(|(number, _)| read.is_new(*number as i32)).map(|(_, place)| place.first_key)
+    });
+    new.filter(|key| !stored.offsets.contains_key(key))
+}
+
+/// A group's record of a topic, if it reads the topic.
+pub(super) fn reading<'a>(stored: &'a StoredGroup, topic: &Topic) -> Option<&'a ReadTopic> {
+    stored.topics.get(&key_of_topic(topic))
+}
+
+/// The partitions of a topic that a group's members have, among these.
+pub(super) fn assigned_among(
+    stored: &StoredGroup,
+    topic: &Topic,
+    mut numbers: BTreeSet<i32>,
+) -> BTreeSet<i32> {
+    if let Some(state) = stored.modern() {
+        let topic = topic.id;
+        numbers.retain(|&partition| state.owner(&TopicPartition { topic, partition }).is_some());
+        return numbers;
+    }
+    let all = stored.classic().into_iter().flat_map(classic_assignments);
+    let own = all.filter(|(name, _)| **name == *topic.name).flat_map(|(_, numbers)| numbers);
+    own.filter(|number| numbers.contains(number)).collect()
+}
+
+/// What a group no longer reads once it has lost its offsets in the `lost` partitions. That is a
+/// whole topic if no offset is left there. Otherwise it is the new partitions among the lost ones,
+/// which would begin at their first records again.
+pub(super) fn ended_by(
+    catalog: &Catalog,
+    stored: &StoredGroup,
+    lost: &BTreeSet<FirstKey>,
+) -> Vec<(FirstKey, Option<i32>)> {
+    let mut topics = BTreeMap::new();
+    for (topic, number) in
+        lost.iter().filter_map(|key| catalog.partition(catalog.present_key(*key)))
+    {
+        let Some(read) = reading(stored, topic) else { continue };
+        let (_, new) = topics.entry(key_of_topic(topic)).or_insert((topic, Vec::new()));
+        new.extend(read.is_new(number).then_some(number));
+    }
+    let is_left = |key: &FirstKey| {
+        !lost.contains(key) && (stored.offsets.contains_key(key) || stored.staged.contains_key(key))
+    };
+    let mut ended = Vec::new();
+    for (key, (topic, new)) in topics {
+        if topic.partitions.iter().any(|place| is_left(&place.first_key)) {
+            ended.extend(new.into_iter().map(|number| (key, Some(number))));
+        } else {
+            ended.push((key, None));
+        }
+    }
+    ended
+}
+
+/// The topics in which a group has offsets or assignments, but which aren't recorded for it.
+pub(super) fn unrecorded(catalog: &Catalog, stored: &StoredGroup) -> Vec<(FirstKey, i32)> {
+    let keys = stored.offsets.keys().chain(stored.staged.keys());
+    let classic = stored.classic().into_iter().flat_map(classic_assignments);
+    let members = stored.modern().into_iter().flat_map(ModernState::members);
+    let modern = members.flat_map(|(_, member)| member.current.assigned.by_topic());
+    let topics = keys
+        .filter_map(|key| topic_of(catalog, *key))
+        .chain(classic.filter_map(|(name, _)| catalog.topic(name.as_bytes())))
+        .chain(modern.filter_map(|(id, _)| catalog.topic_by_id(&id)));
+    unrecorded_among(catalog, Some(stored), topics)
+}
+
+/// Those of `topics` that aren't recorded for a group, each with its number of partitions.
+fn unrecorded_among<'a>(
+    catalog: &Catalog,
+    stored: Option<&StoredGroup>,
+    topics: impl Iterator<Item = &'a Topic>,
+) -> Vec<(FirstKey, i32)> {
+    if catalog.level() < FeatureLevel::SAFE_DEFAULTS {
+        return Vec::new();
+    }
+    let missing = topics.filter(|topic| stored.is_none_or(|group| reading(group, topic).is_none()));
+    let sizes = missing.map(|topic| (key_of_topic(topic), topic.partitions.len() as i32));
+    Vec::from_iter(BTreeMap::from_iter(sizes))
+}
+
+/// The assignments of a classic group's members, by the names of their topics.
+fn classic_assignments(state: &ClassicState) -> impl Iterator<Item = (&str, Vec<i32>)> {
+    let consumers = state.members.iter().filter(|_| state.protocol_type == CONSUMER);
+    let given = consumers.filter_map(|member| embedded::assignment(&member.assignment));
+    given.flat_map(|given| given.partitions)
+}
+
+fn topic_of(catalog: &Catalog, key: FirstKey) -> Option<&Topic> {
+    catalog.partition(catalog.present_key(key)).map(|(topic, _)| topic)
+}
+
+fn key_of_topic(topic: &Topic) -> FirstKey {
+    topic.partitions[0].first_key
+}
+
+impl Coordination<'_> {
+    /// The topics of these partitions that a group begins to read if it commits offsets there.
+    pub(super) fn begun_by(
+        &self,
+        raft_group: RaftGroupId,
+        id: &str,
+        keys: impl Iterator<Item = FirstKey>,
+    ) -> Vec<(FirstKey, i32)> {
+        let stored = group_of(self.groups, raft_group).log.stores.consumer_groups.group(id);
+        unrecorded_among(self.catalog, stored, keys.filter_map(|key| topic_of(self.catalog, key)))
+    }
+
+    /// Records the topics of the assignment that a member is about to be told, if there is one. The
+    /// member's OffsetFetch waits for that record, as for all earlier ones.
+    pub(super) fn note_assignment(
+        &mut self,
+        raft_group: RaftGroupId,
+        reply: &Reply,
+        answer: &Answer,
+    ) {
+        let catalog = self.catalog;
+        let (id, topics) = match (reply, answer) {
+            (Reply::Sync(id), Answer::Sync(Ok(synced))) if synced.protocol_type == CONSUMER => {
+                let given = embedded::assignment(&synced.assignment).unwrap_or_default();
+                let names = given.partitions.into_iter().map(|(name, _)| name);
+                (id, Vec::from_iter(names.filter_map(|name| catalog.topic(name.as_bytes()))))
+            }
+            (Reply::Heartbeat(id), Answer::Heartbeat(Ok(beaten))) => {
+                let Some(assigned) = &beaten.assignment else { return };
+                (id, assigned.by_topic().filter_map(|(id, _)| catalog.topic_by_id(&id)).collect())
+            }
+            _ => return,
+        };
+        let stored = group_of(self.groups, raft_group).log.stores.consumer_groups.group(id);
+        let begun = unrecorded_among(catalog, stored, topics.into_iter());
+        self.begin_topics(raft_group, id, begun);
+    }
+
+    /// Records that a group has begun to read topics. On a full disk, that is left to the check for
+    /// expired offsets.
+    pub(super) fn begin_topics(
+        &mut self,
+        raft_group: RaftGroupId,
+        id: &str,
+        begun: Vec<(FirstKey, i32)>,
+    ) {
+        if !begun.is_empty() && !group_of(self.groups, raft_group).log.refuses_records(0) {
+            self.with(raft_group, |coordinator, _| coordinator.begin_topics(id, begun));
+        }
+    }
+
+    /// Records the topics of the groups that have none. Those have read since before level 6, or
+    /// their last coordinator has failed before it could record any.
+    #[cold]
+    pub(super) fn find_topics(&mut self, raft_group: RaftGroupId) {
+        let catalog = self.catalog;
+        self.with(raft_group, |coordinator, context| {
+            coordinator.has_found_topics = true;
+            for (id, stored) in context.store.groups().filter(|(_, group)| group.topics.is_empty())
+            {
+                coordinator.begin_topics(id, unrecorded(catalog, stored));
+            }
+        });
+    }
+}
