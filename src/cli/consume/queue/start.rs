@@ -27,8 +27,8 @@ pub fn begin(
     ensure!(
         retry_timeout.retry(|| place(args, group, cluster, leaders))?,
         "the group has members, so this broker can't let it begin the topic at --from: stop them \
-         once (a killed one counts until its session ends), or run 'hutong group alter {group} \
-         --config {RESET}=earliest'"
+         once (a killed one counts until its session ends), or give the group \
+         {RESET}=earliest"
     );
     Ok(())
 }
