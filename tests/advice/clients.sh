@@ -6,9 +6,10 @@ part_produce() {
     refuses "doesn't exist" produce t <<<1
     follow said 'topic create'
     write t 1 10
-    refuses 'needs a setting' produce t --delay 1s <<<11
+    hutong topic alter t --config retention.ms=1h
+    refuses 'before they are due' produce t --delay 2h <<<11
     follow said 'topic alter'
-    write t 11 20 --delay 1s
+    write t 11 20 --delay 2h
     refuses 'needs a setting' produce jobs --priority 2 <<<1
     follow said 'topic create'
     write jobs 1 10 --priority 2
@@ -34,17 +35,6 @@ part_old_timestamps() {
     says 'older than the retention' produce witness --json old
     await has witness 1 0
     has t 1 10
-}
-
-part_second_queue() {
-    lone 1
-    write first 1 1
-    write second 1 10
-    "$hutong" consume first --queue workers --from beginning &>worker.log &
-    await grep -qx 1 worker.log
-    refuses 'read other topics' consume second --queue workers --from beginning
-    follow said 'group alter'
-    hutong consume second --queue workers --from beginning --count 10 | sort -n | cmp - <(seq 10)
 }
 
 part_settings() {

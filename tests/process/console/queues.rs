@@ -73,8 +73,8 @@ fn records_that_a_topic_delays_are_shown_and_count_as_young() {
 fn a_queue_is_shown_everywhere_and_can_be_reset_and_deleted() {
     let broker = Broker::start(1, &["--page", "127.0.0.1:0", "--metrics", "127.0.0.1:0"]);
     let at = &broker.address();
-    ask(at, "produce t --delay 1h").expect(1, "--config hutong.delay.max.ms=3600000");
     run(at, "topic create t --config hutong.delay.max.ms=7200000");
+    ask(at, "produce t --delay 3h").expect(1, "--config hutong.delay.max.ms=10800000");
     produce(at, "t --delay 1h", "late\n");
     produce(at, "t", "a\nb\nc\n");
     assert_eq!(run(at, "consume t --queue g --from beginning --count 1"), "a\n");

@@ -313,11 +313,8 @@ fn the_backlog_of_a_second_topic_is_never_skipped() {
     ["t", "second"].into_iter().for_each(|topic| drop(produce(at, topic, "a\n")));
     let first = worker(at, "", "cat; echo");
     first.wait_for_lines(1);
-    let cure = "group alter g --config share.auto.offset.reset=earliest";
-    ask(at, "consume second --queue g --from beginning --until-end").expect_line(1, cure);
     run(at, "topic create empty");
     assert_eq!(consume(at, "empty --queue g"), "");
-    run(at, cure);
     assert_eq!(consume(at, "second --queue g"), "a\n");
 }
 
