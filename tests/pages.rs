@@ -107,6 +107,7 @@ fn the_page_has_each_kind_of_run() {
         RunKind::Padding => "padding",
         RunKind::Packs => "packs",
         RunKind::Moves => "moves",
+        RunKind::ArrivalTimes => "arrival times",
         RunKind::Members => "members",
     };
     let run = Run {

@@ -22,21 +22,6 @@ part_produce() {
     hutong consume t --until-end | cmp - <(seq 20 && cat large)
 }
 
-part_old_timestamps() {
-    lone 1
-    seq -f '{"timestamp":1500000000000,"value":"%.0f"}' 10 >old
-    hutong topic create t --config retention.ms=1d
-    says 'older than the retention' produce t --json old
-    await has t 1 0
-    follow said 'topic alter'
-    hutong produce t --json old
-    # When this topic is empty, retention has looked at the other one, too.
-    hutong topic create witness --config retention.ms=1d
-    says 'older than the retention' produce witness --json old
-    await has witness 1 0
-    has t 1 10
-}
-
 part_settings() {
     lone 1
     write t 1 10

@@ -18,7 +18,7 @@ use hutong_client::quorum::Led;
 use hutong_node::backup::Committed;
 use hutong_node::backup::cluster::{Contents, Order, back_up, objects};
 use hutong_node::backup::in_bucket::InBucket;
-use hutong_node::backup::restore::{self, HELD, Restored};
+use hutong_node::backup::restore::{self, HELD, HOLD_LONGER, Restored};
 use hutong_node::backup::stored::{Kind, Stored};
 use hutong_node::config::peers::{self, PeerList};
 use hutong_node::data_dir::read_facts;
@@ -104,8 +104,9 @@ pub struct VerifyArgs {
                   The new cluster may have any number of nodes. Run this on each of them, as the \
                   node's user, with the same backup and the same --peers. Each takes its share. \
                   Then start them with these options, and the cluster's id.\n\n\
-                  It names the topics whose records have passed their retention. The nodes delete \
-                  these soon after their start, unless all were restored with --hold-retention.\n\n\
+                  It names the topics whose records have passed their retention. The nodes spare \
+                  these for a day, or until you let them go if all were restored with \
+                  --hold-retention.\n\n\
                   Examples:\n\n  \
                   hutong cluster restore /mnt/backup/shop hutong-data\n  \
                   hutong cluster restore /mnt/backup/shop/000004 /var/lib/hutong/shop --node-id 1 \
@@ -244,9 +245,7 @@ pub fn run_restore(args: &RestoreArgs) -> anyhow::Result<()> {
         print("they weren't read: 'hutong cluster verify' on the bucket does that\n")?;
     }
     if (stored.in_bucket.is_some() || has_packs) && !restored.holds_retention {
-        print(
-            "the age of records in the bucket wasn't checked: --hold-retention keeps them all\n",
-        )?;
+        print("the age of records in the bucket wasn't checked, but they are spared, too\n")?;
     }
     if let Some(lack) = lack {
         let warning = format!("the node can start, but {lack}");
@@ -257,7 +256,7 @@ pub fn run_restore(args: &RestoreArgs) -> anyhow::Result<()> {
 }
 
 /// The lines that name the restored records and offsets which have passed their retention, and say
-/// whether they will be deleted. A last line tells of a level that must rise first.
+/// how long they stay. A last line tells of a level that must rise first.
 fn of_retention(stored: &Stored, restored: &Restored) -> String {
     let topics = restored.expired.topics.iter().filter(|(_, records)| records.expired > 0);
     let topics = topics.map(|(name, records)| {
@@ -275,9 +274,11 @@ fn of_retention(stored: &Stored, restored: &Restored) -> String {
     }
     if restored.holds_retention {
         text += &format!("{HELD}\n");
-    } else if !text.is_empty() {
-        text += "they are deleted seconds after the start: to keep them, restore all nodes again \
-                 with --hold-retention\n";
+    } else if !restored.expired.topics.is_empty() {
+        text += &format!(
+            "retention by age spares the restored records for a day after the start, but \
+             retention.bytes doesn't: {HOLD_LONGER}, or restore all nodes with --hold-retention\n"
+        );
     }
     if stored.level < FeatureLevel::FLOOR {
         text += &format!(

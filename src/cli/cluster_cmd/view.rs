@@ -1,5 +1,7 @@
 //! Shows the state of a cluster, as text for people and as JSON for scripts.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 
 use super::bucket;
@@ -7,6 +9,7 @@ use super::found::{Found, Node, list};
 use crate::cli::output::{human_age, human_bytes, plural, table};
 use hutong_client::quorum::{Group, Led, Replica};
 use hutong_core::metadata::layout::NodeState;
+use hutong_core::shard::log::retention::HOLD_LONGER;
 use hutong_protocol::kafka::replica_lag::{NodeLag, ReplicaLag};
 use hutong_protocol::model::text::printable;
 
@@ -43,13 +46,24 @@ pub fn text(found: &Found) -> String {
     text += &table(0, &["GROUP", "LEADER", "EPOCH", "COMMITTED", "REPLICAS"], groups);
     let behind = found.nodes.iter().filter_map(|node| node_behind(found, node.id));
     let sentences = behind.chain(bucket::text(found)).chain(found.advice.iter().cloned());
-    for sentence in sentences.chain(found.next_level()) {
+    for sentence in sentences.chain(of_restore(found)).chain(found.next_level()) {
         text.push_str(&format!("\n{sentence}\n"));
     }
     if let Ok(verdict) = found.verdict() {
         text.push_str(&format!("\n{verdict}\n"));
     }
     text
+}
+
+/// How long every node still spares restored records. `None` if no node does.
+fn spared(found: &Found) -> Option<Duration> {
+    let left = found.nodes.iter().map(|node| node.health.spared_ms).filter(|ms| *ms > 0);
+    left.min().map(Duration::from_millis)
+}
+
+fn of_restore(found: &Found) -> Option<String> {
+    let left = human_age(spared(found)?);
+    Some(format!("retention by age spares the restored records for another {left}: {HOLD_LONGER}"))
 }
 
 fn release(node: &Node) -> String {
@@ -154,6 +168,7 @@ pub fn json(found: &Found) -> Value {
         "healthy": found.is_healthy(),
         "verdict": verdict.unwrap_or_else(|sentence| sentence),
         "advice": found.advice,
+        "restored_spared_seconds": spared(found).map(|left| left.as_secs()),
         "bucket": bucket::json(found),
         "nodes": nodes.collect::<Vec<_>>(),
         "groups": found.groups.iter().map(group_json).collect::<Vec<_>>(),

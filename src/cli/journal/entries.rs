@@ -61,6 +61,7 @@ fn run_to_json(run: &Run, data: &[u8], catalog: &Catalog) -> Value {
         }
         RunKind::Packs => json!({ "kind": "packs", "bytes": run.bytes }),
         RunKind::Moves => json!({ "kind": "moves", "bytes": run.bytes }),
+        RunKind::ArrivalTimes => json!({ "kind": "arrival times", "bytes": run.bytes }),
         RunKind::Padding => json!({ "kind": "padding", "bytes": run.bytes }),
         RunKind::Members => members_to_json(data),
         RunKind::Command => json!({

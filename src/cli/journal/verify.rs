@@ -27,6 +27,7 @@ use hutong_core::packs;
 use hutong_core::queues::Record as QueueRecord;
 use hutong_core::replica::Members;
 use hutong_core::replica::vote::VoteFile;
+use hutong_core::shard::log::arrival_times::Mark;
 use hutong_core::shard::log::checkpoint::{self, Checkpoint};
 use hutong_core::shard::peers::repair_wire::EntrySum;
 use hutong_core::transactions;
@@ -277,6 +278,9 @@ impl Checked {
                 RunKind::Moves => moves::Record::decode_all(entry.data(data))
                     .try_for_each(|record| record.map(drop))
                     .map_err(|error| format!("a record about a move that can't be read: {error}")),
+                RunKind::ArrivalTimes => Mark::decode_all(entry.data(data))
+                    .try_for_each(|record| record.map(drop))
+                    .map_err(|error| format!("an arrival time that can't be read: {error}")),
                 RunKind::Members => Members::decode(&mut entry.data(data))
                     .map(drop)
                     .map_err(|error| error.to_string()),

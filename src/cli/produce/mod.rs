@@ -4,18 +4,18 @@
 //! So a typed line leaves at once, and batches grow by themselves when the input is quick.
 //!
 //! - `input`, `split`, `utf16`, `objects`, `json`: turn files into records
-//! - `expired`: warns of records that are older than the retention
+//! - `seconds`: warns of timestamps that look like seconds
 //! - `for_queues`: the headers of `--delay` and `--priority`
 //! - `queue`: hands the records from one thread to the other
 //! - `receipts`: prints their offsets
 
-mod expired;
 mod for_queues;
 mod input;
 mod json;
 mod objects;
 mod queue;
 mod receipts;
+mod seconds;
 mod split;
 mod utf16;
 
@@ -31,7 +31,6 @@ use super::escapes::Separator;
 use super::output::plural;
 use super::retry::RetryArgs;
 use super::{complain, nearest};
-use expired::Expired;
 use hutong_client::cluster::ConnectArgs;
 use hutong_client::produce::{SendOptions, Sender};
 use hutong_client::records::leaders::Leaders;
@@ -153,10 +152,10 @@ pub fn run(args: ProduceArgs) -> Result<()> {
     std::thread::Builder::new()
         .spawn(move || filled.end(input::read(&options, |entry| filled.push(entry))))
         .context("can't start a thread")?;
-    let mut expired = Expired::default();
+    let mut has_warned = false;
     let mut send_all = || -> Result<()> {
         while let Some(entries) = queue.take()? {
-            expired.check(&args, sender.cluster, &entries);
+            has_warned = has_warned || seconds::warn_of_seconds(&args, &entries);
             sender.send(entries).with_context(failed)?;
         }
         Ok(())

@@ -93,6 +93,7 @@ impl Cursor {
             excerpt.add_marker(self.next - 1, timestamp);
             self.end = self.next;
         }
+        excerpt.set_arrival(fetched.arrived_by);
         Ok((excerpt.bytes() > 0).then(|| excerpt.finish()))
     }
 

@@ -21,10 +21,11 @@ use super::cluster::{self, Key};
 use crate::connection::{Connection, check};
 use crate::records::leaders::TopicIds;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::fetch::UNDELAYED_TAG;
+use hutong_protocol::kafka::fetch::{ARRIVAL_TAG, UNDELAYED_TAG};
 use hutong_protocol::kafka::record_batch::{BatchHeader, batches, has_old_format};
 pub use hutong_protocol::kafka::unpack::Record;
 use hutong_protocol::kafka::unpack::{UnpackError, Unpacked};
+use hutong_protocol::model::time::Wallclock;
 
 /// The last version of Fetch that names topics. Later ones take their ids.
 pub(crate) const FETCH_BY_NAME: i16 = 12;
@@ -55,6 +56,8 @@ pub struct Fetched {
     pub(crate) high_watermark: i64,
     /// The offset that was asked for. The first batch may begin before it.
     pub from: i64,
+    /// The time by which the records with old timestamps have arrived, if the broker tells it.
+    pub(crate) arrived_by: Option<Wallclock>,
     batches: Bytes,
     /// The aborted transactions among the batches, sorted by their first offsets.
     aborted: Vec<Aborted>,
@@ -170,7 +173,9 @@ impl Fetched {
         let mut aborted = Vec::from_iter(aborted);
         aborted.sort_unstable();
         let stable = Some(data.last_stable_offset).filter(|end| committed_only && *end >= 0);
+        let arrival = data.unknown_tagged_fields.get(&ARRIVAL_TAG).and_then(|ms| ms.first_chunk());
         Fetched {
+            arrived_by: arrival.map(|ms| Wallclock(i64::from_be_bytes(*ms))),
             topic: TopicName::default(),
             partition: data.partition_index,
             code: ErrorCode(data.error_code),

@@ -29,8 +29,17 @@ fn read(batches: &[u8], from: i64, aborted: &[(i64, i64)]) -> anyhow::Result<(Ve
         aborted.iter().map(|&(first_offset, producer_id)| Aborted { first_offset, producer_id });
     let aborted = Vec::from_iter(aborted);
     let (topic, code) = Default::default();
-    let fetched =
-        Fetched { topic, partition: 0, code, end: 99, high_watermark: 99, from, batches, aborted };
+    let fetched = Fetched {
+        topic,
+        partition: 0,
+        code,
+        end: 99,
+        high_watermark: 99,
+        from,
+        arrived_by: None,
+        batches,
+        aborted,
+    };
     let mut offsets = Vec::new();
     let next = fetched.read(&mut 3000, |record| {
         offsets.push(record.offset);

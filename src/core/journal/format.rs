@@ -134,6 +134,8 @@ pub enum RunKind {
     Packs,
     /// Records about partitions that move to or from this group.
     Moves,
+    /// When records with old timestamps have arrived.
+    ArrivalTimes,
 }
 
 impl RunKind {
@@ -149,6 +151,7 @@ impl RunKind {
             RunKind::Padding => 8,
             RunKind::Packs => 9,
             RunKind::Moves => 10,
+            RunKind::ArrivalTimes => 11,
         }
     }
 
@@ -164,6 +167,7 @@ impl RunKind {
             RunKind::Padding,
             RunKind::Packs,
             RunKind::Moves,
+            RunKind::ArrivalTimes,
         ]
         .into_iter()
         .find(|kind| kind.code() == code)

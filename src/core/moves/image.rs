@@ -5,6 +5,9 @@ use crate::transactions::{Opened, Record};
 use hutong_protocol::model::codec::{DecodeError, Reader, put_bytes, put_list, read_list};
 use hutong_protocol::model::position::Offset;
 
+/// An image with arrival times begins with this number, which is no log start, and with them.
+const HAS_ARRIVAL_TIMES: i64 = -1;
+
 /// The state of a sealed partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Image {
@@ -14,6 +17,8 @@ pub struct Image {
     pub producers: Vec<u8>,
     /// The records that rebuild the partition's queues under the key of the copy.
     pub queues: Vec<u8>,
+    /// The records that give the partition's arrival times to the copy.
+    pub arrival_times: Vec<u8>,
     /// The transactions that are open in the partition. The target must take part in them before
     /// it adopts the copy, and then writes their markers.
     pub open: Vec<Opened>,
@@ -44,7 +49,12 @@ pub struct ImagePart {
 impl Image {
     /// The image's bytes.
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = self.log_start.0.to_le_bytes().to_vec();
+        let mut out = Vec::new();
+        if !self.arrival_times.is_empty() {
+            out.extend(HAS_ARRIVAL_TIMES.to_le_bytes());
+            put_bytes(&mut out, &self.arrival_times);
+        }
+        out.extend(self.log_start.0.to_le_bytes());
         self.epochs.encode(&mut out);
         put_bytes(&mut out, &self.producers);
         put_bytes(&mut out, &self.queues);
@@ -62,8 +72,13 @@ impl Image {
             Record::Opened(opened) => Ok(opened),
             _ => Err(DecodeError::Inconsistent("an image has a record that opens nothing".into())),
         };
+        let (arrival_times, log_start) = match reader.i64()? {
+            HAS_ARRIVAL_TIMES => (reader.bytes(usize::MAX)?.to_vec(), reader.i64()?),
+            log_start => (Vec::new(), log_start),
+        };
         Ok(Image {
-            log_start: Offset(reader.i64()?),
+            log_start: Offset(log_start),
+            arrival_times,
             epochs: Epochs::decode(reader)?,
             producers: reader.bytes(usize::MAX)?.to_vec(),
             queues: reader.bytes(usize::MAX)?.to_vec(),

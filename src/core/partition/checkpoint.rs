@@ -85,6 +85,7 @@ impl Partition {
             producers: decode_producers(reader)?,
             silence: Default::default(),
             transactions: None,
+            marked_until: Default::default(),
             epochs,
             // The checkpoint may name a record that was already deleted.
             largest_timestamp: largest.filter(|(at, batch)| *at != i64::MIN && *batch >= log_start),

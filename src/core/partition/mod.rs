@@ -14,6 +14,7 @@ use crate::partition::silence::Silence;
 use crate::partition::transactions::Transactions;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::{Offset, Position, Term};
+use hutong_protocol::model::time::Wallclock;
 
 mod aborted;
 mod checkpoint;
@@ -38,6 +39,8 @@ pub struct Partition {
     epochs: Vec<EpochStart>,
     /// The largest timestamp of all records, and the base offset of the batch that has it.
     largest_timestamp: Option<(i64, Offset)>,
+    /// On the leader: records that arrive up to this time need no further arrival time.
+    pub(crate) marked_until: Wallclock,
 }
 
 /// The first offset of a leader epoch.
@@ -61,6 +64,7 @@ impl Partition {
             transactions: None,
             epochs: Vec::new(),
             largest_timestamp: None,
+            marked_until: Wallclock(0),
         }
     }
 
@@ -84,6 +88,7 @@ impl Partition {
         self.log_end = end;
         self.index.truncate(cut, bytes);
         self.producers.truncate(end);
+        self.marked_until = Wallclock(0);
         while self.epochs.last().is_some_and(|epoch| epoch.offset >= end) {
             self.epochs.pop();
         }

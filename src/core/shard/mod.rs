@@ -194,7 +194,7 @@ impl Shard {
             disk_space: None,
             upkeep: Upkeep::new(now.time, config.retention_interval),
             cache: CacheUpkeep::new(now.time),
-            gate: Gate::default(),
+            gate: Gate::new(&config, now.time),
             clocks: Clocks::default(),
             confirmations: Confirmations::default(),
             catalog_lag: CatalogLag::default(),

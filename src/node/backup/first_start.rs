@@ -8,19 +8,22 @@ use anyhow::{Context, Result, bail};
 
 use super::checksums::CHECKSUMS;
 use crate::config::Config;
-use crate::data_dir::{DataDir, NEW_COPY, remove_if_there};
+use crate::data_dir::{DataDir, NEW_COPY, ages, remove_if_there};
 use crate::net::node_connection::{NodeConnection, is_tls_mistake};
 use crate::os::aligned::sync_dir;
 use crate::start::last_node::fence_copy;
+use hutong_core::shard::boundary::ages::AgeNotes;
+use hutong_core::shard::log::checkpoint;
 use hutong_core::shard::peers::hello::Hello;
+use hutong_protocol::model::ids::CATALOG_GROUP;
 use hutong_tls::NodeTls;
 use hutong_tls::dialer::Dialer;
 
 /// How long to wait for the answer of one node.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// On the first start on a backup, checks that none of the other nodes in `--peers` runs, and
-/// fences the producers that the backup knows.
+/// On the first start on a backup, checks that none of the other nodes in `--peers` runs, fences
+/// the producers that the backup knows, and keeps retention from its records for a day.
 ///
 /// # Errors
 /// If one of the other nodes runs. The message says which, and what to do.
@@ -53,9 +56,21 @@ pub(crate) fn check_first_start(dir: &DataDir, config: &Config, tls: &NodeTls) -
     }
     if is_new {
         fence_copy(dir)?;
+        spare_records(dir)?;
     }
     remove_if_there(&dir.path().join(CHECKSUMS))
         .and_then(|()| fs::remove_file(&mark))
         .and_then(|()| sync_dir(dir.path()))
         .with_context(|| format!("can't remove {}", mark.display()))
+}
+
+/// Notes which partitions the backup has, so that retention by age spares them.
+fn spare_records(dir: &DataDir) -> Result<()> {
+    // If the checkpoint is missing or damaged, the start itself says so.
+    let first = dir.group_files(CATALOG_GROUP)?.checkpoint;
+    let Some(catalog) = first.and_then(|bytes| checkpoint::decode(&bytes).ok()?.catalog) else {
+        return Ok(());
+    };
+    ages::write(dir.path(), &AgeNotes::of_restore(&catalog))
+        .with_context(|| format!("can't write {}/{}", dir.path().display(), ages::NAME))
 }

@@ -19,13 +19,14 @@ use super::stored::{Kind, Stored, damaged};
 use super::target::Target;
 use super::{now_ms, whole};
 use crate::config::SHARDS_DEFAULT_MAX;
-use crate::data_dir::{DirFacts, NEW_COPY, group_dir, group_files, mark, vote_copies};
+use crate::data_dir::{DirFacts, NEW_COPY, ages, group_dir, group_files, mark, vote_copies};
 use crate::disk::segment_source::DirSource;
 use hutong_core::dense::Manifest;
 use hutong_core::metadata::legacy::commands::hold_retention;
 use hutong_core::replica::members::Members;
+use hutong_core::shard::boundary::ages::AgeNotes;
 use hutong_core::shard::log::checkpoint::Checkpoint;
-pub use hutong_core::shard::log::retention::HELD;
+pub use hutong_core::shard::log::retention::{HELD, HOLD_LONGER};
 use hutong_core::shard::peers::visit::Formation;
 pub use hutong_core::shard::start::expiry::Expired;
 use hutong_core::shard::start::last_node::restore_catalog;
@@ -104,6 +105,7 @@ impl Stored {
             segment_bytes: self.segment_bytes,
             level,
         };
+        target.write(target.path(), ages::NAME, &ages::encode(&AgeNotes::of_restore(catalog))?)?;
         self.write_facts(order, &formation, &target)?;
         target.keep()?;
         let holds_retention = catalog.broker_config().holds_retention;

@@ -7,6 +7,7 @@
 //!                                cluster, or once the nodes have changed
 //! DIR/exposure.json              what the last start left open to other machines, if anything
 //! DIR/acls-on                    exists while this node's cluster has several nodes and ACLs
+//! DIR/ages.json                  the clock's jumps, and how long restored records are spared
 //! DIR/votes                      a copy of each group's vote, which tells of lost folders
 //! DIR/group-N/                   for each group that this node has a replica of
 //! DIR/group-N/segment-%020d.journal   a segment, created in its full length
@@ -46,6 +47,7 @@ use hutong_protocol::limits::{
 };
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId};
 
+pub(crate) mod ages;
 pub(crate) mod catalog;
 mod check;
 pub mod ephemeral;

@@ -38,6 +38,7 @@ use crate::os::retry::patiently;
 use hutong_core::journal::page::align_up;
 use hutong_core::replica::vote::VoteFile;
 use hutong_core::shard::NodeAddress;
+use hutong_core::shard::boundary::ages::AgeNotes;
 use hutong_core::shard::input::IoFailure;
 use hutong_core::shard::log::marker::is_marker;
 use hutong_protocol::limits::{SEGMENT_PART_BYTES_MAX, YOUNG_STEP_BYTES_MAX};
@@ -71,6 +72,8 @@ pub enum FileJob {
     RemoveGroup { group: RaftGroupId, checkpoint: Bytes },
     /// Save the nodes of the cluster. Has no answer.
     RememberNodes { nodes: Vec<NodeAddress> },
+    /// Save the notes on the clock's jumps for the next start. Has no answer.
+    RememberAges(Box<AgeNotes>),
     /// Save a second copy of a Raft vote that is already durable. Has no answer.
     CopyVote { group: RaftGroupId, vote: VoteFile },
     /// Record in the data directory that it is used at this feature level.
@@ -148,6 +151,7 @@ impl FileHelper {
         let thread = match &job {
             FileJob::Checkpoint { .. }
             | FileJob::CopyVote { .. }
+            | FileJob::RememberAges(_)
             | FileJob::Mark { .. }
             | FileJob::MeasureDisk => &self.checkpoints,
             // More space for an existing segment can be allocated on a separate thread. The order
@@ -252,6 +256,13 @@ fn run(
         }
         FileJob::RememberNodes { nodes } => {
             warn_if_failed("keep the nodes of the cluster", known_nodes::write(data_dir, &nodes))
+        }
+        FileJob::RememberAges(notes) => {
+            // Older notes only keep records longer, and a full disk is reported elsewhere.
+            if let Err(error) = data_dir::ages::write(data_dir, &notes) {
+                tracing::debug!("can't store the notes on the clock: {error}");
+            }
+            None
         }
         FileJob::CopyVote { group, vote } => {
             // An older copy does no harm, and a full disk is reported elsewhere.

@@ -256,6 +256,7 @@ fn perform(io: &Rc<ShardIo>, now: Time, output: Output) {
         Output::RememberNodes { nodes } => {
             io.helper.send(FileJob::RememberNodes { nodes }, io.mailbox());
         }
+        Output::RememberAges(notes) => io.helper.send(FileJob::RememberAges(notes), io.mailbox()),
         Output::MarkDirectory { level } => io.helper.send(FileJob::Mark { level }, io.mailbox()),
         Output::MeasureDisk => io.helper.send(FileJob::MeasureDisk, io.mailbox()),
         Output::ReadFiles { reply, group, question } => read_files(io, reply, group, question),

@@ -464,6 +464,7 @@ fn shard_config(
         endpoints,
         rack: config.rack.clone(),
         origin: dir.facts().origin.unwrap_or(0),
+        ages: crate::data_dir::ages::read(dir.path())?,
         data_directory: config.data_dir.display().to_string(),
         segment_bytes: dir.facts().segment_bytes,
         journal_cache_bytes: config.recent_cache_bytes(),

@@ -13,6 +13,7 @@ use super::error_code::ErrorCode;
 use super::leader_hint::{NodeEndpoint, put_current_leader, put_endpoints};
 use super::varint::put_unsigned;
 use super::wire::{begin_frame, end_frame, put_count, put_string};
+use crate::model::time::Wallclock;
 
 /// The API key of Fetch.
 pub const FETCH_KEY: i16 = 1;
@@ -25,6 +26,9 @@ pub const READ_COMMITTED: i8 = 1;
 /// A request with this tagged field also gets the batches that a topic's delay keeps from
 /// consumers. It is for tools that copy or show records. Kafka numbers its own tags from 0.
 pub const UNDELAYED_TAG: i32 = 10_000;
+/// In the response to such a request, a partition with records that came long after their
+/// timestamps has this tagged field. It is the time by which these have arrived, as i64.
+pub const ARRIVAL_TAG: i32 = 10_000;
 /// The first version that can carry endpoints (KIP-951).
 const ENDPOINTS_FROM: i16 = 16;
 /// The session id of requests and responses without a fetch session (KIP-227).
@@ -189,12 +193,32 @@ impl FetchResponseEncoder {
         header: &FetchPartitionHeader,
         aborted: Option<&[AbortedTransaction]>,
     ) {
+        self.partition_with_arrival(header, aborted, None);
+    }
+
+    /// Adds a partition that may also have the field [`ARRIVAL_TAG`], unless it names a new leader.
+    #[inline]
+    pub fn partition_with_arrival(
+        &mut self,
+        header: &FetchPartitionHeader,
+        aborted: Option<&[AbortedTransaction]>,
+        arrived_by: Option<Wallclock>,
+    ) {
         assert!(self.partitions_left > 0, "partitions as announced");
         self.partitions_left -= 1;
         self.put_fields(header, aborted);
         self.put_records(header.records_bytes);
         if self.flexible() {
-            put_current_leader(&mut self.frame.bytes, 1, header.current_leader);
+            let out = &mut self.frame.bytes;
+            match (header.current_leader, arrived_by) {
+                (None, Some(Wallclock(ms))) => {
+                    out.push(1);
+                    put_unsigned(out, ARRIVAL_TAG as u32);
+                    out.push(size_of::<i64>() as u8);
+                    out.extend_from_slice(&ms.to_be_bytes());
+                }
+                (leader, _) => put_current_leader(out, 1, leader),
+            }
             self.leader_named |= header.current_leader.is_some();
         }
         self.partitions_written += 1;

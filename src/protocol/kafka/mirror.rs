@@ -9,15 +9,20 @@
 //!
 //! The batches are only appended if the log ends at `from`. So retries, reordered requests and two
 //! mirrors at once are harmless. An excerpt without batches moves the log start to `from`.
+//!
+//! The target sets the leader epochs of the batches. So that field of the first batch is free to
+//! say when late records have arrived at the source, in seconds since 1970 as u32.
 
 use bytes::Bytes;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 
 use super::control_batch::{MARKER_BYTES, Marker};
 use super::record_batch::{
-    ATTRIBUTES_AT, CODEC_ZSTD, TRANSACTIONAL_BIT, batches, set_base_offset_and_epoch, update_crc,
+    ATTRIBUTES_AT, BatchHeader, CODEC_ZSTD, TRANSACTIONAL_BIT, batches, set_base_offset_and_epoch,
+    update_crc,
 };
 use crate::limits::STORED_BATCH_BYTES_MAX;
+use crate::model::time::Wallclock;
 
 /// The `acks` of a mirror. Kafka refuses it, and so does Hutong for a topic that is no mirror.
 pub const MIRROR_ACKS: i16 = 1000;
@@ -31,6 +36,9 @@ pub const FROM_BYTES: usize = 8;
 
 /// All offsets of a mirror are below this. So no sum of two of them overflows.
 pub const OFFSET_END: i64 = 1 << 61;
+
+/// The leader epoch of an excerpt that tells no arrival time.
+const NO_ARRIVAL: i32 = -1;
 
 /// The source of a topic, if it is a mirror.
 pub fn source_of(topic: &MetadataResponseTopic) -> Option<&str> {
@@ -75,6 +83,15 @@ impl Excerpt {
         self.0.extend(filler(offset, timestamp));
     }
 
+    /// Says by which time the late records among the added batches have arrived at the source.
+    pub fn set_arrival(&mut self, by: Option<Wallclock>) {
+        let batches = &mut self.0[FROM_BYTES..];
+        let Some(first) = BatchHeader::read(batches) else { return };
+        let seconds = by.and_then(|by| u32::try_from(by.0.saturating_add(999) / 1000).ok());
+        let field = seconds.map_or(NO_ARRIVAL, u32::cast_signed);
+        set_base_offset_and_epoch(batches, first.base_offset, field);
+    }
+
     /// The size of its batches.
     pub fn bytes(&self) -> usize {
         self.0.len() - FROM_BYTES
@@ -90,6 +107,13 @@ impl Excerpt {
 /// The `from` and the batches of an excerpt.
 pub fn split(excerpt: &[u8]) -> Option<(i64, &[u8])> {
     excerpt.split_first_chunk().map(|(from, batches)| (i64::from_be_bytes(*from), batches))
+}
+
+/// The time by which the late records among an excerpt's batches have arrived at the source. The
+/// mirror of an older release leaves a leader epoch there, which gives a harmless time in 1970.
+pub fn arrival_of(batches: &[u8]) -> Option<Wallclock> {
+    let field = BatchHeader::read(batches)?.leader_epoch;
+    (field != NO_ARRIVAL).then(|| Wallclock(i64::from(field.cast_unsigned()) * 1000))
 }
 
 /// Checks an excerpt, without looking into its records. The source has done that.

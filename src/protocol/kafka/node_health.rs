@@ -21,12 +21,14 @@ pub struct NodeHealth {
     pub lacks_evidence: bool,
     /// The running nodes to which this node has no link.
     pub unreached: Vec<u32>,
+    /// For how many more milliseconds retention by age spares restored records. It is no problem.
+    pub spared_ms: u64,
 }
 
 impl NodeHealth {
     /// Whether the node has no problem.
     pub fn is_good(&self) -> bool {
-        *self == NodeHealth::default()
+        *self == NodeHealth { spared_ms: self.spared_ms, ..NodeHealth::default() }
     }
 
     /// Adds the problems that another shard of the node sees.
@@ -34,20 +36,22 @@ impl NodeHealth {
         self.disk_hangs |= other.disk_hangs;
         self.is_out_of_date |= other.is_out_of_date;
         self.lacks_evidence |= other.lacks_evidence;
+        self.spared_ms = self.spared_ms.max(other.spared_ms);
         self.unreached.extend(other.unreached);
         self.unreached.sort_unstable();
         self.unreached.dedup();
     }
 
-    /// Adds the node's problems to the description of a directory as a tagged field, unless it has
-    /// none.
+    /// Adds the node's problems to the description of a directory as a tagged field, unless there
+    /// is nothing to tell.
     pub fn tag(&self, directory: DescribeLogDirsResult) -> DescribeLogDirsResult {
-        if self.is_good() {
+        if *self == NodeHealth::default() {
             return directory;
         }
         let flags = [self.disk_hangs, self.is_out_of_date, self.lacks_evidence];
         let mut out = flags.map(u8::from).to_vec();
         put_list(&mut out, &self.unreached, |out, node| out.extend(node.to_le_bytes()));
+        out.extend(self.spared_ms.to_le_bytes());
         directory.with_unknown_tagged_field(TAG, out.into())
     }
 
@@ -56,7 +60,10 @@ impl NodeHealth {
     pub fn of(directory: &DescribeLogDirsResult) -> Option<NodeHealth> {
         let (flags, rest) = directory.unknown_tagged_fields.get(&TAG)?.split_first_chunk()?;
         let [disk_hangs, is_out_of_date, lacks_evidence] = flags.map(|flag| flag != 0);
-        let unreached = read_list(&mut Reader::new(rest), NODES_MAX, Reader::u32).ok()?;
-        Some(NodeHealth { disk_hangs, is_out_of_date, lacks_evidence, unreached })
+        let reader = &mut Reader::new(rest);
+        let unreached = read_list(reader, NODES_MAX, Reader::u32).ok()?;
+        // The field of release 0.5.0 ends here.
+        let spared_ms = reader.u64().unwrap_or(0);
+        Some(NodeHealth { disk_hangs, is_out_of_date, lacks_evidence, unreached, spared_ms })
     }
 }

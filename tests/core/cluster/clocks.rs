@@ -41,6 +41,9 @@ fn clocks_that_are_corrected_together_let_retention_go_on() {
     cluster.run_ms(1000);
     (0..3).for_each(|node| cluster.set_ahead(node, 8));
     cluster.run_ms(21_000);
+    assert_eq!(cluster.fetch(cluster.leader(), "t", 0), Outcome::At(1), "the jump ages nothing");
+    cluster.pass_days(7);
+    cluster.run_coarsely_ms(21_000);
     let gone = Outcome::Error(ErrorCode::OFFSET_OUT_OF_RANGE);
     assert_eq!(cluster.fetch(cluster.leader(), "t", 0), gone);
 }

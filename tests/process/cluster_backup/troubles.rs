@@ -124,7 +124,10 @@ fn a_restore_names_what_has_expired_and_holds_it_until_the_operator_lets_go() {
             // The check of retention writes the line.
             let is_checked = || nodes.all[0].said().matches(cure).count() == starts;
             wait_until("retention is checked", LONG_PATIENCE, is_checked);
-            nodes.all[0].stop_and_restart();
+            nodes.all[0].stop_cleanly();
+            // Without these notes, only the hold keeps the records.
+            fs::remove_file(nodes.all[0].data_dir().join("ages.json")).unwrap();
+            nodes.all[0].restart();
         }
         assert_eq!(count(&nodes), 5);
         run(&nodes, &format!("hutong cluster config list retention.hold | grep true; {cure}"));

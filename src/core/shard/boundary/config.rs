@@ -7,6 +7,7 @@ use crate::journal::sizes::JournalSizes;
 use crate::metadata::layout::growth::Room;
 use crate::metadata::placement::REPLICAS_DEFAULT;
 use crate::shard::boundary::access::AccessConfig;
+use crate::shard::boundary::ages::AgeNotes;
 use crate::shard::boundary::bucket::BucketState;
 use crate::shard::boundary::endpoints::Endpoints;
 use hutong_protocol::limits::MemorySizes;
@@ -51,6 +52,8 @@ pub struct ShardConfig {
     pub rack: String,
     /// The random number of the backup that this node was restored from, or 0.
     pub origin: u64,
+    /// What `Output::RememberAges` has stored last, or what a restore has written.
+    pub ages: AgeNotes,
     /// The path of the data directory, for clients that ask for it.
     pub data_directory: String,
     pub segment_bytes: u64,
@@ -147,6 +150,7 @@ pub(crate) mod tests {
             endpoints: Endpoints::unnamed("0", 9092),
             rack: String::new(),
             origin: 0,
+            ages: AgeNotes::default(),
             data_directory: "/data".into(),
             segment_bytes: SEGMENT_BYTES_MIN,
             journal_cache_bytes: 1 << 20,

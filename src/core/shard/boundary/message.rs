@@ -14,7 +14,7 @@ use crate::shard::boundary::endpoints::Endpoints;
 use crate::shard::boundary::news::{CatalogMark, InSync, MembersTold, Overview, ShardReport};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::position::Term;
-use hutong_protocol::model::time::Wallclock;
+use hutong_protocol::model::time::Now;
 
 /// A message from one shard to another.
 #[derive(Clone, Debug)]
@@ -60,8 +60,8 @@ pub enum ShardMessage {
     /// may delete records.
     WantsConfirmation,
     /// From shard 0: a majority has confirmed that the catalog is current. `agreed` is the time of
-    /// day of the confirmation, if a majority's clocks agreed with it.
-    Confirmed { agreed: Option<Wallclock> },
+    /// the confirmation, if a majority's clocks agreed with it.
+    Confirmed { agreed: Option<Now> },
     /// To shard 0: another node has told the sender of a newer catalog.
     NewerCatalog(CatalogMark),
     /// From shard 0: the state of the nodes has changed.

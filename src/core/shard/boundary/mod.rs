@@ -7,6 +7,7 @@
 //! - `cache`: the memory that a node gives a shard for its journal cache
 //! - `config`: the settings that a shard gets when it is created
 //! - `access`: the settings about security, and the result of a TLS handshake
+//! - `ages`: what a node stores between its starts to judge the age of records
 //! - `news`: what nodes tell each other about their catalogs, links and replicas
 //! - `request_ids`: identify the client, node or shard that waits for an answer
 //! - `endpoints`: where clients reach a node, by listener
@@ -16,6 +17,7 @@
 //! - `log_limiter`: keeps a fault that lasts from filling the log
 
 pub mod access;
+pub mod ages;
 pub mod bucket;
 pub mod cache;
 pub mod config;

@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use crate::dense::{Job, Lane};
 use crate::journal::page::Page;
+use crate::shard::boundary::ages::AgeNotes;
 use crate::shard::boundary::bucket::BucketRequest;
 use crate::shard::boundary::config::NodeAddress;
 use crate::shard::boundary::disk_user::DiskUser;
@@ -107,6 +108,8 @@ pub enum Output {
     RemoveGroup { group: RaftGroupId, checkpoint: Bytes },
     /// Store the list of nodes with their addresses for the next start.
     RememberNodes { nodes: Vec<NodeAddress> },
+    /// Store these notes for the next start. If that fails, records only stay longer.
+    RememberAges(Box<AgeNotes>),
     /// Mark the data directory for a level, so that releases that don't support it refuse to open
     /// it.
     MarkDirectory { level: FeatureLevel },

@@ -14,7 +14,7 @@ use std::time::Duration;
 use crate::shard::log::clocks::Clocks;
 use hutong_protocol::model::ids::{NodeId, ShardId};
 use hutong_protocol::model::position::Chain;
-use hutong_protocol::model::time::{Now, Time, Wallclock};
+use hutong_protocol::model::time::{Now, Time};
 
 /// How often a voter is asked while it hasn't answered.
 const ASK_INTERVAL: Duration = Duration::from_millis(300);
@@ -47,7 +47,7 @@ pub(crate) struct Confirmed {
     pub shards: BTreeSet<ShardId>,
     pub began: Time,
     /// The time of day at which the round began, if a majority's clocks agree with this node's.
-    pub agreed: Option<Wallclock>,
+    pub agreed: Option<Now>,
 }
 
 impl Confirmations {
@@ -106,7 +106,7 @@ impl Confirmations {
             is_majority(&|node| round.last_entries.get(&node).is_some_and(is_applied))
         })?;
         let agree = is_majority(&|node| node == own || clocks.agrees(node, began));
-        Some(Confirmed { shards, began: began.time, agreed: agree.then_some(began.wallclock) })
+        Some(Confirmed { shards, began: began.time, agreed: agree.then_some(began) })
     }
 }
 

@@ -8,15 +8,20 @@
 //! change which was committed until then (`cluster/confirmations`). Deletions are judged as of that
 //! moment. So a record that was acknowledged after a change of settings is never deleted by the old
 //! ones, and old evidence only makes a deletion late. No lease is needed.
+//!
+//! Clocks that agree may still be wrong together, and a single node has no other. So ages also go
+//! through `age_clock`, which leaves out the jumps of the confirmed time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::partition::Partition;
 use crate::partition::index::Retention;
+use crate::shard::boundary::config::ShardConfig;
 use crate::shard::log::Log;
+use crate::shard::log::age_clock::AgeClock;
 use crate::shard::log::partitions::PartitionSlot;
-use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
+use hutong_protocol::model::ids::{FirstKey, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::{Now, Time, Wallclock};
 
@@ -44,7 +49,7 @@ struct Noted {
 
 /// Keeps the confirmations of one shard's catalog, and makes the evidence that deletions need from
 /// them.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Gate {
     /// Whether this node is the only one in the cluster. Its catalog is then always current, and
     /// needs no confirmation.
@@ -53,23 +58,40 @@ pub(crate) struct Gate {
     pub lacks_options: bool,
     asked: Option<Noted>,
     confirmed: Option<Noted>,
-    /// The time of day of the last confirmation, if a majority's clocks agreed with it.
-    agreed: Option<Wallclock>,
+    /// The time of the last confirmation, if a majority's clocks agreed with it.
+    agreed: Option<Now>,
     /// Since when the shard has waited for a confirmation of both its catalog and its clock.
     lacks_since: Option<Time>,
+    /// It reads only confirmed times, or those of a node that is alone.
+    pub clock: AgeClock,
 }
 
 /// Proof that the shard's catalog was current at some moment.
 #[derive(Clone, Copy, Debug)]
 pub struct Evidence<'a> {
     at: Time,
-    agreed: Option<Wallclock>,
+    agreed: Option<Now>,
+    clock: &'a AgeClock,
     /// The ends of the partitions at the moment for which the catalog was confirmed to be current.
     /// `None` if this node is the only one, since its catalog is always current.
     ends: Option<&'a Ends>,
 }
 
 impl Gate {
+    /// The gate of a shard that has just started.
+    pub fn new(config: &ShardConfig, now: Time) -> Gate {
+        let clock = AgeClock::new(config.ages.clone(), config.is_alone(), now);
+        Gate {
+            is_alone: false,
+            lacks_options: false,
+            asked: None,
+            confirmed: None,
+            agreed: None,
+            lacks_since: None,
+            clock,
+        }
+    }
+
     /// Notes whether this node is the only one that can change the catalog.
     pub fn set_alone(&mut self, is_alone: bool) {
         self.is_alone = is_alone;
@@ -100,9 +122,9 @@ impl Gate {
     }
 
     /// Notes that the catalog is confirmed. The shard must have applied all changes of the catalog
-    /// that the confirmation covers. `agreed` is the confirmed time of day, if a majority's clocks
+    /// that the confirmation covers. `agreed` is the confirmed time, if a majority's clocks
     /// agreed.
-    pub fn confirm(&mut self, agreed: Option<Wallclock>) {
+    pub fn confirm(&mut self, agreed: Option<Now>) {
         self.confirmed = self.asked.take();
         self.agreed = agreed;
         if agreed.is_some() {
@@ -115,11 +137,12 @@ impl Gate {
         if self.lacks_options {
             return None;
         }
+        let clock = &self.clock;
         if self.is_alone {
-            return Some(Evidence { at: now.time, agreed: Some(now.wallclock), ends: None });
+            return Some(Evidence { at: now.time, agreed: Some(now), clock, ends: None });
         }
         let noted = self.confirmed.as_ref()?;
-        Some(Evidence { at: noted.at, agreed: self.agreed, ends: Some(&noted.ends) })
+        Some(Evidence { at: noted.at, agreed: self.agreed, clock, ends: Some(&noted.ends) })
     }
 
     /// For how long the shard has waited for a confirmation, or for clocks that agree.
@@ -145,9 +168,16 @@ impl Evidence<'_> {
     }
 
     /// The time of day at which the catalog was current. `None` if no majority's clocks agreed, and
-    /// then nothing may be deleted because of its age.
+    /// then nothing may be deleted because of its age. It may have jumped, so ages take
+    /// [`Evidence::ago`].
     pub fn wallclock(&self) -> Option<Wallclock> {
-        self.agreed
+        self.agreed.map(|agreed| agreed.wallclock)
+    }
+
+    /// Whether nothing of a partition may be deleted because of its age, since it was restored
+    /// lately.
+    pub fn spares(&self, key: FirstKey) -> bool {
+        self.clock.spared().is_some_and(|spared| key <= spared.last_key)
     }
 
     /// The offset from which on a partition's records were committed after its catalog was
@@ -173,10 +203,15 @@ impl Evidence<'_> {
         Retention { timestamp: self.ago(ms), bytes: bytes.and_then(with_newer) }
     }
 
-    /// The timestamp that lay `ms` milliseconds before the moment of this evidence. `None` without
-    /// `ms`, or if the clocks didn't agree.
+    /// The timestamp before which something was `ms` milliseconds old at the moment of this
+    /// evidence. Jumps of the clock don't count. `None` without `ms`, or if the clocks didn't agree.
     pub fn ago(&self, ms: Option<i64>) -> Option<i64> {
-        Some(self.agreed?.0.saturating_sub(ms?))
+        Some(self.clock.ago(self.agreed?, ms?))
+    }
+
+    /// Like [`Evidence::ago`], but the jumps count. It is for work that has a deadline.
+    pub fn ago_with_jumps(&self, ms: i64) -> Option<i64> {
+        Some(self.wallclock()?.0.saturating_sub(ms))
     }
 
     fn noted(&self, log: &Log, partition: &Partition) -> Option<End> {

@@ -7,8 +7,8 @@
 //! - `request_queue`: checked batches that wait to be appended
 //! - `refused_batches`: batches that their producers will send again, and that none may overtake
 //! - `append/`: turns the queue into entries. `control` adds what isn't records, `transactions` the
-//!   markers, `own` the broker's own batches, `mirror` and `moves` excerpts, and `padding` sets
-//!   compacted runs apart
+//!   markers, `own` the broker's own batches, `mirror` and `moves` excerpts, `arrival_times` the
+//!   marks of late records, and `padding` sets compacted runs apart
 //! - `erasures`: the partitions whose runs are set apart
 //! - `states`: the stores and leaders of consumer groups, transactions and queues
 //! - `moves`: the partitions that a move has closed, their images, and the adoption of copies
@@ -25,6 +25,8 @@
 //! - `evidence`: the gate through which every deletion by a setting goes
 //! - `retention`: deletes old records, and forgets silent producers
 //! - `unfinished`: the limits that queues put on retention
+//! - `arrival_times`: when records arrived whose timestamps were old by then
+//! - `age_clock`: measures ages so that a jump of the clock adds nothing to them
 //! - `settled`: the group's dense files, and what the journal keeps for their sake
 //! - `packed`: the group's records in the bucket, as this member knows them
 //! - `write_throttle`: slows producers for the sake of settling, or of a member that is behind
@@ -60,7 +62,9 @@ use hutong_protocol::model::position::{Chain, LogIndex, Offset, Position, Term};
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::{Now, Time, Wallclock};
 
+mod age_clock;
 pub mod append;
+pub mod arrival_times;
 mod cache;
 pub mod checkpoint;
 pub mod clocks;

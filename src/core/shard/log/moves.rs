@@ -10,6 +10,7 @@ use crate::partition::producers::Producers;
 use crate::queues;
 use crate::replicated::{Batch, Store};
 use crate::shard::log::Log;
+use crate::shard::log::arrival_times::Mark;
 use crate::shard::log::entry::ControlItem;
 use crate::shard::log::partitions::Partitions;
 use crate::shard::log::states::{Decided, StateKind, Stores};
@@ -130,10 +131,11 @@ impl Log {
         let mut producers = Vec::new();
         partition.encode_producers(end, &mut producers);
         let queues = self.stores.queues.encode_as(partition.key, copy);
+        let arrival_times = self.stores.arrival_times.encode_as(partition.key, copy);
         let starts = self.epochs_of(partition, placement).starts();
         let opened = |(producer_id, _)| self.stores.transactions.opened(producer_id).cloned();
         let open = partition.open_transactions().filter_map(opened).collect();
-        Image { log_start, epochs: Epochs { starts, end }, producers, queues, open }
+        Image { log_start, epochs: Epochs { starts, end }, producers, queues, arrival_times, open }
     }
 
     /// The leader epochs of a partition's records.
@@ -239,10 +241,11 @@ impl LeaderEpochs<'_> {
 /// The producers and the queues of an image.
 ///
 /// # Errors
-/// If either can't be decoded.
+/// If these or the arrival times can't be decoded.
 pub(crate) fn contents(image: &Image) -> Result<(Producers, queues::Store), DecodeError> {
     let mut queues = queues::Store::default();
     queues.load(&image.queues)?;
+    Mark::decode_all(&image.arrival_times).try_for_each(|record| record.map(drop))?;
     Ok((Producers::decode(&image.producers)?, queues))
 }
 
@@ -266,6 +269,7 @@ impl Stores {
             }
             let Some((key, image)) = self.moves.apply(record)? else { continue };
             self.queues.replace_all_of(key, &image.queues)?;
+            self.arrival_times.replace_all_of(key, &image.arrival_times)?;
             let producers = Producers::decode(&image.producers)?;
             if let Some(partition) = partitions.by_key_mut(key) {
                 partition.trim(image.log_start);

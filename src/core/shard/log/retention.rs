@@ -7,6 +7,9 @@
 //!
 //! Every deletion is judged as of the last moment at which the shard's catalog was confirmed to be
 //! current (`evidence`). Nothing is deleted while the operator holds retention.
+//!
+//! A record's age counts from its timestamp or its arrival, whichever is later (`arrival_times`).
+//! For a day after a restore, nothing in the restored partitions is deleted for its age.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -16,18 +19,24 @@ use crate::partition::Partition;
 use crate::partition::index::Retention;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::log::Log;
+use crate::shard::log::arrival_times::ArrivalTimes;
 use crate::shard::log::clocks::Clocks;
 use crate::shard::log::entry::ControlItem;
 use crate::shard::log::evidence::{EVIDENCE_OVERDUE, Evidence};
 use crate::shard::log::partitions::PartitionSlot;
 use crate::shard::log::settled::Settled;
 use crate::shard::log::unfinished::{Expiries, finished_until, spared_from};
+use hutong_protocol::limits::CLOCKS_APART_MS_MAX;
 use hutong_protocol::model::position::{Offset, Position};
-use hutong_protocol::model::time::Time;
+use hutong_protocol::model::time::{Now, Time, Wallclock};
 
 /// The warning that is logged while `hutong.retention.hold` is set.
 pub const HELD: &str = "retention is held, so old records and offsets stay: 'hutong cluster config \
                         unset hutong.retention.hold' lets them go";
+
+/// The advice for an operator whose restored records are spared for a day.
+pub const HOLD_LONGER: &str = "to keep them longer, run 'hutong cluster config set \
+                               hutong.retention.hold=true'";
 
 /// The shortest time between two log lines about deleted records.
 const REPORT_INTERVAL: Duration = Duration::from_secs(600);
@@ -143,7 +152,7 @@ impl Upkeep {
                 continue;
             };
             if is_first {
-                let end = retained_from(partition, &log.settled, &old);
+                let end = retained_from(partition, &log.settled, &log.stores.arrival_times, &old);
                 partition.note_old_producers(end, now);
             }
             self.forgotten +=
@@ -151,6 +160,15 @@ impl Upkeep {
         }
         if is_last_step && std::mem::take(&mut self.forgotten) >= FORGOTTEN_FOR_CHECKPOINT {
             log.checkpoint.hurry(log.applied().end);
+        }
+    }
+
+    /// Forgets the arrival times of a group's deleted records, and mends those from the future.
+    pub(crate) fn tidy_arrival_times(log: &mut Log, evidence: Evidence<'_>, now: Now) {
+        // Old evidence says nothing about the clock as it is now.
+        let is_near = |agreed: Wallclock| agreed.0.abs_diff(now.wallclock.0) <= CLOCKS_APART_MS_MAX;
+        if evidence.wallclock().is_some_and(is_near) {
+            log.stores.arrival_times.tidy(&log.partitions, now.wallclock);
         }
     }
 
@@ -251,8 +269,10 @@ fn moves(
             continue;
         }
         let config = &topic.config;
-        let kept_from = |ms, bytes| {
-            retained_from(partition, &log.settled, &evidence.retention(log, partition, ms, bytes))
+        let is_restored = evidence.spares(topic.partitions[number as usize].first_key);
+        let kept_from = |ms: Option<i64>, bytes| {
+            let retention = evidence.retention(log, partition, ms.filter(|_| !is_restored), bytes);
+            retained_from(partition, &log.settled, &log.stores.arrival_times, &retention)
         };
         let finished = finished_until(partition, &log.stores.queues, catalog);
         let finished = finished.min(evidence.end(log, partition));
@@ -289,11 +309,21 @@ fn moves(
 pub(crate) fn retained_from(
     partition: &Partition,
     settled: &Settled,
+    arrival_times: &ArrivalTimes,
     retention: &Retention,
 ) -> Offset {
-    let in_journal = partition.index.retained_from(retention, partition.high_watermark());
-    let offset = in_journal.max(settled.retained_from(partition, retention));
-    offset.unwrap_or_default().max(partition.log_start())
+    let by_timestamps = |retention: &Retention| {
+        let in_journal = partition.index.retained_from(retention, partition.high_watermark());
+        let offset = in_journal.max(settled.retained_from(partition, retention));
+        offset.unwrap_or_default().max(partition.log_start())
+    };
+    let offset = by_timestamps(retention);
+    let young =
+        retention.timestamp.and_then(|since| arrival_times.first_since(partition.key, since));
+    match young.filter(|young| *young < offset) {
+        Some(young) => young.max(by_timestamps(&Retention { timestamp: None, ..*retention })),
+        None => offset,
+    }
 }
 
 /// The oldest position that this node's partitions and jobs need.

@@ -11,6 +11,7 @@ use crate::packs;
 use crate::queues::{self, Letters};
 use crate::replicated::{Batch, Store};
 use crate::shard::log::Log;
+use crate::shard::log::arrival_times::ArrivalTimes;
 use crate::shard::log::entry::ControlItem;
 use crate::shard::log::partitions::Partitions;
 use crate::transactions::{self, Ending, Leader};
@@ -26,6 +27,7 @@ pub enum StateKind {
     Queues = 18,
     Packs = 19,
     Moves = 20,
+    ArrivalTimes = 21,
 }
 
 /// The committed state of each kind.
@@ -36,6 +38,7 @@ pub struct Stores {
     pub queues: queues::Store,
     pub packs: packs::Store,
     pub moves: moves::Store,
+    pub arrival_times: ArrivalTimes,
     /// The consumer groups' part of the checkpoint that is being encoded in steps.
     pub(super) draft: Option<coordinator::store::Draft>,
 }
@@ -124,12 +127,13 @@ impl Lead for queues::Leader {
 }
 
 impl StateKind {
-    pub(crate) const ALL: [StateKind; 5] = [
+    pub(crate) const ALL: [StateKind; 6] = [
         StateKind::ConsumerGroups,
         StateKind::Transactions,
         StateKind::Queues,
         StateKind::Packs,
         StateKind::Moves,
+        StateKind::ArrivalTimes,
     ];
 
     /// The kind of the journal runs that hold the records of this state.
@@ -140,6 +144,7 @@ impl StateKind {
             StateKind::Queues => RunKind::Queues,
             StateKind::Packs => RunKind::Packs,
             StateKind::Moves => RunKind::Moves,
+            StateKind::ArrivalTimes => RunKind::ArrivalTimes,
         }
     }
 
@@ -151,6 +156,7 @@ impl StateKind {
             StateKind::Queues => "queues",
             StateKind::Packs => "packs",
             StateKind::Moves => "moves",
+            StateKind::ArrivalTimes => "arrival times",
         }
     }
 }
@@ -163,6 +169,7 @@ impl Stores {
             StateKind::Queues => &self.queues,
             StateKind::Packs => &self.packs,
             StateKind::Moves => &self.moves,
+            StateKind::ArrivalTimes => &self.arrival_times,
         }
     }
 
@@ -173,6 +180,7 @@ impl Stores {
             StateKind::Queues => &mut self.queues,
             StateKind::Packs => &mut self.packs,
             StateKind::Moves => &mut self.moves,
+            StateKind::ArrivalTimes => &mut self.arrival_times,
         }
     }
 
@@ -193,6 +201,7 @@ impl Stores {
             StateKind::Packs => packs::Record::decode_all(&batch.records)
                 .try_for_each(|record| record.map(|record| _ = self.packs.apply(&record))),
             StateKind::Moves => self.apply_moves(&batch.records, partitions),
+            StateKind::ArrivalTimes => self.arrival_times.apply_all(&batch.records),
         };
         applied.map_err(|why| format!("in a record about {}, {why}", kind.name()))
     }
@@ -246,9 +255,9 @@ impl Leaders {
             StateKind::ConsumerGroups => self.consumer_groups.is_held_in(term),
             StateKind::Transactions => self.transactions.is_held_in(term),
             StateKind::Queues => self.queues.is_held_in(term),
-            // Records about packs and moves need no event when they are applied: no client waits
-            // for them, and their leaders read their effect from the stores.
-            StateKind::Packs | StateKind::Moves => false,
+            // These records need no event when they are applied: no client waits for them, and
+            // their leaders read their effect from the stores.
+            StateKind::Packs | StateKind::Moves | StateKind::ArrivalTimes => false,
         }
     }
 }

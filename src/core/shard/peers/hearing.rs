@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use crate::metadata::Layout;
+use crate::shard::boundary::ages::Spared;
 use crate::shard::boundary::endpoints::Endpoints;
 use crate::shard::boundary::news::{CatalogMark, MembersTold};
 use crate::shard::boundary::request_ids::ReplyTo;
@@ -44,6 +45,8 @@ pub enum PeerEvent {
     Leaves { node: NodeId },
     /// A node tells its time of day.
     Clock { node: NodeId, says: Wallclock },
+    /// A node's retention spares these restored partitions.
+    Spared(Spared),
     /// A node's description of its catalog, its links and the groups that it leads.
     News(Box<News>),
     /// The version of another node's catalog.
@@ -164,6 +167,7 @@ impl Peers {
             Request::Raft { at_once: false, .. }
                 | Request::Transact { .. }
                 | Request::Clock(_)
+                | Request::Spared(_)
                 | Request::News(_)
                 | Request::Catalog(_)
         );
@@ -244,6 +248,7 @@ impl Peers {
             Request::Quorum { group } => PeerEvent::AsksQuorum { group, reply },
             Request::Unfit { group, is_full } => PeerEvent::Unfit { node: from, group, is_full },
             Request::Leaves => PeerEvent::Leaves { node: from },
+            Request::Spared(spared) => PeerEvent::Spared(spared),
             Request::Clock(says) => PeerEvent::Clock { node: from, says },
             Request::News(news) => PeerEvent::News(news),
             Request::Catalog(mark) => PeerEvent::Catalog(mark),

@@ -117,6 +117,7 @@ requests! {
     Relay    = 42, from Nodes, answer Full;
     Probe    = 43, from Nodes, answer Empty;
     Move     = 44, from Nodes, answer Empty;
+    Spared   = 45, since 12, from Nodes, answer Empty;
     Losses   = 49, since 12, from Nodes, answer Full;
     Quorum   = 50, since 12, from Nodes, answer Full;
     Starts   = 51, since 12, from Nodes, answer Empty;

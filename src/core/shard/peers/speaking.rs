@@ -1,5 +1,6 @@
 //! Requests and answers that this shard sends to shards of other nodes.
 
+use crate::shard::boundary::ages::Spared;
 use crate::shard::boundary::news::CatalogMark;
 use crate::shard::boundary::output::ResponseSlice;
 use crate::shard::boundary::request_ids::ReplyTo;
@@ -105,8 +106,12 @@ impl Peers {
         self.tell_all(&Request::Leaves);
     }
 
-    /// Tells all connected nodes this one's time of day.
-    pub(crate) fn tell_clock(&mut self, says: Wallclock) {
+    /// Tells all connected nodes this one's time of day, and which restored partitions it spares.
+    /// Those come first, since a node deletes nothing by age before it has heard a clock.
+    pub(crate) fn tell_clock(&mut self, says: Wallclock, spared: Option<Spared>) {
+        if let Some(spared) = spared {
+            self.tell_all(&Request::Spared(spared));
+        }
         self.tell_all(&Request::Clock(says));
     }
 

@@ -6,6 +6,7 @@
 
 use crate::metadata::Layout;
 use crate::replica::Members;
+use crate::shard::boundary::ages::Spared;
 use crate::shard::boundary::news::{CatalogMark, MembersTold};
 use crate::shard::peers::fields::{PeerFields, PeerReads, nodes, put_nodes, put_text};
 use crate::shard::peers::hello::{Hello, Refusal};
@@ -15,7 +16,7 @@ use crate::shard::peers::repair_wire::{JournalPlace, JournalQuestion, last_place
 use crate::shard::peers::settled_wire::SettledQuestion;
 use crate::shard::peers::snapshot_wire::{Offer, PartHead, Standing};
 use crate::shard::peers::visit::{self, Visit};
-use hutong_protocol::model::ids::{NodeId, RaftGroupId};
+use hutong_protocol::model::ids::{FirstKey, NodeId, RaftGroupId};
 use hutong_protocol::model::position::{LogIndex, Term};
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Wallclock;
@@ -101,6 +102,8 @@ pub enum Request<'a> {
     Leaves,
     /// The sender's time of day.
     Clock(Wallclock),
+    /// The sender's retention spares these restored partitions.
+    Spared(Spared),
     /// News of the sender, or of a third node that the receiver doesn't reach.
     News(Box<News>),
     /// How far the sender's catalog is.
@@ -208,6 +211,7 @@ impl Request<'_> {
             Request::Unfit { .. } => RequestKind::Unfit,
             Request::Leaves => RequestKind::Leaves,
             Request::Clock(_) => RequestKind::Clock,
+            Request::Spared(_) => RequestKind::Spared,
             Request::News(_) => RequestKind::News,
             Request::Catalog(_) => RequestKind::Catalog,
             Request::Relay { .. } => RequestKind::Relay,
@@ -271,6 +275,10 @@ impl Request<'_> {
             Request::Epoch { epoch } => out.extend(epoch.to_le_bytes()),
             Request::Layout | Request::Leaves => {}
             Request::Clock(says) => out.extend(says.0.to_le_bytes()),
+            Request::Spared(Spared { last_key, left_ms }) => {
+                out.extend(last_key.0.to_le_bytes());
+                out.extend(left_ms.to_le_bytes());
+            }
             Request::News(news) => news.encode(out),
             Request::Catalog(mark) => news_wire::put_mark(*mark, out),
             Request::Refuse(refusal) => refusal.encode(out),
@@ -349,6 +357,10 @@ impl Request<'_> {
                 Request::Unfit { group: reader.group()?, is_full: reader.u8()? != 0 }
             }
             RequestKind::Leaves => Request::Leaves,
+            RequestKind::Spared => Request::Spared(Spared {
+                last_key: FirstKey(reader.u32()?),
+                left_ms: reader.u64()? as i64,
+            }),
             RequestKind::Clock => Request::Clock(Wallclock(reader.u64()? as i64)),
             RequestKind::News => Request::News(Box::new(News::decode(&mut reader)?)),
             RequestKind::Catalog => Request::Catalog(news_wire::mark(&mut reader)?),

@@ -44,8 +44,10 @@ impl Expired {
             let finished = finished_until(partition, &group.stores.queues, catalog);
             let spared = spared_from(partition, &group.stores.queues, catalog);
             let by_size = Retention { timestamp: None, bytes: retention.bytes };
-            let expired = retained_from(partition, &settled, &retention).min(spared);
-            let expired = expired.max(retained_from(partition, &settled, &by_size));
+            let kept_from = |retention| {
+                retained_from(partition, &settled, &group.stores.arrival_times, retention)
+            };
+            let expired = kept_from(&retention).min(spared).max(kept_from(&by_size));
             counts.expired += expired.min(finished).0 - start.0;
             counts.all += partition.log_end().0 - start.0;
         }

@@ -53,7 +53,9 @@ impl Progress {
     fn kept_of(&self, decided: &Decided) -> Result<Vec<u8>, DecodeError> {
         let (records, mut kept) = (&decided.batch.records, Vec::new());
         match decided.kind {
-            StateKind::Transactions | StateKind::Moves => kept.extend(records),
+            StateKind::Transactions | StateKind::Moves | StateKind::ArrivalTimes => {
+                kept.extend(records)
+            }
             StateKind::ConsumerGroups => {
                 for record in coordinator::Record::decode_all(records) {
                     match record? {

@@ -42,7 +42,10 @@ impl Shard {
                     let raft_group = self.groups.at(index).log.id;
                     self.sharing(now).applied(raft_group, batch);
                 }
-                LogEvent::State { kind: StateKind::Packs | StateKind::Moves, .. } => {}
+                LogEvent::State {
+                    kind: StateKind::Packs | StateKind::Moves | StateKind::ArrivalTimes,
+                    ..
+                } => {}
                 LogEvent::LogStart { partition, request } => {
                     self.fetches.on_log_start(partition);
                     self.shares.on_committed(partition);

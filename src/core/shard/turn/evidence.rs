@@ -2,12 +2,12 @@
 //! catalog is current. Then begins the work that waits for it.
 
 use crate::shard::boundary::message::ShardMessage;
-use crate::shard::boundary::output::Output;
+use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::cluster::confirmations::Confirmed;
 use crate::shard::peers::snapshot_wire::Standing;
 use crate::shard::{Shard, State};
 use hutong_protocol::model::ids::{CATALOG_GROUP, CATALOG_SHARD, NodeId};
-use hutong_protocol::model::time::{Now, Time, Wallclock};
+use hutong_protocol::model::time::{Now, Time};
 
 impl Shard {
     /// Asks for a confirmation that the shard's catalog is current as of now, unless the shard
@@ -71,10 +71,25 @@ impl Shard {
         }
     }
 
+    /// Takes a reading of the time by which ages are judged. Shard 0 speaks for the node: it logs a
+    /// jump, and stores the notes for the next start.
+    #[cold]
+    pub(super) fn read_clock(&mut self, confirmed: Now) {
+        let jump = self.gate.clock.read(confirmed);
+        if self.config.shard == CATALOG_SHARD {
+            self.outputs.extend(jump.map(|line| Output::Log { level: LogLevel::Info, line }));
+            let notes = self.gate.clock.take_due_notes(confirmed.time);
+            self.outputs.extend(notes.map(|notes| Output::RememberAges(Box::new(notes))));
+        }
+    }
+
     /// A majority has confirmed this shard's catalog, so the deletions that have waited for that
     /// can begin.
-    pub(super) fn on_confirmed(&mut self, agreed: Option<Wallclock>, now: Now) {
+    pub(super) fn on_confirmed(&mut self, agreed: Option<Now>, now: Now) {
         self.gate.confirm(agreed);
+        if let Some(agreed) = agreed.filter(|_| !self.gate.is_alone()) {
+            self.read_clock(agreed);
+        }
         if self.state != State::Serving {
             return;
         }

@@ -42,7 +42,7 @@ impl Shard {
         }
         if self.next_news <= now {
             self.next_news = now + NEWS_INTERVAL;
-            self.peers.tell_clock(self.clocks.own.wallclock);
+            self.peers.tell_clock(self.clocks.own.wallclock, self.gate.clock.spared());
             self.clocks.remember(self.clocks.own.wallclock, self.cluster.members());
             // Every shard tells the catalog's version, since a firewall may have closed the port of
             // shard 0 alone.

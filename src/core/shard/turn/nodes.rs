@@ -238,6 +238,7 @@ impl Shard {
             PeerEvent::Clock { node, says } => {
                 self.clocks.heard(node, says, self.cluster.members())
             }
+            PeerEvent::Spared(spared) => self.gate.clock.hear_of_restore(spared),
             PeerEvent::News(news) => self.on_news(*news, now.time),
             PeerEvent::Catalog(mark) => self.on_catalog_mark(mark, now.time),
             PeerEvent::CatalogEnd { from, round, standing } => {
@@ -343,7 +344,7 @@ impl Shard {
         self.tell_leads_to(id);
         // The other node must know this node's time before it gets any answer that confirms its
         // catalog.
-        self.peers.tell_clock(self.clocks.own.wallclock);
+        self.peers.tell_clock(self.clocks.own.wallclock, self.gate.clock.spared());
         self.hurry_news();
         self.repair().ask_returned(id);
     }

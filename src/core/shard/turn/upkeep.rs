@@ -6,7 +6,7 @@ use crate::shard::boundary::bucket::BucketState;
 use crate::shard::boundary::input::IoFailure;
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::log::outcome::ProduceOutcome;
-use crate::shard::log::retention;
+use crate::shard::log::retention::{self, Upkeep};
 use crate::shard::replication::RaftGroup;
 use crate::shard::replication::groups::GroupIndex;
 use crate::shard::turn::steps::RetentionCursor;
@@ -61,10 +61,18 @@ impl Shard {
 
     /// Deletes what topics no longer want to keep.
     pub(crate) fn apply_retention(&mut self, now: Now) {
+        // This is checked in each turn, since a clock that goes back only briefly still dates
+        // records.
+        if self.gate.is_alone() && self.gate.clock.must_read(now) {
+            self.read_clock(now);
+        }
         // `is_due` comes first, because it moves the time of the next check. Otherwise the check
         // would stay due in every turn.
         if !self.upkeep.is_due(now.time) || self.state != State::Serving {
             return;
+        }
+        if self.gate.is_alone() {
+            self.read_clock(now);
         }
         self.upgrade().remind_of_level();
         // The queues of deleted share groups must be swept, even if no other group is left.
@@ -128,6 +136,9 @@ impl Shard {
                 if log.is_serving() {
                     self.upkeep.apply_retention(log, slots.clone(), catalog, evidence);
                     self.again |= !log.control.is_empty();
+                }
+                if slots.start == 0 {
+                    Upkeep::tidy_arrival_times(log, evidence, now);
                 }
                 self.upkeep.expire_producers(log, slots.clone(), catalog, evidence, now.time);
             }

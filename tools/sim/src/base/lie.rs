@@ -171,7 +171,7 @@ pub enum Lie {
     KeepsOldRetention,
     /// A change that turns compaction off is confirmed, and the nodes go on compacting.
     KeepsCompacting,
-    /// All nodes believe a clock that is days ahead.
+    /// All nodes believe a clock that is minutes ahead.
     TrustsWrongClock,
     /// The deletion of a topic is confirmed, and its leaders never learn of it.
     MissesDeletion,

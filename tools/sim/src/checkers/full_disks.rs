@@ -8,6 +8,7 @@ use crate::base::SECOND;
 use crate::checkers::Checker;
 use crate::checkers::liveness::PATIENCE;
 use crate::machine::{Replica, replicas};
+use hutong_core::dense::Block;
 use hutong_protocol::model::ids::DenseId;
 use hutong_protocol::model::release::FeatureLevel;
 
@@ -57,7 +58,11 @@ impl Checker<'_> {
         for (key, blocks) in group.log.settled.manifest.partitions() {
             let retention_ms = self.history(key).and_then(|(topic, _)| topic.policies.longest_ms());
             let oldest = retention_ms.map_or(i64::MIN, |ms| now - ms);
-            for kept in blocks.iter().skip_while(|block| block.max_timestamp < oldest) {
+            let is_old = |block: &&Block| {
+                let arrival = group.log.stores.arrival_times.latest_before(key, block.next);
+                block.max_timestamp < oldest && arrival.is_none_or(|arrival| arrival.0 < oldest)
+            };
+            for kept in blocks.iter().skip_while(is_old) {
                 expired.retain(|file| *file != kept.file);
             }
         }

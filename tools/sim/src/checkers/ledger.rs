@@ -26,6 +26,8 @@ pub struct Ledger {
     /// Dead letters that weren't checked yet. They are only looked for if there are share groups.
     pub letters: Vec<Letter>,
     pub has_letters: bool,
+    /// Whether every leader of the run counts the age of records from their arrival, too.
+    pub counts_arrivals: bool,
     /// Whether a mirror may leave offsets out.
     pub has_gaps: bool,
     /// The committed journal records about objects in the bucket that weren't checked yet.
@@ -47,6 +49,8 @@ pub struct History {
     /// For each journal entry with records of this partition, the time at which any node first
     /// wrote it.
     entry_times: BTreeMap<Position, u64>,
+    /// The time of day at which the leader made each of these entries, by its own clock.
+    entry_dates: BTreeMap<Position, i64>,
     /// The size in bytes of each run (the partition's records in one journal entry), by its last
     /// offset.
     run_bytes: BTreeMap<i64, u64>,
@@ -109,6 +113,13 @@ impl History {
     /// The time from which a record's age counts: its timestamp, unless that lay in the future.
     pub fn born(&self, record: &Record) -> i64 {
         record.timestamp.min(true_wallclock(self.written_at(record)))
+    }
+
+    /// The time of day before which a record hadn't arrived. An entry may wait for its first write,
+    /// and its leader's clock may be ahead.
+    pub fn arrived(&self, offset: i64) -> Option<i64> {
+        let entry = self.entries.get(offset as usize)?;
+        Some(self.entry_dates[entry].min(true_wallclock(self.entry_times[entry])))
     }
 
     /// The last stable offset at the time of this high watermark.
@@ -181,6 +192,7 @@ struct Journal {
 #[derive(Debug)]
 struct Written {
     at: u64,
+    date: i64,
     position: Position,
     previous_crc: u32,
     /// For each partition in the journal entry, its records and their size in bytes.
@@ -223,6 +235,7 @@ impl Written {
         let (position, previous_crc) = (entry.header.position, entry.header.previous_crc);
         Written {
             at,
+            date: entry.header.appended_at.0,
             position,
             previous_crc,
             records,
@@ -292,6 +305,7 @@ impl Ledger {
                 let has_gaps = self.has_gaps || journal.moves.is_copying(partition);
                 let first = history.records.len() as i64;
                 history.entry_times.insert(entry.position, entry.at);
+                history.entry_dates.insert(entry.position, entry.date);
                 history
                     .run_bytes
                     .extend(records.last().map(|record| (record.offset, bytes as u64)));

@@ -3,13 +3,16 @@
 //!
 //! The check asks no node for its settings or its clock. A record may go if a client has asked for
 //! that, or if a policy allows it that may have been in force after the record was written. Its
-//! age counts by the true time, up to the end of that policy. `compaction` and `manifests` hold
-//! each replica to the same rule.
+//! age counts by the true time, up to the end of that policy. It begins with the record's
+//! timestamp or its arrival, whichever is later. `compaction` and `manifests` hold each replica to
+//! the same rule.
 
 use crate::base::SECOND;
 use crate::checkers::Checker;
 use crate::kafka::Role;
 use crate::machine::true_wallclock;
+use hutong_core::shard::log::arrival_times::PRECISION_MS;
+use hutong_protocol::model::ids::PartitionKey;
 
 impl Checker<'_> {
     /// Checks the log starts that were committed since the last call.
@@ -35,10 +38,11 @@ impl Checker<'_> {
             let mut born = i64::MAX;
             for record in passed.into_iter().flatten().rev() {
                 born = history.born(record).min(if may_guess { born } else { i64::MAX });
+                let since = self.arrived(key, record.offset).map_or(born, |at| born.max(at));
                 let written_at = history.written_at(record);
                 let policies = || topic.policies.between(written_at, self.now);
                 let may_go = policies().any(|(policy, until)| {
-                    let age = true_wallclock(until) + self.clock_slack_ms() - born;
+                    let age = true_wallclock(until) + self.clock_slack_ms() - since;
                     policy.retention_ms.is_some_and(|ms| age >= ms)
                         || policy.retention_bytes.is_some_and(|bytes| left >= bytes)
                 });
@@ -51,12 +55,21 @@ impl Checker<'_> {
                         partition.1,
                         topic.name,
                         written_at as f64 / SECOND as f64,
-                        self.wallclock_ms() - born,
+                        self.wallclock_ms() - since,
                         Vec::from_iter(policies())
                     ));
                 }
             }
         }
         Ok(())
+    }
+
+    /// The earliest time of day that the nodes may take for a record's arrival. A move doesn't
+    /// change it. `None` if a leader may have gone by the timestamp alone.
+    fn arrived(&self, key: PartitionKey, offset: i64) -> Option<i64> {
+        let (ledger, placement) = (&self.checks.consensus.ledger, &self.checks.consensus.placement);
+        let keys = std::iter::successors(Some(key), |key| placement.sources.get(key).copied());
+        let first = keys.filter_map(|key| ledger.history(key)?.arrived(offset)).min()?;
+        ledger.counts_arrivals.then_some(first - PRECISION_MS)
     }
 }

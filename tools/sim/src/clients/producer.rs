@@ -14,6 +14,9 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::limits::PRODUCER_BATCHES_REMEMBERED;
 
+/// How old the timestamps of a backlog are.
+const BACKLOG_MS: i64 = 8 * 86_400_000;
+
 /// A producer.
 #[derive(Debug, Default)]
 pub struct Producer {
@@ -133,7 +136,9 @@ impl Producer {
     }
 
     fn send_new(&mut self, world: &mut World, id: u64, target: &Target) {
-        let timestamp = world.timestamp(target.place.node);
+        // Every second producer sends a backlog, which is older than any retention by age here.
+        let is_late = self.number % 2 == 1 && world.checks.consensus.ledger.counts_arrivals;
+        let timestamp = world.timestamp(target.place.node) - if is_late { BACKLOG_MS } else { 0 };
         let random = &mut world.random;
         let mut sent = Vec::new();
         for partition in target.partitions.clone() {

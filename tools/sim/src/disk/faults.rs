@@ -182,6 +182,7 @@ impl Disk {
         self.vote_copies.clear();
         self.dense = DenseFiles::default();
         self.known_nodes.clear();
+        self.ages = Default::default();
         self.operations.clear();
         self.helper.clear();
         self.last_reported = None;

@@ -26,6 +26,7 @@ use crate::disk::segment::Segment;
 use hutong_core::journal::page::Page;
 use hutong_core::journal::source::{GroupFiles, SegmentSource};
 use hutong_core::shard::NodeAddress;
+use hutong_core::shard::boundary::ages::AgeNotes;
 use hutong_core::shard::log::checkpoint;
 use hutong_core::shard::log::marker::is_marker;
 use hutong_core::shard::output::Output;
@@ -54,6 +55,7 @@ pub struct Disk {
     pub remembers_replaced: bool,
     /// The nodes of the cluster, as this node last stored them.
     known_nodes: Vec<NodeAddress>,
+    pub ages: AgeNotes,
     /// The level that the data directory is marked for, if it is.
     marked: Option<FeatureLevel>,
     operations: BTreeMap<u64, Operation>,

@@ -129,6 +129,7 @@ pub fn config(plan: &Plan, node: usize, shards: u16, shard: ShardId, seed: u64) 
         endpoints: Endpoints::unnamed(format!("node-{node}"), BASE_PORT),
         rack: plan.rack_of(node).into(),
         origin: 0,
+        ages: Default::default(),
         data_directory: "/sim".into(),
         segment_bytes: plan.segment_bytes,
         journal_cache_bytes: plan.journal_cache_bytes,
@@ -203,6 +204,7 @@ impl Node {
             if !disk.known_nodes().is_empty() {
                 config.nodes = disk.known_nodes().to_vec();
             }
+            config.ages = disk.ages.clone();
             let shard = Shard::open(config, files, disk, now)
                 .map_err(|why| format!("node {node} refuses to start: {why}"))?;
             running.push(Running {

@@ -5,6 +5,8 @@ use crate::run::Run;
 use crate::world::World;
 
 const DAY_MS: u64 = 86_400_000;
+/// Nodes take a step of this size for no jump, and it is longer than most retention times here.
+const UNNOTICED_MS: i64 = 240_000;
 
 impl Run {
     /// Takes a random set of links between nodes down, or ends the current outage.
@@ -30,8 +32,8 @@ impl Run {
         if world.random.chance(25) { self.crash(node) } else { Ok(()) }
     }
 
-    /// Sets one node's wall clock days off, or corrects it again. A run with a single node is
-    /// spared, because nothing is promised if most clocks agree on a wrong time.
+    /// Sets one node's wall clock days off, or corrects it again. The clock of a single node only
+    /// jumps ahead, and only in runs without delays, deadlines and time-outs that go by it.
     pub fn switch_clock(&mut self) -> Result<(), String> {
         let world = &mut self.world;
         world.upset(world.now);
@@ -43,13 +45,19 @@ impl Run {
         }
         let off = world.random.between(DAY_MS, 30 * DAY_MS) as i64;
         if world.lie == Lie::TrustsWrongClock {
-            world.hosts.iter_mut().for_each(|host| host.set_clock_off(off, world.now));
+            world.hosts.iter_mut().for_each(|host| host.set_clock_off(UNNOTICED_MS, world.now));
             return Ok(());
         }
-        if !world.is_cluster() {
+        let plan = &world.plan;
+        let goes_by_clock = plan.share_groups > 0
+            || plan.transactions.is_some()
+            || plan.settling.topics > 0
+            || plan.bucket.is_some();
+        if !world.is_cluster() && (goes_by_clock || plan.has_changes()) {
             return Ok(());
         }
-        let (node, off) = (world.random_node(), world.random.pick(&[off, off, -off]));
+        let (node, back) = (world.random_node(), if world.is_cluster() { -off } else { off });
+        let off = world.random.pick(&[off, off, back]);
         world.hosts[node].set_clock_off(off, world.now);
         world.trace.event(world.now, &[35, node as u64], || {
             format!("the clock of node {node} is off by {off} ms")

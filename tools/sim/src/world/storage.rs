@@ -52,6 +52,10 @@ impl World {
             | Output::ShrinkSegment { .. }
             | Output::RememberNodes { .. }
             | Output::MarkDirectory { .. } => {}
+            Output::RememberAges(notes) => {
+                self.hosts[node].disk.ages = *notes;
+                return Ok(());
+            }
             other => return self.carry_to_dense(place, other),
         }
         let operation = self.hosts[node].disk.begin(output)?;

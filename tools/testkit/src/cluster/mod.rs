@@ -234,6 +234,12 @@ impl Cluster {
             Output::Ready => self.ready += 1,
             Output::Log { line, .. } => this.log.push(line),
             Output::RememberNodes { nodes } => this.config.nodes = nodes,
+            // The shards of a lone node share one data directory.
+            Output::RememberAges(notes) => {
+                let directory = this.config.directory;
+                let own = self.nodes.iter_mut().filter(|node| node.config.directory == directory);
+                own.for_each(|node| node.config.ages = (*notes).clone());
+            }
             Output::SendShard { to, message } => {
                 self.shard_messages += 1;
                 let input = Input::FromShard { from: this.config.shard, message };

@@ -116,6 +116,7 @@ impl Cluster {
             endpoints: Endpoints::unnamed(node.to_string(), 9092),
             rack: String::new(),
             origin: 0,
+            ages: Default::default(),
             data_directory: "/data".into(),
             segment_bytes: SEGMENT_BYTES,
             journal_cache_bytes: 16 << 20,
@@ -176,6 +177,7 @@ impl Cluster {
         config.directory = 1 + node as u128;
         config.seed = 7 + 1000 * node as u64;
         config.nodes.push(address(node));
+        config.ages = Default::default();
         self.nodes.push(Node::with(config));
         self.restart(node);
     }
@@ -209,6 +211,7 @@ impl Cluster {
         assert!(this.shard.is_none(), "it was killed");
         (this.disk, this.more) = (Disk::default(), BTreeMap::new());
         this.config.directory += 1000;
+        this.config.ages = Default::default();
         this.config.nodes.iter_mut().for_each(|address| address.directory = 0);
     }
 

@@ -160,6 +160,7 @@ impl Admin<'_> {
             is_out_of_date: overview.out_of_date.contains(&own),
             lacks_evidence: self.gate.waited(self.now.time) >= EVIDENCE_OVERDUE,
             unreached: unreached.iter().map(|node| node.0).collect(),
+            spared_ms: self.gate.clock.spared().map_or(0, |spared| spared.left_ms as u64),
         }
     }
 }

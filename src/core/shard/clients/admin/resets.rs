@@ -183,7 +183,7 @@ impl Admin<'_> {
         let then = self.now.wallclock.0 + self.config.retention_interval.as_millis() as i64;
         let timestamp = limits.ms.map(|ms| then.saturating_sub(ms));
         let retention = Retention { timestamp, bytes: limits.bytes };
-        let start = retained_from(partition, &log.settled, &retention);
+        let start = retained_from(partition, &log.settled, &log.stores.arrival_times, &retention);
         match limits.waits_for_queues {
             true => start.min(finished_until(partition, &log.stores.queues, &self.control.catalog)),
             false => start,

@@ -147,7 +147,7 @@ impl Coordination<'_> {
         let read_by = |mut subscribed: Subscribed<'_>| {
             self.old(&stored.offsets, |key, offset| {
                 let topic = self.catalog.partition(self.catalog.present_key(*key));
-                self.is_past(offset, offset.committed_at)
+                self.is_past(*key, offset, offset.committed_at)
                     && !topic.is_some_and(|(topic, _)| subscribed.contains(&topic.name))
             })
         };
@@ -165,11 +165,11 @@ impl Coordination<'_> {
 
     fn old_of_empty(&self, stored: &StoredGroup) -> Vec<(FirstKey, i64)> {
         let empty_since = stored.classic().map(|state| state.changed_at);
-        self.old(&stored.offsets, |_, offset| {
+        self.old(&stored.offsets, |key, offset| {
             // An administrator may have committed the offset after the last member left. The
             // retention time then begins at that commit.
             let since = empty_since.map_or(offset.committed_at, |at| at.max(offset.committed_at));
-            self.is_past(offset, since)
+            self.is_past(*key, offset, since)
         })
     }
 
@@ -186,10 +186,11 @@ impl Coordination<'_> {
         self.catalog.was_deleted(self.catalog.present_key(*key))
     }
 
-    fn is_past(&self, offset: &CommittedOffset, since: i64) -> bool {
+    fn is_past(&self, key: FirstKey, offset: &CommittedOffset, since: i64) -> bool {
         let retention_ms = self.catalog.broker_config().offsets_retention_ms(self.catalog.level());
-        let until = offset.expiry(since, retention_ms);
-        until.zip(self.agreed_time()).is_some_and(|(until, as_of)| as_of.0 >= until)
+        let kept_ms = offset.expiry(since, retention_ms).map(|until| until.saturating_sub(since));
+        let evidence = self.gate.evidence(self.now).filter(|evidence| !evidence.spares(key));
+        evidence.and_then(|evidence| evidence.ago(kept_ms)).is_some_and(|then| since <= then)
     }
 
     pub(super) fn agreed_time(&self) -> Option<Wallclock> {

@@ -13,6 +13,7 @@ use hutong_protocol::kafka::api::FETCH_INDEX;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::fetch::{FetchPartitionHeader, FetchResponseEncoder};
 use hutong_protocol::kafka::leader_hint::NodeEndpoint;
+use hutong_protocol::model::time::Wallclock;
 
 /// Answers a fetch without any partition.
 pub(crate) fn answer_empty(
@@ -58,10 +59,12 @@ pub fn fetch_response(job: &Job, fetch: &Fetch, context: &FetchContext<'_>) -> V
             hints.extend(context.cluster.hint(header.current_leader, listener));
             let is_read = part.error.is_none() && header.error.is_none();
             let reader = part.reader.as_ref().filter(|_| is_read);
-            match reader.and_then(|reader| reader.sieve.as_ref()) {
-                Some(sieve) => encoder.partition_with(&header, Some(&sieve.list())),
-                None => encoder.partition_with(&header, part.asked.committed_only.then_some(&[])),
-            }
+            // Only tools such as the mirror ask for records without their delay.
+            let of_tool = reader.filter(|_| !part.asked.is_delayed);
+            let arrived_by = of_tool.and_then(|reader| arrival(part, reader, context));
+            let list = reader.and_then(|reader| reader.sieve.as_ref()).map(|sieve| sieve.list());
+            let aborted = list.as_deref().or(part.asked.committed_only.then_some(&[]));
+            encoder.partition_with_arrival(&header, aborted, arrived_by);
         }
     }
     hints.sort_unstable_by_key(|hint| hint.node_id);
@@ -79,6 +82,17 @@ pub fn fetch_response(job: &Job, fetch: &Fetch, context: &FetchContext<'_>) -> V
     }
     response.bytes(&bytes[at..]);
     response.finish()
+}
+
+/// The time by which the late records that a reader has found have arrived.
+#[cold]
+fn arrival(
+    part: &FetchPartition,
+    reader: &PartitionReader,
+    context: &FetchContext<'_>,
+) -> Option<Wallclock> {
+    let log = &context.groups.get(part.group_id?)?.log;
+    log.stores.arrival_times.latest_before(reader.key, reader.next_offset())
 }
 
 /// Sends the consumer to the new leader if its partition has moved while the fetch waited.

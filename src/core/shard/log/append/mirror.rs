@@ -6,7 +6,8 @@
 //! a gap.
 
 use super::own::{self, OwnBatch};
-use super::{Fate, NONE, Workspace};
+use super::{Fate, NONE, Workspace, arrival_times};
+use crate::metadata::Catalog;
 use crate::shard::log::Log;
 use crate::shard::log::entry::ControlItem;
 use crate::shard::log::outcome::ProduceOutcome;
@@ -24,7 +25,13 @@ const MISFIT: Fate = Fate::Refused(ProduceOutcome::Refused(
 /// Appends or refuses the mirror's batches that stand at index `number` of the request queue. Their
 /// partition must exist.
 #[cold]
-pub(super) fn place(log: &mut Log, workspace: &mut Workspace, number: usize, now: Now) -> Fate {
+pub(super) fn place(
+    log: &mut Log,
+    workspace: &mut Workspace,
+    number: usize,
+    catalog: &Catalog,
+    now: Now,
+) -> Fate {
     let queued = log.queue.get(number);
     let key = queued.key;
     let slot = queued.partition;
@@ -55,6 +62,7 @@ pub(super) fn place(log: &mut Log, workspace: &mut Workspace, number: usize, now
     }
     let index = own::run_of(key, slot, &log.partitions, workspace);
     own::add_with_offsets(all, index, workspace, now);
+    arrival_times::note_mirrored(key, from, all, workspace, catalog);
     let at = workspace.own.partition_point(|(of, _)| *of <= index);
     let epoch_base = log.queue.get(number).epoch_base;
     let copied = OwnBatch::Mirrored { batches: excerpt.slice(FROM_BYTES..), epoch_base };

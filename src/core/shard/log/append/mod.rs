@@ -14,6 +14,7 @@ use crate::partition::index::RunPlace;
 use crate::partition::producers::{Sequence, SequenceCheck};
 use crate::replica::Descriptor;
 use crate::shard::log::Log;
+use crate::shard::log::arrival_times::PRECISION_MS;
 use crate::shard::log::entry::{AppendedEntry, ControlItem, Grown};
 use crate::shard::log::outcome::{Appended, PendingProduce, ProduceOutcome};
 use crate::shard::log::partitions::PartitionSlot;
@@ -28,6 +29,7 @@ use hutong_protocol::limits::ENTRY_BYTES_TARGET;
 use hutong_protocol::model::position::{LogIndex, Offset, Position, Term};
 use hutong_protocol::model::time::Now;
 
+mod arrival_times;
 mod control;
 mod mirror;
 mod moves;
@@ -49,6 +51,8 @@ pub struct Workspace {
     /// and excerpts. They are keyed and sorted by the index of their run.
     own: Vec<(u32, own::OwnBatch)>,
     edges: Vec<Edge>,
+    /// The encoded marks for the records of this entry that came late.
+    arrival_times: Vec<u8>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -179,7 +183,7 @@ fn next_entry_size(log: &Log, is_held: bool) -> EntrySize {
         count += 1;
         bytes += RUN_BYTES + next;
     }
-    EntrySize { batches: count, bytes_max: align_up(bytes) }
+    EntrySize { batches: count, bytes_max: align_up(bytes + arrival_times::bytes_max(count)) }
 }
 
 struct EntryPlan {
@@ -199,13 +203,16 @@ fn append_entry(
     answered: &mut impl FnMut(QueuedBatch, ProduceOutcome),
 ) {
     let count = plan.count.min(log.queue.len());
-    let (control, commands) = take_control(log);
+    let (mut control, mut commands) = take_control(log);
     workspace.run_of_slot.resize(log.partitions.slot_count(), NONE);
     if !control.is_empty() {
         let epochs = own::Epochs { catalog, term: plan.term };
         own::place_all(&control, &log.partitions, workspace, epochs, plan.now);
     }
     decide(log, workspace, refused, count, catalog, plan.now);
+    if !workspace.arrival_times.is_empty() {
+        arrival_times::add(workspace, &mut control, &mut commands);
+    }
     workspace.lines.clear();
     let control_runs = control.iter().zip(&commands).map(|(item, data)| control_run(item, data));
     workspace.lines.extend(control_runs);
@@ -240,7 +247,7 @@ fn decide(
                 let to = Destination { partition, refused, catalog };
                 transactions::place_batch(leader, to, workspace, batch, bytes, number, now)
             }
-            Some(_) if batch.is_mirrored => mirror::place(log, workspace, number, now),
+            Some(_) if batch.is_mirrored => mirror::place(log, workspace, number, catalog, now),
             Some(partition) => {
                 let header = BatchHeader::read(log.queue.bytes_of(batch));
                 let header = header.expect("only batches that were checked are queued");
@@ -342,6 +349,9 @@ fn place(
         run.line.batches += 1;
         run.line.last_offset = last_offset;
         run.line.max_timestamp = run.line.max_timestamp.max(max_timestamp);
+    }
+    if arrival_times::oldest(header) < now.wallclock.0 - PRECISION_MS && !undated {
+        arrival_times::note_late(partition, base_offset, workspace, catalog, now.wallclock);
     }
     Fate::Append { base_offset, next: NONE }
 }

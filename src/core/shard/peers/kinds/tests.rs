@@ -2,6 +2,7 @@
 
 use crate::metadata::layout::growth::Room;
 use crate::metadata::layout::loads::PartitionLoad;
+use crate::shard::boundary::ages::Spared;
 use crate::shard::boundary::endpoints::Endpoints;
 use crate::shard::boundary::input::DiskSpace;
 use crate::shard::boundary::news::{CatalogMark, GroupReport, InSync};
@@ -13,7 +14,7 @@ use crate::shard::peers::repair_wire::{JournalPlace, JournalQuestion};
 use crate::shard::peers::settled_wire::{CleanedAsked, SettledQuestion};
 use crate::shard::peers::snapshot_wire::{Filled, Offer, PartHead, PartOf, Standing};
 use crate::shard::peers::wire::{Reach, Request, Route};
-use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId};
+use hutong_protocol::model::ids::{FirstKey, NodeId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::{Chain, LogIndex, Offset, Position, Term};
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Wallclock;
@@ -84,6 +85,10 @@ fn about_groups() -> Vec<Example> {
         (Request::Starts { group: GROUP, message: b"ab" }, "33 06000000 6162"),
         (Request::Leaves, "1c"),
         (Request::Clock(Wallclock(7)), "1e 0700000000000000"),
+        (
+            Request::Spared(Spared { last_key: FirstKey(3), left_ms: 7 }),
+            "2d 03000000 0700000000000000",
+        ),
         (Request::Unfit { group: GROUP, is_full: false }, "0d 06000000 00"),
         (Request::Unfit { group: GROUP, is_full: true }, "0d 06000000 01"),
     ]

@@ -148,7 +148,11 @@ impl Compactor {
         };
         let (clean, dirty) = blocks.split_at(blocks.partition_point(|block| block.next <= cleaned));
 
-        let old_until = evidence.ago(Some(rules.min_lag_ms));
+        // A long stop must not put a deadline off.
+        let old_until = match rules.has_deadline() {
+            true => evidence.ago_with_jumps(rules.min_lag_ms),
+            false => evidence.ago(Some(rules.min_lag_ms)),
+        };
         let is_old_enough =
             |block: &Block| rules.min_lag_ms == 0 || Some(block.max_timestamp) <= old_until;
         let stable = partition.stable_offset();

@@ -1,0 +1,218 @@
+//! Measures ages by the time that has really passed, whatever the time of day has done meanwhile.
+//!
+//! Records and offsets are dated by the time of day, which may jump. The steady clock shows each
+//! jump. Something is a week old only if it is dated before all that the clock can have shown in
+//! the last week of running time. So a jump ages nothing, and it stops counting once the week is
+//! over. It delays a deletion by its own length at most, and by the retention at most.
+
+use std::time::Duration;
+
+use crate::shard::boundary::ages::{AgeNotes, Jump, Spared};
+use hutong_protocol::limits::CLOCKS_APART_MS_MAX;
+use hutong_protocol::model::time::{Now, Time};
+
+/// A smaller change of the time of day is no jump.
+const STEP_MS_MAX: i64 = CLOCKS_APART_MS_MAX as i64;
+
+/// A node of a cluster believes that it was stopped for up to this long, since other clocks agree
+/// with its own.
+const CONFIRMED_STOP_MS_MAX: i64 = 86_400_000;
+
+/// Beyond this number, jumps that lie close together are joined.
+const JUMPS_MAX: usize = 64;
+
+/// The longest time between two saves of the notes. It is shorter than `STEP_MS_MAX`, so that a
+/// quick restart doesn't look like a jump.
+const SAVE_INTERVAL_MAX: Duration = Duration::from_secs(180);
+
+/// The readings of the time of day that deletions were allowed to use, and the jumps between them.
+#[derive(Debug)]
+pub(crate) struct AgeClock {
+    notes: AgeNotes,
+    /// The steady time of the last reading. `None` before the first one since the start.
+    read_at: Option<Time>,
+    /// A longer stop counts as a jump.
+    stop_ms_max: i64,
+    started_at: Time,
+    next_save: Time,
+}
+
+/// What has happened since the last reading.
+struct Change {
+    passed_ms: i64,
+    /// It is 0 if the clock hasn't jumped.
+    jump_ms: i64,
+}
+
+impl AgeClock {
+    /// Continues from the notes of an earlier run.
+    pub fn new(notes: AgeNotes, is_alone: bool, now: Time) -> AgeClock {
+        let stop_ms_max = if is_alone { STEP_MS_MAX } else { CONFIRMED_STOP_MS_MAX };
+        AgeClock { notes, read_at: None, stop_ms_max, started_at: now, next_save: now }
+    }
+
+    #[inline(always)]
+    fn change(&self, now: Now) -> Change {
+        let shown_ms = self.notes.as_of.map_or(0, |then| now.wallclock.0.saturating_sub(then.0));
+        let Some(read_at) = self.read_at else {
+            return match (-STEP_MS_MAX..=self.stop_ms_max).contains(&shown_ms) {
+                true => Change { passed_ms: shown_ms.max(0), jump_ms: 0 },
+                false => Change { passed_ms: 0, jump_ms: shown_ms },
+            };
+        };
+        let passed_ms = (now.time.0.saturating_sub(read_at.0) / 1_000_000) as i64;
+        let step_ms = shown_ms.saturating_sub(passed_ms);
+        let is_jump = !(-STEP_MS_MAX..=STEP_MS_MAX).contains(&step_ms);
+        Change { passed_ms, jump_ms: if is_jump { step_ms } else { 0 } }
+    }
+
+    /// Whether the clock has jumped since the last reading, or hasn't been read yet.
+    #[inline(always)]
+    pub fn must_read(&self, now: Now) -> bool {
+        self.read_at.is_none() || self.change(now).jump_ms != 0
+    }
+
+    /// Takes a reading. Returns a line for the log if the clock has jumped.
+    pub fn read(&mut self, now: Now) -> Option<String> {
+        let Change { passed_ms, jump_ms } = self.change(now);
+        let is_first = self.read_at.replace(now.time).is_none();
+        let AgeNotes { as_of, jumps, spared } = &mut self.notes;
+        *as_of = Some(now.wallclock);
+        jumps.iter_mut().for_each(|jump| jump.age_ms = jump.age_ms.saturating_add(passed_ms));
+        if let Some(spared) = spared {
+            spared.left_ms = spared.left_ms.saturating_sub(passed_ms).max(0);
+        }
+        if jump_ms == 0 {
+            return None;
+        }
+        jumps.push(Jump { by_ms: jump_ms, age_ms: 0 });
+        if jumps.len() > JUMPS_MAX {
+            join_closest(jumps);
+        }
+        self.next_save = now.time;
+        let seconds = jump_ms.unsigned_abs() / 1000;
+        Some(match (jump_ms > 0, is_first) {
+            (true, true) => format!(
+                "by its clock this node was stopped for {seconds} s: retention doesn't count that \
+                 time, so it deletes older records later"
+            ),
+            (true, false) => format!(
+                "the clock has jumped {seconds} s ahead: retention doesn't count that time, so it \
+                 deletes older records later"
+            ),
+            (false, _) => format!(
+                "the clock has gone back by {seconds} s: retention deletes older records later by \
+                 as much"
+            ),
+        })
+    }
+
+    /// The timestamp before which something is at least `ms` milliseconds old.
+    pub fn ago(&self, now: Now, ms: i64) -> i64 {
+        let Change { passed_ms, jump_ms } = self.change(now);
+        let earlier = self.notes.jumps.iter().rev();
+        let within = earlier.take_while(|jump| jump.age_ms.saturating_add(passed_ms) < ms);
+        // The clock was furthest behind its present time just before one of the jumps.
+        let (mut behind_ms, mut furthest_ms) = (jump_ms, jump_ms.max(0));
+        for jump in within {
+            behind_ms = behind_ms.saturating_add(jump.by_ms);
+            furthest_ms = furthest_ms.max(behind_ms);
+        }
+        now.wallclock.0.saturating_sub(ms).saturating_sub(furthest_ms)
+    }
+
+    /// The restored partitions, as long as they are spared.
+    pub fn spared(&self) -> Option<Spared> {
+        self.notes.spared.filter(|spared| spared.left_ms > 0)
+    }
+
+    /// Takes over what another node spares, unless this node knows of the restore. So a node that
+    /// has joined since deletes no restored records either.
+    pub fn hear_of_restore(&mut self, spared: Spared) {
+        if self.notes.spared.is_none() {
+            self.notes.spared = Some(spared);
+            self.next_save = self.started_at;
+        }
+    }
+
+    /// The notes, if it is time to store them. That happens more often after a start, so that short
+    /// runs count, too.
+    pub fn take_due_notes(&mut self, now: Time) -> Option<AgeNotes> {
+        (self.next_save <= now).then(|| {
+            self.next_save = now + now.since(self.started_at).min(SAVE_INTERVAL_MAX);
+            self.notes.clone()
+        })
+    }
+}
+
+/// Joins the two neighbouring jumps whose ages differ least in proportion. The result never lets
+/// anything be deleted earlier.
+fn join_closest(jumps: &mut Vec<Jump>) {
+    let ratio = |at: &usize| {
+        let (older, younger) = (jumps[*at].age_ms, jumps[*at + 1].age_ms);
+        1000 * i128::from(older.max(1)) / i128::from(younger.max(1))
+    };
+    let Some(at) = (0..jumps.len() - 1).min_by_key(ratio) else { return };
+    let older = jumps.remove(at);
+    jumps[at].by_ms = jumps[at].by_ms.saturating_add(older.by_ms.max(0));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hutong_protocol::model::time::Wallclock;
+
+    const NOON: i64 = 1_718_000_000_000;
+    const HOUR: i64 = 3_600_000;
+    const WEEK: i64 = 168 * HOUR;
+
+    /// The clocks after so many hours of running, if the time of day is ahead by so many.
+    fn at(hours: i64, ahead: i64) -> Now {
+        let time = Time((hours * HOUR) as u64 * 1_000_000);
+        Now { time, wallclock: Wallclock(NOON + (hours + ahead) * HOUR) }
+    }
+
+    fn having_read(readings: &[(i64, i64)]) -> AgeClock {
+        let mut clock = AgeClock::new(AgeNotes::default(), true, Time(0));
+        readings.iter().for_each(|(hours, ahead)| drop(clock.read(at(*hours, *ahead))));
+        clock
+    }
+
+    #[test]
+    fn a_jump_ahead_counts_neither_before_nor_after_it_is_read_until_the_age_has_passed() {
+        for clock in [having_read(&[(0, 0)]), having_read(&[(0, 0), (1, 720)])] {
+            assert_eq!(clock.ago(at(168, 720), WEEK), NOON);
+        }
+        let clock = having_read(&[(0, 0), (1, 720)]);
+        assert_eq!(clock.ago(at(169, 720), WEEK), at(1, 720).wallclock.0);
+    }
+
+    #[test]
+    fn a_jump_ahead_that_is_undone_delays_nothing() {
+        let clock = having_read(&[(0, 0), (1, 720), (2, 0)]);
+        assert_eq!(clock.ago(at(3, 0), WEEK), at(3, 0).wallclock.0 - WEEK);
+    }
+
+    #[test]
+    fn what_a_clock_has_dated_while_it_was_behind_keeps_its_age() {
+        let clock = having_read(&[(0, 0), (1, -720), (2, 0)]);
+        assert_eq!(clock.ago(at(169, 0), WEEK), at(1, -720).wallclock.0);
+    }
+
+    #[test]
+    fn only_a_short_stop_counts_and_in_a_cluster_a_day() {
+        for (is_alone, hours, counts) in [(true, 1, false), (false, 24, true), (false, 25, false)] {
+            let clock = AgeClock::new(having_read(&[(0, 0)]).notes, is_alone, Time(0));
+            let expected = if counts { NOON + hours * HOUR } else { NOON };
+            assert_eq!(clock.ago(at(0, hours), WEEK), expected - WEEK);
+        }
+    }
+
+    #[test]
+    fn a_node_that_sleeps_every_other_hour_keeps_few_jumps_and_still_deletes() {
+        let clock = having_read(&Vec::from_iter((0..5000).map(|hours| (hours, hours))));
+        assert_eq!(clock.notes.jumps.len(), JUMPS_MAX);
+        let kept_ms = at(4999, 4999).wallclock.0 - clock.ago(at(4999, 4999), WEEK);
+        assert!((2 * WEEK..3 * WEEK).contains(&kept_ms), "{kept_ms}");
+    }
+}

@@ -1,0 +1,72 @@
+//! Adds the arrival times of a new entry's late records to that entry.
+
+use super::Workspace;
+use crate::journal::format::RUN_BYTES;
+use crate::metadata::Catalog;
+use crate::partition::Partition;
+use crate::replicated::Batch;
+use crate::shard::log::arrival_times::{Mark, RECORD_BYTES};
+use crate::shard::log::entry::ControlItem;
+use crate::shard::log::states::{Decided, StateKind};
+use hutong_protocol::kafka::mirror::arrival_of;
+use hutong_protocol::kafka::record_batch::{BatchHeader, batches};
+use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::position::Offset;
+use hutong_protocol::model::release::FeatureLevel;
+use hutong_protocol::model::time::Wallclock;
+
+/// The most bytes that the arrival times of so many queued batches take in an entry.
+pub(super) fn bytes_max(batches: usize) -> usize {
+    batches.min(1) * RUN_BYTES + batches * RECORD_BYTES
+}
+
+/// The oldest timestamp that a batch's header tells of.
+#[inline(always)]
+pub(super) fn oldest(header: &BatchHeader) -> i64 {
+    header.base_timestamp.min(header.max_timestamp)
+}
+
+/// Notes that a producer's batch with old timestamps gets this offset now.
+#[inline(never)]
+pub(super) fn note_late(
+    partition: &mut Partition,
+    from: Offset,
+    workspace: &mut Workspace,
+    catalog: &Catalog,
+    now: Wallclock,
+) {
+    if catalog.level() >= FeatureLevel::SAFE_DEFAULTS
+        && let Some(mark) = partition.mark_late(from, now)
+    {
+        mark.encode_for(partition.key, &mut workspace.arrival_times);
+    }
+}
+
+/// Notes when a mirror's batches have arrived at its source, if they came late there.
+pub(super) fn note_mirrored(
+    key: PartitionKey,
+    from: Offset,
+    all: &[u8],
+    workspace: &mut Workspace,
+    catalog: &Catalog,
+) {
+    if catalog.level() >= FeatureLevel::SAFE_DEFAULTS
+        && let Some(by) = arrival_of(all)
+        && batches(all).any(|(_, header)| oldest(&header) < by.0)
+    {
+        Mark { from, by }.encode_for(key, &mut workspace.arrival_times);
+    }
+}
+
+/// Adds what was noted to the entry's control items, and to their bytes.
+#[cold]
+pub(super) fn add(
+    workspace: &mut Workspace,
+    items: &mut Vec<ControlItem>,
+    data: &mut Vec<Vec<u8>>,
+) {
+    let records = std::mem::take(&mut workspace.arrival_times);
+    data.push(records.clone());
+    let batch = Batch { records, ..Batch::default() };
+    items.push(ControlItem::State(Decided::new(StateKind::ArrivalTimes, batch)));
+}
