@@ -61,7 +61,8 @@ fn retention_by_size_moves_the_log_start_and_frees_segments() {
 
 #[test]
 fn retention_by_age_lets_go_of_what_is_old_and_keeps_what_is_new() {
-    let broker = Broker::small(1, &[]);
+    // At this level only timestamps count, so the test needn't wait for records to grow old.
+    let broker = Broker::small(1, &["--cluster-level", "5"]);
     let mut client = broker.with_topic("aging", 1, &[("retention.ms", "3600000")]);
     let two_hours_ago = now_ms() - 2 * 3_600_000;
     for offset in 0..20 {
