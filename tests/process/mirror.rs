@@ -1,6 +1,7 @@
 //! Tests `hutong mirror` between real nodes. `tests/interop/mirror` has Kafka as the source.
 
 mod promotion;
+mod retention;
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};

@@ -48,14 +48,14 @@ pub struct CheckArgs {
 /// Runs `hutong mirror check`: compares both clusters without changing them, and prints what a
 /// mirror would copy and what it can't.
 pub fn run(pair: &mut Pair, args: &CheckArgs) -> Result<()> {
-    let topics = pair.survey(&|name| args.choice.has(name))?;
+    let topics = pair.survey(&|topic| args.choice.takes(topic))?;
     let unmatched =
         args.choice.unmatched(topics.iter().map(|topic| topic.name.as_str())).join(", ");
     ensure!(unmatched.is_empty(), "the source has no topic {unmatched} that this user may see");
     let new = Vec::from_iter(topics.iter().filter(|topic| topic.state == State::New));
     let tried = settings::follow(pair, &new, "", true)?;
     let rows = audited(pair, &topics, &tried.failed);
-    let sizes = sizes(&mut pair.source, &args.choice)?;
+    let sizes = sizes(&mut pair.source, &topics)?;
     let size = |row: &Row<'_>| sizes.get(row.topic.name.as_str()).copied();
     let good = || rows.iter().filter(|row| row.troubles.is_empty());
     let bytes = good().try_fold(0u64, |sum, row| sum.checked_add(size(row)?));
@@ -65,7 +65,7 @@ pub fn run(pair: &mut Pair, args: &CheckArgs) -> Result<()> {
         checked => checked.map(|_| None)?,
     };
     let reach = Reach {
-        has: &|name| args.choice.has(name),
+        has: &|topic| args.choice.takes(topic),
         has_prefix: &|prefix| args.choice.has_prefix(prefix),
     };
     let acls = match args.no_acls || refusal.is_some() {
@@ -149,9 +149,10 @@ fn section(heading: &str, lines: &str) -> String {
     if lines.is_empty() { indented } else { format!("\n{heading}:\n{indented}") }
 }
 
-fn sizes(source: &mut Cluster, choice: &Choice) -> Result<BTreeMap<String, u64>> {
+fn sizes(source: &mut Cluster, chosen: &[Topic]) -> Result<BTreeMap<String, u64>> {
+    let chosen = BTreeSet::from_iter(chosen.iter().map(|topic| &topic.name));
     let mut topics = source.metadata(None)?.topics;
-    topics.retain(|topic| topic.name.as_ref().is_some_and(|name| choice.has(name)));
+    topics.retain(|topic| topic.name.as_ref().is_some_and(|name| chosen.contains(name)));
     let sizes = Sizes::of_all(source, &topics);
     if let Some(why) = &sizes.failure {
         anyhow::bail!("{why}");

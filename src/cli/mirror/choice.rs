@@ -6,6 +6,7 @@ use regex::RegexSet;
 use serde_json::{Value, json};
 
 use crate::cli::patterns::whole_names;
+use hutong_client::mirror::survey::Named;
 
 /// The most bytes of encoded options that fit into a topic's setting `hutong.mirror.source`.
 const NOTE_BYTES_MAX: usize = 900;
@@ -140,13 +141,25 @@ impl Choice {
     }
 
     /// Whether the mirror that has stored this choice is known to copy a topic.
-    pub fn surely_has(&self, name: &str) -> bool {
-        !self.is_unknown && self.has(name)
+    pub fn surely_takes(&self, topic: Named<'_>) -> bool {
+        !self.is_unknown && self.takes(topic)
     }
 
-    /// Whether a topic is mirrored. Topics that begin with two underscores are only mirrored if
-    /// `--topics` names them.
-    pub fn has(&self, name: &str) -> bool {
+    /// Whether a topic is mirrored.
+    pub fn takes(&self, topic: Named<'_>) -> bool {
+        self.with_letters(topic, |name| self.has(name))
+    }
+
+    /// Whether `has` is true for a topic. An automatic topic for dead letters also comes with the
+    /// topic of its jobs, and is excluded with it, since it has copies of those jobs.
+    pub fn with_letters(&self, topic: Named<'_>, has: impl Fn(&str) -> bool) -> bool {
+        let mut names = [topic.name].into_iter().chain(topic.jobs);
+        !names.clone().any(|name| is_in(&self.exclude, name)) && names.any(has)
+    }
+
+    /// Whether the options choose a name. Topics that begin with two underscores are only mirrored
+    /// if `--topics` names them.
+    fn has(&self, name: &str) -> bool {
         self.allows(name) && (self.has_names() || !name.starts_with("__"))
     }
 
@@ -240,6 +253,9 @@ mod tests {
         let choice = Choice { topics, ..Choice::default() };
         let read = Scope::of_note(&Scope { choice, no_quotas: true, ..Scope::default() }.to_note());
         assert!(read.no_quotas && !read.no_acls);
-        assert!(!read.choice.has_prefix("") && !read.choice.surely_has("other"));
+        assert!(
+            !read.choice.has_prefix("")
+                && !read.choice.surely_takes(Named { name: "other", jobs: None })
+        );
     }
 }

@@ -11,6 +11,7 @@ use super::choice::Scope;
 use super::differences::Differences;
 use super::differences::Effect::{Blocks, Note, Pending, Waits};
 use super::places::{self, AllEnds};
+use super::retention;
 use super::wait::{Hopeless, behind, check_topic};
 use crate::cli::output::plural;
 use hutong_client::access::AclsOff;
@@ -24,7 +25,7 @@ use hutong_client::mirror::groups::{Group, Sides};
 use hutong_client::mirror::guard::{self, WouldOpen};
 use hutong_client::mirror::quotas::copy_quotas;
 use hutong_client::mirror::settings::{differing, follow};
-use hutong_client::mirror::survey::{Pair, Part, State, Topic, mirrored};
+use hutong_client::mirror::survey::{Named, Pair, Part, State, Topic, mirrored};
 use hutong_client::topic::offsets::{held_back, offsets};
 use hutong_protocol::security::acl::{Acl, ResourceKind};
 
@@ -38,8 +39,8 @@ const ACLS_NAMED: usize = 3;
 /// The options of a comparison: which topics, groups and ACLs of both clusters it covers.
 pub struct Question<'a> {
     pub scope: &'a Scope,
-    /// Whether the topic with this name is compared.
-    pub has: &'a dyn Fn(&str) -> bool,
+    /// Whether a topic is compared.
+    pub has: &'a dyn Fn(Named<'_>) -> bool,
     /// Whether the operator has named the topics to compare. If not, a source topic that the target
     /// lacks is only a difference if some mirror's options include that topic.
     pub has_names: bool,
@@ -72,16 +73,16 @@ impl Comparison {
         let groups = (!scope.no_groups).then(|| Sides::read(pair, &|id| scope.has_group(id)));
         let all = pair.survey(&|_| true)?;
         let (topics, others): (Vec<_>, Vec<_>) =
-            all.into_iter().partition(|topic| (asked.has)(&topic.name));
+            all.into_iter().partition(|topic| (asked.has)(topic.named()));
         let copies = topics.iter().filter(|topic| topic.state == State::Mirrored);
         let notes = BTreeSet::from_iter(copies.map(|topic| topic.options.as_str()));
         let mirrors = Vec::from_iter(notes.into_iter().map(Scope::of_note));
         let mut found = Comparison { topics, ..Comparison::default() };
         found.of_copies(pair, asked.skips_lost)?;
-        found.of_others(pair, &|name| match &mirrors[..] {
+        found.of_others(pair, &|topic| match &mirrors[..] {
             _ if asked.has_names => true,
-            [] => scope.choice.has(name),
-            all => all.iter().any(|mirror| mirror.choice.has(name)),
+            [] => scope.choice.takes(topic),
+            all => all.iter().any(|mirror| mirror.choice.takes(topic)),
         })?;
         let with_acls = Vec::from_iter(mirrors.iter().filter(|mirror| !mirror.no_acls));
         let has_acls = !scope.no_acls && (mirrors.is_empty() || !with_acls.is_empty());
@@ -124,7 +125,7 @@ impl Comparison {
         for side in [&mut self.groups.source, &mut self.groups.target] {
             side.retain(|id, _| mirrors.iter().any(|mirror| mirror.has_group(id)));
         }
-        places::compare(&mut pair.target, &self.groups, &self.ends, &mut self.differences)
+        places::compare(pair, &self.groups, &self.ends, &mut self.differences)
     }
 
     fn of_copies(&mut self, pair: &mut Pair, skips_lost: bool) -> Result<()> {
@@ -154,15 +155,17 @@ impl Comparison {
         for (name, text) in differing(pair, &copies)? {
             found.add(Waits, Some(name), text);
         }
+        retention::compare(pair, &self.ends, found)?;
         of_ends(&mut pair.source, &parts, &self.ends, found)
     }
 
     /// Adds the differences of the source's topics that aren't being mirrored: those that the
     /// target lacks, and those that are open to producers there.
-    fn of_others(&mut self, pair: &mut Pair, needs_copy: &dyn Fn(&str) -> bool) -> Result<()> {
+    fn of_others(&mut self, pair: &mut Pair, needs_copy: &dyn Fn(Named<'_>) -> bool) -> Result<()> {
         let (found, all) = (&mut self.differences, &self.topics);
-        let needed =
-            |state| all.iter().filter(move |topic| topic.state == state && needs_copy(&topic.name));
+        let needed = |state| {
+            all.iter().filter(move |topic| topic.state == state && needs_copy(topic.named()))
+        };
         let new = Vec::from_iter(needed(State::New));
         // A dry run of the topics' creation shows why the target would refuse them. If the dry run
         // fails, the messages only lack that reason.
@@ -200,9 +203,9 @@ impl Comparison {
                 );
             }
         }
-        let left =
-            all.iter().filter(|topic| topic.state == State::New).map(|topic| topic.name.as_str());
-        let left = Vec::from_iter(left.filter(|name| !needs_copy(name) && !name.starts_with("__")));
+        let left = all.iter().filter(|topic| topic.state == State::New).map(Topic::named);
+        let left = left.filter(|topic| !needs_copy(*topic) && !topic.name.starts_with("__"));
+        let left = Vec::from_iter(left.map(|topic| topic.name));
         if let Some(first) = left.first() {
             let topics = plural(left.len(), "topic");
             found.add(Note, None, format!("the mirror leaves out {topics}, such as {first}"));
@@ -224,9 +227,10 @@ impl Comparison {
         let copies = BTreeSet::from_iter(copies.map(|topic| topic.name.as_str()));
         let choices = || mirrors.iter().map(|mirror| &mirror.choice);
         let reach = Reach {
-            has: &|name| {
-                copies.contains(name)
-                    || scope.choice.allows(name) && choices().any(|choice| choice.surely_has(name))
+            has: &|topic| {
+                copies.contains(topic.name)
+                    || scope.choice.takes(topic)
+                        && choices().any(|choice| choice.surely_takes(topic))
             },
             has_prefix: &|prefix| {
                 scope.choice.has_prefix(prefix) && choices().any(|choice| choice.has_prefix(prefix))

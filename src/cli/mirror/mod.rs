@@ -9,6 +9,7 @@ mod metrics;
 mod move_group;
 mod places;
 mod promote;
+mod retention;
 mod run;
 mod status;
 mod wait;

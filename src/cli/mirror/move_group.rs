@@ -43,7 +43,7 @@ pub fn run(pair: &mut Pair, args: &MoveGroupArgs) -> Result<()> {
             ensure!(!group.has_members, "group {id} has members at the source: stop them");
         }
         let ends = reached_ends(pair, &sides.source)?;
-        places::compare(&mut pair.target, &sides, &ends, &mut found)?;
+        places::compare(pair, &sides, &ends, &mut found)?;
         found.refuse(Effect::Blocks).and(found.refuse(Effect::Waits))?;
         places::copy(pair, &sides, &ends, &mut found)?;
         Ok((sides.source, ends, found))
@@ -67,7 +67,7 @@ pub fn run(pair: &mut Pair, args: &MoveGroupArgs) -> Result<()> {
 fn reached_ends(pair: &mut Pair, all: &Groups) -> Result<AllEnds> {
     let names = all.values().flat_map(|group| &group.topics);
     let names = BTreeSet::from_iter(names.map(|name| name.as_str()));
-    let topics = pair.survey(&|name| names.contains(name))?;
+    let topics = pair.survey(&|topic| names.contains(topic.name))?;
     let is_new = !topics.is_empty() && topics.iter().all(|topic| topic.state == State::New);
     ensure!(!is_new, "their topics have no copies: 'hutong mirror run' must be running");
     topics.iter().try_for_each(check_topic)?;

@@ -10,12 +10,13 @@ use kafka_protocol::messages::TopicName;
 use super::differences::Differences;
 use super::differences::Effect::{Blocks, Note, Pending, Waits};
 use crate::cli::output::plural;
-use hutong_client::cluster::{Cluster, Key};
+use hutong_client::cluster::Key;
 use hutong_client::group::reset::topic_names;
-use hutong_client::mirror::expiry::kept_from;
+use hutong_client::mirror::expiry::{Queued, kept_from, waiting_for_queues};
 use hutong_client::mirror::groups::{self, Bounds, Compared, Sides};
 use hutong_client::mirror::relation::Relation;
 use hutong_client::mirror::survey::{Ends, Pair};
+use hutong_client::queue::describe::SHARE;
 
 const CHOOSE: &str = "delete the group at the target to follow the source, or keep the target's \
                       place with 'promote --exclude-groups'";
@@ -45,7 +46,7 @@ fn bounds(ends: &AllEnds) -> Bounds {
 /// Compares the positions of all groups in the partitions of `ends`, and adds each difference to
 /// `found`.
 pub fn compare(
-    target: &mut Cluster,
+    pair: &mut Pair,
     sides: &Sides,
     ends: &AllEnds,
     found: &mut Differences,
@@ -71,7 +72,7 @@ pub fn compare(
         }
         unread.extend(all.into_iter().filter_map(|compared| unread_in(id, compared, ends)));
     }
-    add_unread_losses(target, &unread, ends, found)
+    add_unread_losses(pair, sides, &unread, ends, found)
 }
 
 /// Returns where a group will go on reading a partition at the target, unless it has read all that
@@ -90,14 +91,27 @@ fn unread_in<'a>(group: &'a str, compared: Compared, ends: &AllEnds) -> Option<U
 /// Adds a difference for each group and topic with unread records that the target has already
 /// deleted, or that its retention will delete after the promotion.
 fn add_unread_losses(
-    target: &mut Cluster,
+    pair: &mut Pair,
+    sides: &Sides,
     unread: &[Unread<'_>],
     ends: &AllEnds,
     found: &mut Differences,
 ) -> Result<()> {
     let copied = ends.iter().map(|(key, ends)| (key.clone(), ends.start..ends.end)).collect();
     let keys = Vec::from_iter(unread.iter().map(Unread::key));
-    let kept = kept_from(target, &topic_names(keys.iter()), &copied)?;
+    let is_queue = |id: &str| {
+        let group = sides.source.get(id).or(sides.target.get(id));
+        group.is_some_and(|group| group.kind == SHARE)
+    };
+    let mut queued = Queued::new();
+    for unread in unread.iter().filter(|unread| is_queue(unread.group)) {
+        let first = queued.entry(unread.key()).or_insert(unread.next);
+        *first = unread.next.min(*first);
+    }
+    let kept = kept_from(&mut pair.target, &topic_names(keys.iter()), &copied, &queued)?;
+    let with_jobs = topic_names(queued.keys());
+    let waiting_at_source = waiting_for_queues(&mut pair.source, &with_jobs)?;
+    let waiting_at_target = waiting_for_queues(&mut pair.target, &with_jobs)?;
     for own in unread.chunk_by(|left, right| left.group == right.group && left.topic == right.topic)
     {
         let unread_before = |first: &dyn Fn(&Key) -> i64| {
@@ -115,11 +129,18 @@ fn add_unread_losses(
             );
             found.add(Blocks, Some(topic), text);
         } else if let Some(records) = unread_before(&|key| kept.get(key).copied().unwrap_or(0)) {
+            let drops_jobs = is_queue(id)
+                && waiting_at_source.contains(topic)
+                && !waiting_at_target.contains(topic);
+            let (effect, cure) = match drops_jobs {
+                true => (Blocks, "raise the target's feature level, so that it waits for queues"),
+                false => (Note, "a longer retention keeps them"),
+            };
             let text = format!(
-                "group {id} hasn't read about {records} that the retention of topic {topic} \
-                 deletes after the promotion: a longer retention keeps them"
+                "group {id} hasn't read about {records} that the retention of topic {topic} may \
+                 delete after the promotion: {cure}"
             );
-            found.add(Note, Some(topic), text);
+            found.add(effect, Some(topic), text);
         }
     }
     Ok(())

@@ -17,7 +17,7 @@ use hutong_client::cluster::{Cluster, metadata_request};
 use hutong_client::group::coordinator::retry_while;
 use hutong_client::group::reset::topic_names;
 use hutong_client::mirror::audit::audit;
-use hutong_client::mirror::survey::{Pair, State, Topic, mirrored};
+use hutong_client::mirror::survey::{Named, Pair, State, Topic, letter_topics, mirrored};
 use hutong_client::mirror::writer::trim;
 use hutong_client::settings::{Of, alter};
 use hutong_client::topic::metadata::name;
@@ -65,6 +65,10 @@ impl PromoteArgs {
         (self.all || self.names.iter().any(|named| named == name)) && self.scope.choice.allows(name)
     }
 
+    fn takes(&self, topic: Named<'_>) -> bool {
+        self.scope.choice.with_letters(topic, |name| self.has(name))
+    }
+
     /// Returns the chosen topics of the target that are still mirrored. Fails on a name or pattern
     /// that matches no topic. A `surveyed` topic that only the source has is a match too, since a
     /// mirror takes some seconds to create it.
@@ -96,7 +100,12 @@ impl PromoteArgs {
             let (names, question) = (missing.join(", "), nearest::topic(target, &missing));
             bail!(Hopeless(format!("the target has no topic {names}{question}")));
         }
-        topics.retain(|topic| source_of(topic).is_some() && self.has(&name(topic)));
+        topics.retain(|topic| source_of(topic).is_some());
+        let jobs = letter_topics(target, &topics)?;
+        topics.retain(|topic| {
+            let name = &name(topic);
+            self.takes(Named { name, jobs: jobs.get(name).map(String::as_str) })
+        });
         Ok(topics)
     }
 }
@@ -132,7 +141,7 @@ fn finish(pair: &mut Pair, args: &PromoteArgs, ends: &mut AllEnds) -> Result<Com
     // The running mirror may have `--skip-lost`, so records that the source has lost are no error
     // in this comparison. A mirror without that option stops copying such a partition, which also
     // holds up the promotion.
-    let asked = Question { scope, has: &|name| args.has(name), has_names, skips_lost: true };
+    let asked = Question { scope, has: &|topic| args.takes(topic), has_names, skips_lost: true };
     let mut found = Comparison::of(pair, &asked)?;
     let copies = args.copies(&mut pair.target, &found.topics)?;
     found.differences.refuse(Effect::Blocks)?;
@@ -165,7 +174,7 @@ pub fn force(mut target: Cluster, source: Result<Cluster>, args: &PromoteArgs) -
         let mut pair = Pair { source, target };
         // A source that accepts connections may still fail this request, which must not prevent a
         // forced promotion.
-        if let Ok(topics) = pair.survey(&|name| args.has(name)) {
+        if let Ok(topics) = pair.survey(&|topic| args.takes(topic)) {
             let own = topics.iter().filter(|topic| topic.state.is_copy());
             let own = BTreeSet::from_iter(own.map(|topic| topic.name.to_string()));
             copies.retain(|topic| !args.all || own.is_empty() || own.contains(&name(topic)));

@@ -76,7 +76,7 @@ pub fn run(connect: &dyn Fn() -> Result<Pair>, args: &RunArgs) -> Result<()> {
     stop_on_signal(stop.clone())?;
     let metrics = args.metrics.as_ref().map(Metrics::serve).transpose()?;
     let options = Options {
-        is_wanted: Box::new(move |name| choice.has(name)),
+        is_wanted: Box::new(move |topic| choice.takes(topic)),
         is_prefix_wanted: Box::new(move |prefix| prefixes.has_prefix(prefix)),
         bytes_per_second: args.per_second,
         skips_lost: args.skip_lost,
@@ -120,7 +120,7 @@ fn wait_for_both(connect: &dyn Fn() -> Result<Pair>, scope: &Scope) -> Result<Pa
     let choice = &scope.choice;
     let attempt = || {
         let mut pair = connect()?;
-        let topics = pair.survey(&|name| choice.has(name))?;
+        let topics = pair.survey(&|topic| choice.takes(topic))?;
         if !scope.no_acls {
             guard::check(&mut pair, &topics)?;
         }
@@ -140,7 +140,7 @@ fn wait_for_both(connect: &dyn Fn() -> Result<Pair>, scope: &Scope) -> Result<Pa
 }
 
 fn copy_anew(pair: &mut Pair, scope: &Scope) -> Result<()> {
-    let topics = pair.survey(&|name| scope.choice.has(name))?;
+    let topics = pair.survey(&|topic| scope.choice.takes(topic))?;
     let deleted = Vec::from_iter(topics.iter().filter(|topic| topic.state == State::Deleted));
     match follow(pair, &deleted, &scope.to_note(), false)?.failed.pop_first() {
         Some((name, why)) => bail!("topic {name}: {why}"),

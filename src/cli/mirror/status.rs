@@ -147,7 +147,7 @@ fn hand_out<'a>(all: &'a [Difference], rows: &mut [Row<'a>]) -> String {
 pub fn run(pair: &mut Pair, args: &StatusArgs) -> Result<()> {
     let (scope, has_names) = (&args.scope, args.scope.choice.has_names());
     let asked =
-        Question { scope, has: &|name| scope.choice.has(name), has_names, skips_lost: false };
+        Question { scope, has: &|topic| scope.choice.takes(topic), has_names, skips_lost: false };
     let Comparison { topics, findings, mut differences, is_refused, .. } =
         Comparison::of(pair, &asked)?;
     ensure!(!topics.is_empty(), "the source has no such topic, and the target no copy of one");

@@ -165,7 +165,7 @@ impl Acls {
                 }
                 (_, false) => {
                     found.keep(marks);
-                    if !was_copied && reach.admits(acl) && (is_denial || is_wanted(acl)) {
+                    if !was_copied && reach.admits(acl, topics) && (is_denial || is_wanted(acl)) {
                         found.missing.push(acl.clone());
                     }
                 }
@@ -207,10 +207,10 @@ impl Acls {
         reach: Reach<'_>,
     ) -> BTreeSet<Acl> {
         let mut offered = source.clone();
-        let beyond = source.difference(target).filter(|acl| !reach.admits(acl));
+        let beyond = source.difference(target).filter(|acl| !reach.admits(acl, topics));
         for acl in beyond.filter(|acl| !self.receipts.all.contains(&Marks::of(acl).copied)) {
             let own = topics_of(acl, topics)
-                .filter(|topic| !topic.state.is_left() && (reach.has)(&topic.name));
+                .filter(|topic| !topic.state.is_left() && (reach.has)(topic.named()));
             let own = Vec::from_iter(own.map(|topic| narrowed(acl, topic)));
             if !own.is_empty() || acl.kind == ResourceKind::Cluster {
                 self.too_wide.push(acl.clone());

@@ -1,28 +1,64 @@
 //! Finds the records that retention will delete after a promotion. Until then a copy keeps all that
 //! its source serves, and Kafka serves a record until its whole segment has expired.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 
 use super::groups::Bounds;
+use super::settings::own_value;
 use crate::cluster::{Cluster, Key};
 use crate::records::now_ms;
-use crate::settings::{Of, value_of, values};
+use crate::settings::{Described, Of, value_of, values};
 use crate::topic::offsets::at_time;
 use crate::topic::sizes::Sizes;
 
+const RETENTION_MS: &str = "retention.ms";
+const RETENTION_QUEUES: &str = "hutong.retention.queues";
+
+/// The first offset of each partition that some queue hasn't finished.
+pub type Queued = BTreeMap<Key, i64>;
+
+/// Whether a cluster has `hutong.retention.hold` on. It is false if the user may not ask.
+pub fn holds_retention(cluster: &mut Cluster) -> Result<bool> {
+    const HOLD: &str = "hutong.retention.hold";
+    let id = cluster.controller_id()?.to_string();
+    let told = values(cluster, &[Of::Broker(&id)], Some(&[HOLD]))?.remove(&id);
+    let told = told.and_then(Result::ok).unwrap_or_default();
+    Ok(value_of(&told, HOLD).is_some_and(|value| value.eq_ignore_ascii_case("true")))
+}
+
+/// The topics among `names` whose retention by age waits for their queues.
+pub fn waiting_for_queues(cluster: &mut Cluster, names: &[String]) -> Result<BTreeSet<String>> {
+    let topics = Vec::from_iter(names.iter().map(|name| Of::Topic(name)));
+    let mut all = values(cluster, &topics, Some(&[RETENTION_MS, RETENTION_QUEUES]))?;
+    all.retain(|_, own| own.as_ref().is_ok_and(|own| age_waits(own)));
+    Ok(all.into_keys().collect())
+}
+
+fn size_waits(settings: &[Described]) -> bool {
+    matches!(value_of(settings, RETENTION_QUEUES), Some("wait" | "follow"))
+}
+
+fn age_waits(settings: &[Described]) -> bool {
+    let is_inherited = own_value(settings, RETENTION_MS).is_none();
+    size_waits(settings) || is_inherited && value_of(settings, RETENTION_QUEUES) == Some("auto")
+}
+
 /// Estimates the start offset that each partition of these mirrored topics would have if the target
-/// applied `retention.ms` and `retention.bytes` now.
+/// applied `retention.ms` and `retention.bytes` now. It goes by timestamps, so records that have
+/// arrived late stay longer than it says.
 pub fn kept_from(
     target: &mut Cluster,
     names: &[String],
     bounds: &Bounds,
+    queued: &Queued,
 ) -> Result<BTreeMap<Key, i64>> {
-    let keys @ [policy, bytes, ms, delays @ ..] = [
+    let keys @ [policy, bytes, ms, _, delays @ ..] = [
         "cleanup.policy",
         "retention.bytes",
-        "retention.ms",
+        RETENTION_MS,
+        RETENTION_QUEUES,
         "hutong.delay.ms",
         "hutong.delay.max.ms",
     ];
@@ -47,11 +83,16 @@ pub fn kept_from(
             limits.push((name, bytes));
         }
     }
+    let spared = |key @ (name, _): &Key, waits: fn(&[Described]) -> bool, first: i64| {
+        let waits = settings.get(name.as_str()).is_some_and(|own| own.as_deref().is_ok_and(waits));
+        queued.get(key).filter(|_| waits).map_or(first, |start| first.min(*start))
+    };
     let mut found = BTreeMap::new();
     for (ms, topics) in by_age {
         for (key, first) in at_time(target, &topics, (now_ms() - ms).max(0)) {
             if let (Ok(first), Some(offsets)) = (first, bounds.get(&key)) {
-                found.insert(key, first.unwrap_or(offsets.end));
+                let first = spared(&key, age_waits, first.unwrap_or(offsets.end));
+                found.insert(key, first);
             }
         }
     }
@@ -62,7 +103,7 @@ pub fn kept_from(
             let Some(size) = size.filter(|size| *size > limit as u64) else { continue };
             let kept = (offsets.end - offsets.start) as f64 * limit as f64 / size as f64;
             let first = found.entry(key.clone()).or_default();
-            *first = (offsets.end - kept.ceil() as i64).max(*first);
+            *first = spared(key, size_waits, offsets.end - kept.ceil() as i64).max(*first);
         }
     }
     Ok(found)

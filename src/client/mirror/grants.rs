@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::survey::Topic;
+use super::survey::{Named, Topic};
 use hutong_protocol::security::acl::{Acl, Operation, Pattern, Permission, ResourceKind, WILDCARD};
 
 /// The rights on the cluster that give no access to a topic. The others let a user create topics,
@@ -16,21 +16,26 @@ const WITHOUT_TOPICS: [Operation; 3] =
 /// The topics on which a mirror may allow something.
 #[derive(Clone, Copy)]
 pub struct Reach<'a> {
-    /// Whether the mirror's options choose the topic with this name.
-    pub has: &'a dyn Fn(&str) -> bool,
+    /// Whether the mirror's options choose a topic.
+    pub has: &'a dyn Fn(Named<'_>) -> bool,
     /// Whether they choose every name that begins with this prefix, also those of later topics.
     pub has_prefix: &'a dyn Fn(&str) -> bool,
 }
 
 impl Reach<'_> {
-    /// Whether the mirror may add this ACL as it is. It may add every denial.
-    pub(super) fn admits(&self, acl: &Acl) -> bool {
+    /// Whether the mirror may add this ACL as it is. It may add every denial. `topics` must be
+    /// sorted by name.
+    pub(super) fn admits(&self, acl: &Acl, topics: &[Topic]) -> bool {
         if acl.permission == Permission::Deny || (self.has_prefix)("") {
             return true;
         }
         match (acl.kind, acl.pattern) {
             (ResourceKind::Topic, Pattern::Prefixed) => (self.has_prefix)(&acl.name),
-            (ResourceKind::Topic, _) => acl.name != WILDCARD && (self.has)(&acl.name),
+            (ResourceKind::Topic, _) => {
+                let future = Named { name: &acl.name, jobs: None };
+                acl.name != WILDCARD
+                    && (self.has)(topics_of(acl, topics).next().map_or(future, Topic::named))
+            }
             (ResourceKind::Cluster, _) => WITHOUT_TOPICS.contains(&acl.operation),
             _ => true,
         }

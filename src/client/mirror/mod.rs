@@ -7,6 +7,7 @@
 //!
 //! - `survey`: the topics of both clusters, and the ends of their partitions
 //! - `settings`: creates the copies, and keeps their settings like the source's
+//! - `inherited`: gives a copy the retention that its source inherits
 //! - `fetch`: the Fetch requests
 //! - `cursor`: turns the source's batches into those of the copy
 //! - `audit`: finds out whether the copy of a partition may go on
@@ -30,6 +31,7 @@ mod fetch;
 pub mod grants;
 pub mod groups;
 pub mod guard;
+mod inherited;
 mod notes;
 mod partitions;
 mod queues;

@@ -15,12 +15,13 @@ use super::notes::Notes;
 use super::partitions::Partitions;
 use super::relation::Relation;
 use super::stream::Flow;
-use super::survey::{DELETED, Ends, Pair, Part, State, Topic, count_promoted, mirrored};
+use super::survey::{DELETED, Ends, Named, Pair, Part, State, Topic, count_promoted, mirrored};
 use super::{access, quotas, settings, writer};
 use crate::cluster::Key;
 use crate::command_line::UsageError;
 use crate::connection::ClientError;
 use crate::records::now_ms;
+use hutong_protocol::model::letters;
 
 /// The pause between two rounds of the mirror's main loop.
 const ROUND: Duration = Duration::from_secs(5);
@@ -37,7 +38,7 @@ const TOPICS_PER_ROUND: usize = 200;
 
 /// The options of `hutong mirror run`.
 pub struct Options {
-    pub is_wanted: Box<dyn Fn(&str) -> bool>,
+    pub is_wanted: Box<dyn Fn(Named<'_>) -> bool>,
     /// Whether every topic whose name begins with this prefix is wanted.
     pub is_prefix_wanted: Box<dyn Fn(&str) -> bool>,
     pub bytes_per_second: Option<u64>,
@@ -290,6 +291,12 @@ impl Mirror {
         self.next_topic = if turn.end < topics.len() { turn.end } else { 0 };
         let due = topics.iter().enumerate().filter(|(at, topic)| match topic.state {
             State::New => topic.partitions > 0,
+            // The settings of a topic for dead letters that a user has named say who may read it.
+            State::Mirrored
+                if topic.name.starts_with(letters::PREFIX) && topic.named().jobs.is_none() =>
+            {
+                true
+            }
             State::Mirrored => turn.contains(at) || topic.parts.len() < topic.partitions,
             _ => false,
         });

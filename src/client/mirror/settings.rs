@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Error, Result, bail};
 use kafka_protocol::messages::DescribeLogDirsRequest;
 
+use super::inherited::{Defaults, is_default, is_retention};
 use super::survey::{Pair, State, Topic};
 use crate::cluster::Cluster;
 use crate::command_line::UsageError;
@@ -23,8 +24,8 @@ const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
 const TIERING: &str = "remote.storage.enable";
 
 /// The topic settings that are copied even if the source's topic only inherits them from its
-/// brokers, because the target's defaults may differ.
-const IN_EFFECT: [&str; 10] = [
+/// brokers, because the target's defaults may differ. `inherited` does that for retention.
+const IN_EFFECT: [&str; 8] = [
     "cleanup.policy",
     "delete.retention.ms",
     "max.compaction.lag.ms",
@@ -33,8 +34,6 @@ const IN_EFFECT: [&str; 10] = [
     "message.timestamp.before.max.ms",
     "message.timestamp.type",
     "min.compaction.lag.ms",
-    "retention.bytes",
-    "retention.ms",
 ];
 
 /// The result of creating or updating some mirrored topics at the target.
@@ -57,7 +56,10 @@ pub struct Followed {
 /// accept mirrored topics.
 pub fn follow(pair: &mut Pair, topics: &[&Topic], options: &str, dry: bool) -> Result<Followed> {
     let mut followed = Followed::default();
-    let mut tiered = Vec::new();
+    if topics.is_empty() {
+        return Ok(followed);
+    }
+    let (defaults, mut tiered) = (Defaults::read(&mut pair.target)?, Vec::new());
     for some in topics.chunks(RESOURCES_PER_REQUEST) {
         let names = Vec::from_iter(some.iter().map(|topic| Of::Topic(&topic.name)));
         let mut sources = values(&mut pair.source, &names, None)?;
@@ -68,7 +70,7 @@ pub fn follow(pair: &mut Pair, topics: &[&Topic], options: &str, dry: bool) -> R
                 let told = all.remove(name).context("the answer leaves them out").flatten();
                 told.with_context(|| format!("can't read its settings at the {side}"))
             };
-            let source: Result<Vec<_>> = own(&mut sources, "source");
+            let source = own(&mut sources, "source").map(|source| defaults.translate(source));
             if source.as_ref().is_ok_and(|source| value_of(source, TIERING) == Some("true")) {
                 tiered.push(*topic);
             }
@@ -102,22 +104,35 @@ fn has_bucket(cluster: &mut Cluster) -> Option<bool> {
 /// than the source. Returns each topic's name, and a message about one such setting. A value that
 /// the target would refuse is ignored.
 pub fn differing<'a>(pair: &mut Pair, copies: &[&'a Topic]) -> Result<Vec<(&'a str, String)>> {
-    let mut found = Vec::new();
+    let (defaults, mut found) = (Defaults::read(&mut pair.target)?, Vec::new());
     for some in copies.chunks(RESOURCES_PER_REQUEST) {
         let names = Vec::from_iter(some.iter().map(|topic| Of::Topic(&topic.name)));
-        let sources = values(&mut pair.source, &names, None)?;
+        let mut sources = values(&mut pair.source, &names, None)?;
         let targets = values(&mut pair.target, &names, None)?;
         for topic in some {
             let id = topic.name.as_str();
-            let (Some(Ok(source)), Some(Ok(copy))) = (sources.get(id), targets.get(id)) else {
+            let (Some(Ok(source)), Some(Ok(copy))) = (sources.remove(id), targets.get(id)) else {
                 found.push((id, format!("the settings of topic {id} can't be read on both sides")));
                 continue;
             };
-            found.extend(source.iter().find_map(|setting| {
+            let source = defaults.translate(source);
+            // The defaults are compared as the retention that they result in.
+            let mut compared = source.iter().filter(|setting| !is_default(&setting.name));
+            found.extend(compared.find_map(|setting| {
                 let name = setting.name.as_str();
-                let there = Followed::default().wanted(topic, setting)?;
+                let wanted = Followed::default().wanted(topic, setting);
+                if is_retention(name) && wanted.is_none() && own_value(copy, name).is_some() {
+                    let text = format!(
+                        "topic {id} inherits {name} at the source, and has its own at the target: \
+                         'hutong mirror run' must remove that, or set the same in both"
+                    );
+                    return Some((id, text));
+                }
+                let inherited = setting.value.as_deref().filter(|_| is_retention(name));
+                let there = wanted.or(inherited.map(str::to_owned))?;
                 let here = value_of(copy, name)?;
-                let affects_records = IN_EFFECT.contains(&name) || name.starts_with("hutong.");
+                let affects_records =
+                    IN_EFFECT.contains(&name) || is_retention(name) || name.starts_with("hutong.");
                 if !affects_records || there == here {
                     return None;
                 }
@@ -134,6 +149,12 @@ pub fn differing<'a>(pair: &mut Pair, copies: &[&'a Topic]) -> Result<Vec<(&'a s
         }
     }
     Ok(found)
+}
+
+/// The value of a setting, unless the topic inherits it.
+pub(super) fn own_value<'a>(settings: &'a [Described], name: &str) -> Option<&'a str> {
+    let at = settings.binary_search_by(|setting| setting.name.as_str().cmp(name)).ok()?;
+    settings[at].value.as_deref().filter(|_| settings[at].config_source == SOURCE_TOPIC)
 }
 
 fn is_refusal(error: &Error) -> bool {
@@ -236,13 +257,12 @@ impl Followed {
             self.has_grown = true;
         }
         for setting in source.iter().filter(|setting| setting.name.as_str() != MIRROR_SOURCE) {
-            let Ok(at) = copy.binary_search_by(|copied| copied.name.cmp(&setting.name)) else {
+            let name = setting.name.as_str();
+            if copy.binary_search_by(|copied| copied.name.cmp(&setting.name)).is_err() {
                 continue;
-            };
-            let is_own = copy[at].config_source == SOURCE_TOPIC;
-            let own = if is_own { copy[at].value.as_deref() } else { None };
-            let (name, wanted) = (setting.name.as_str(), self.wanted(topic, setting));
-            if own != wanted.as_deref() {
+            }
+            let wanted = self.wanted(topic, setting);
+            if own_value(copy, name) != wanted.as_deref() {
                 match alter(target, Of::Topic(&topic.name), [(name, wanted.as_deref())]) {
                     Err(why) if is_refusal(&why) => self.note(topic, name, why),
                     done => {

@@ -10,10 +10,12 @@ use uuid::Uuid;
 
 use crate::cluster::{self, Cluster, Key, metadata_request};
 use crate::command_line::UsageError;
-use crate::connection::explained;
+use crate::connection::{code_of, explained, is_denial};
+use crate::settings::{Of, value_of, values};
 use crate::topic::offsets::{EARLIEST, LATEST, list_offsets};
 use hutong_protocol::kafka::mirror::{OFFSET_END, source_of};
 use hutong_protocol::kafka::mirror_fields::{MIRROR_TAG, Memory};
+use hutong_protocol::model::letters;
 
 /// The most bytes that the value of the `hutong.mirror.source` setting may have.
 const MARK_BYTES_MAX: usize = 1024;
@@ -61,10 +63,21 @@ impl State {
     }
 }
 
+/// What decides whether a mirror's options choose a topic.
+#[derive(Clone, Copy, Debug)]
+pub struct Named<'a> {
+    pub name: &'a str,
+    /// For a topic that the source has made for dead letters, the topic of their jobs. Its user
+    /// hasn't named it, so it is copied and promoted together with that topic.
+    pub jobs: Option<&'a str>,
+}
+
 /// A topic of the source, or a copy of one.
 #[derive(Debug)]
 pub struct Topic {
     pub name: TopicName,
+    /// See [`Named::jobs`].
+    jobs: Option<String>,
     pub state: State,
     /// The source's cluster id and topic id.
     pub origin: String,
@@ -197,10 +210,40 @@ pub(super) fn count_promoted(target: &mut Cluster, names: &BTreeSet<String>) -> 
     Ok(names.iter().filter(|name| open.contains(name.as_str()) || was_promoted(name)).count())
 }
 
+/// Finds the topics that a cluster has made for dead letters. Returns the topic of the jobs by the
+/// name of each.
+pub fn letter_topics(
+    cluster: &mut Cluster,
+    topics: &[MetadataResponseTopic],
+) -> Result<BTreeMap<String, String>> {
+    let names = topics.iter().filter_map(|topic| Some(topic.name.as_ref()?.as_str()));
+    let asked =
+        Vec::from_iter(names.filter(|name| name.starts_with(letters::PREFIX)).map(Of::Topic));
+    let mut found = BTreeMap::new();
+    for (name, told) in values(cluster, &asked, Some(&[letters::GROUP, letters::SOURCES]))? {
+        // No topic is copied whose settings the user may not read.
+        if told.as_ref().is_err_and(|why| code_of(why).is_some_and(is_denial)) {
+            continue;
+        }
+        let told = told.with_context(|| format!("can't read the settings of topic {name}"))?;
+        let is_automatic = value_of(&told, letters::GROUP).is_some_and(|id| !id.is_empty());
+        let jobs = value_of(&told, letters::SOURCES).and_then(|all| all.split(',').next());
+        found.extend(jobs.filter(|_| is_automatic).map(|jobs| (name, jobs.to_owned())));
+    }
+    Ok(found)
+}
+
 impl Pair {
     /// Reads the wanted topics of both clusters, and returns them sorted by name. Kafka's internal
     /// topics are never among them.
-    pub fn survey(&mut self, is_wanted: &dyn Fn(&str) -> bool) -> Result<Vec<Topic>> {
+    pub fn survey(&mut self, is_wanted: &dyn Fn(Named<'_>) -> bool) -> Result<Vec<Topic>> {
+        let (target, memory) =
+            with_memory(&mut self.target, None).context("can't ask the target")?;
+        let source = self.source.metadata(None).context("can't ask the source")?;
+        let jobs =
+            letter_topics(&mut self.source, &source.topics).context("can't ask the source")?;
+        let is_wanted =
+            |name: &str| is_wanted(Named { name, jobs: jobs.get(name).map(String::as_str) });
         let by_name = |topics: Vec<MetadataResponseTopic>| {
             let wanted =
                 topics.into_iter().filter(|topic| !topic.is_internal).filter_map(|topic| {
@@ -213,9 +256,6 @@ impl Pair {
                 });
             BTreeMap::from_iter(wanted)
         };
-        let (target, memory) =
-            with_memory(&mut self.target, None).context("can't ask the target")?;
-        let source = self.source.metadata(None).context("can't ask the source")?;
         let cluster_id = format!("{}/", source.cluster_id.as_deref().unwrap_or_default());
         let (mut copies, mut all) = (by_name(target.topics), Vec::new());
         for (name, topic) in by_name(source.topics) {
@@ -223,13 +263,18 @@ impl Pair {
             let copy = copies.remove(&name);
             let promoted = memory.as_ref().and_then(|memory| memory.promoted.get(name.as_str()));
             let was_promoted = promoted == Some(&origin);
-            all.push(Topic::new(name, origin, &topic, copy.as_ref(), was_promoted));
+            let jobs = jobs.get(name.as_str()).cloned();
+            all.push(Topic {
+                jobs,
+                ..Topic::new(name, origin, &topic, copy.as_ref(), was_promoted)
+            });
         }
         for (name, copy) in copies {
             if let Some(origin) = source_of(&copy).filter(|origin| origin.starts_with(&cluster_id))
             {
                 all.push(Topic {
                     name,
+                    jobs: None,
                     state: State::Stopped(GONE),
                     origin: origin.into(),
                     options: String::new(),
@@ -335,11 +380,16 @@ impl Topic {
         Topic {
             parts: parts.collect(),
             name,
+            jobs: None,
             state,
             origin,
             options,
             partitions: counted.partitions.len(),
         }
+    }
+
+    pub fn named(&self) -> Named<'_> {
+        Named { name: &self.name, jobs: self.jobs.as_deref() }
     }
 
     /// Builds the value of `hutong.mirror.source` for a topic that is created at the target now.
