@@ -14,18 +14,18 @@ use super::setting::{
 use super::topic_settings::{
     self, ACKS_ALL, ACKS_ONE, AUTO, CHECK_COMPRESSED, CLEANUP_POLICY, COMPACT, DELAY_MAX_MS,
     DELAY_MS, DELETE, DELETE_RETENTION_MS, DIRTY_RATIO, LOG_APPEND_TIME, MAX_LAG_MS,
-    MAX_MESSAGE_BYTES, MIN_LAG_MS, OF_QUEUE_RETENTION, OF_QUEUES_AND_MIRRORS, PRIORITIES,
-    RETENTION_BYTES, RETENTION_MS, RETENTION_MS_DEFAULT, RETENTION_QUEUES, SEGMENT_BYTES,
-    SEGMENT_MS, TAKES_LETTERS, TIMESTAMP_AFTER_MAX_MS, TIMESTAMP_AFTER_MAX_MS_DEFAULT,
-    TIMESTAMP_BEFORE_MAX_MS, TIMESTAMP_TYPE, TOPIC_SETTINGS,
+    MAX_MESSAGE_BYTES, MIN_LAG_MS, OF_MIRRORED_DEFAULTS, OF_QUEUE_RETENTION, OF_QUEUES_AND_MIRRORS,
+    PRIORITIES, RETENTION_BYTES, RETENTION_MS, RETENTION_MS_DEFAULT, RETENTION_QUEUES,
+    SEGMENT_BYTES, SEGMENT_MS, TAKES_LETTERS, TIMESTAMP_AFTER_MAX_MS,
+    TIMESTAMP_AFTER_MAX_MS_DEFAULT, TIMESTAMP_BEFORE_MAX_MS, TIMESTAMP_TYPE, TOPIC_SETTINGS,
 };
 use super::without_effect::{HIDDEN, KEPT_LATER, KEPT_WITHOUT_EFFECT};
 use crate::metadata::bucket_config::Tiering;
 use hutong_protocol::limits::{RECORD_BATCH_BYTES_DEFAULT, RECORD_BATCH_BYTES_MAX};
-use hutong_protocol::model::MIRROR_SOURCE;
 use hutong_protocol::model::ack_level::AckLevel;
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::release::FeatureLevel;
+use hutong_protocol::model::{MIRROR_SOURCE, MIRRORED_DEFAULTS};
 
 /// The cluster's settings that apply to all topics.
 #[derive(Clone, Copy, Debug)]
@@ -196,6 +196,12 @@ impl Default for TopicConfig {
     }
 }
 
+/// The default for the setting `name` that a mirror has put among a topic's settings.
+fn mirrored_default<'a>(raw: &'a BTreeMap<String, String>, name: &str) -> Option<&'a String> {
+    let (_, default) = MIRRORED_DEFAULTS.iter().find(|(own, _)| *own == name)?;
+    raw.get(*default).filter(|text| text.trim().parse() != Ok(-2_i64))
+}
+
 impl TopicConfig {
     /// Reads the settings in `raw`. The others get the values that apply to all topics, or their
     /// defaults.
@@ -214,6 +220,11 @@ impl TopicConfig {
             let setting = find(settings, name)?;
             config.set(setting, text)?;
             config.raw.insert(name.clone(), setting.stored(text));
+        }
+        for (name, _) in MIRRORED_DEFAULTS {
+            if let Some(text) = mirrored_default(raw, name).filter(|_| !raw.contains_key(name)) {
+                config.set(find(settings, name)?, text)?;
+            }
         }
         config.has_queue_headers = config.delay_max_ms > 0 || config.priorities > 1;
         // A record must not expire before it is due.
@@ -254,7 +265,14 @@ impl TopicConfig {
         {
             current.entry(CLEANUP_POLICY.to_owned()).or_insert_with(|| policy.clone());
         }
-        let raw = change_settings(settings, &current, changes, replace_all)?;
+        let mut raw = change_settings(settings, &current, changes, replace_all)?;
+        // A promotion can't be undone, so a request that only leaves the setting out makes none.
+        if let Some(source) = self.mirror_source()
+            && all.level >= FeatureLevel::SAFE_DEFAULTS
+            && changes.iter().all(|(name, _)| name != MIRROR_SOURCE)
+        {
+            raw.insert(MIRROR_SOURCE.to_owned(), source.clone());
+        }
         TopicConfig::from_map(&raw, all)
     }
 
@@ -306,15 +324,16 @@ impl TopicConfig {
             |setting: &&Setting| TOPIC_SETTINGS.iter().any(|listed| listed.name == setting.name);
         let more = KEPT_WITHOUT_EFFECT.iter().chain(KEPT_LATER).filter(|setting| !known(setting));
         let of_queues = OF_QUEUES_AND_MIRRORS.iter().filter(|it| it.name != TAKES_LETTERS);
-        let of_letters =
-            OF_LETTER_TOPICS.iter().filter(|_| all.level >= FeatureLevel::SAFE_DEFAULTS);
-        let more = more.chain(of_queues).chain(OF_QUEUE_RETENTION).chain(of_letters);
+        let of_level_6 = OF_LETTER_TOPICS.iter().chain(OF_MIRRORED_DEFAULTS);
+        let of_level_6 = of_level_6.filter(|_| all.level >= FeatureLevel::SAFE_DEFAULTS);
+        let more = more.chain(of_queues).chain(OF_QUEUE_RETENTION).chain(of_level_6);
         let settings = TOPIC_SETTINGS.iter().chain(more).filter(|setting| setting.name != HIDDEN);
         let tables = topic_settings::described(all.level);
         let settings = settings.map(|setting| find(tables, setting.name).unwrap_or(setting));
         let describe = |setting: &Setting| {
             let mut described = setting.describe(self.raw.get(setting.name));
-            if let Some(value) = all.defaults.get(setting.name) {
+            let mirrored = mirrored_default(&self.raw, setting.name);
+            if let Some(value) = mirrored.or(all.defaults.get(setting.name)) {
                 described.put_above_default(ConfigSource::ForAllTopics, value.clone());
             }
             described

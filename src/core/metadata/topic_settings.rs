@@ -10,8 +10,8 @@ use super::topic_config::Compaction;
 use super::without_effect::{KEPT_LATER, KEPT_WITHOUT_EFFECT};
 use crate::metadata::bucket_config::{TIERING_DEFAULTS, TIERING_SETTINGS};
 use hutong_protocol::limits::{RECORD_BATCH_BYTES_DEFAULT, RECORD_BATCH_BYTES_MAX};
-use hutong_protocol::model::MIRROR_SOURCE;
 use hutong_protocol::model::release::FeatureLevel;
+use hutong_protocol::model::{MIRROR_SOURCE, MIRRORED_DEFAULTS};
 
 pub(super) const RETENTION_MS: &str = "retention.ms";
 pub(super) const RETENTION_BYTES: &str = "retention.bytes";
@@ -65,11 +65,12 @@ pub(super) fn described(level: FeatureLevel) -> Tables<'static> {
 }
 
 /// How many of the first [`TABLES`] only a cluster from [`FeatureLevel::SAFE_DEFAULTS`] on has.
-const TABLES_OF_LEVEL_6: usize = 2;
+const TABLES_OF_LEVEL_6: usize = 3;
 
 /// The tables of topic settings. The first table that has a setting counts.
 pub(super) const TABLES: Tables<'static> = &[
     WITH_SAFE_DEFAULTS,
+    OF_MIRRORED_DEFAULTS,
     OF_LETTER_TOPICS,
     ALL_SIZES,
     OF_COMPACTION,
@@ -94,6 +95,18 @@ const WITH_SAFE_DEFAULTS: &[Setting] = &[
          auto, only a retention by age waits that the topic inherits from the cluster. With \
          ignore, none waits. With wait, all retention does. With follow, finished records are \
          deleted at once. The last two keep all records while the topic has no share group.",
+    ),
+];
+
+/// The defaults that a mirror brings from its source.
+pub(super) const OF_MIRRORED_DEFAULTS: &[Setting] = &[
+    long(MIRRORED_DEFAULTS[0].1, -2, -2).about(
+        "The retention.ms that the topic inherits; -2 takes the cluster's. A mirror sets it if its \
+         source has another default.",
+    ),
+    long(MIRRORED_DEFAULTS[1].1, -2, -2).about(
+        "The retention.bytes that the topic inherits; -2 takes the cluster's. A mirror sets it if \
+         its source has another default.",
     ),
 ];
 

@@ -31,3 +31,10 @@ pub mod words;
 
 /// The setting that makes a topic a mirror.
 pub const MIRROR_SOURCE: &str = "hutong.mirror.source";
+
+/// The settings of retention, each with the topic setting in which a mirror notes the value that
+/// the source has inherited. The topic inherits that value in place of its own cluster's.
+pub const MIRRORED_DEFAULTS: [(&str, &str); 2] = [
+    ("retention.ms", "hutong.mirror.retention.ms"),
+    ("retention.bytes", "hutong.mirror.retention.bytes"),
+];
