@@ -70,9 +70,10 @@ impl Coordination<'_> {
         let is_crowded = count >= GROUPS_CROWDED;
         let count_kept = if is_crowded { GROUPS_KEPT } else { count };
         let bytes_kept = if bytes > bytes_max { bytes_max / 10 * 9 } else { bytes };
+        let old = self.gate.evidence(self.now).and_then(|evidence| evidence.ago(Some(IDLE_MS_MIN)));
         let (mut records, mut last_used) = (Vec::new(), 0);
         for (since, id, group) in idle {
-            let is_old = now.0.saturating_sub(since) >= IDLE_MS_MIN;
+            let is_old = old.is_some_and(|old| since <= old);
             if count > count_kept || (bytes > bytes_kept && is_old) {
                 (count, bytes) = (count - 1, bytes - group.bytes(id));
                 last_used = last_used.max(since);
