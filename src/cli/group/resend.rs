@@ -2,8 +2,8 @@
 //! writes to the dead letter topic when a share group gives a record up.
 //!
 //! The command keeps its progress in a *bookmark*: the start offsets of a share group without
-//! members. Unlike the offsets of a consumer group, those never expire. Letters are sent in their
-//! order, so one offset for each partition says which were sent, wherever a run stops.
+//! members. Unlike the offsets of a consumer group, no setting lets those expire. Letters are sent
+//! in their order, so one offset for each partition says which were sent, wherever a run stops.
 
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};

@@ -65,6 +65,7 @@ fn beside_silent_clocks() -> Cluster {
     cluster.hides_clocks = true;
     cluster.run_ms(5000);
     cluster.create_topic("t", 1);
+    cluster.configure(None, "offsets.retention.minutes", "10080");
     cluster
 }
 
@@ -96,6 +97,7 @@ fn it_does_not_either_if_it_hears_only_one_other_clock() {
 }
 
 fn assert_dates_nothing_too_old(mut cluster: Cluster) {
+    cluster.configure(None, "offsets.retention.minutes", "10080");
     cluster.configure(Some("t"), "message.timestamp.type", "LogAppendTime");
     cluster.set_ahead(0, -30);
     assert_eq!(cluster.produce(0, "t", -1), Outcome::At(0));
