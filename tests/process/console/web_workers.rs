@@ -149,16 +149,14 @@ fn the_answer_decides_and_a_request_without_one_is_ended() {
     while endless.write_all(b"working").is_ok() {
         std::thread::sleep(Duration::from_millis(50));
     }
-    worker.wait_for_words(
-        "(it took longer than --job-timeout); the job is given up, with a dead letter",
-    );
+    worker.wait_for_words("(it took longer than --job-timeout); the job is given up, and kept");
     produce(at, "t", "b\nc\n");
     app.next().is("b", 1).answer(400);
     app.next().is("c", 1).answer(422);
     worker.ends_with(0);
     let counts = || ["lag", "dead"].map(|it| partitions(at, "g")[0][it].take());
     wait_until("the dead letters are written", PATIENCE, || counts() == [0, 3]);
-    assert_eq!(worker.said().matches("given up, with a dead letter").count(), 3);
+    assert_eq!(worker.said().matches("given up, and kept as a dead letter").count(), 3);
     assert!(!worker.said().contains("pw"), "{}", worker.said());
 }
 

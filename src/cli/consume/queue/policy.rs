@@ -86,7 +86,8 @@ impl Policy {
                 format!(", with a dead letter in {topic}")
             }
             None if !is_rejected => format!(" unless the group has a higher {LIMIT}"),
-            _ if self.keeps_all_jobs() => ", with a dead letter".into(),
+            // A job that is a dead letter already gets no second one, and stays where it is.
+            _ if self.keeps_all_jobs() => ", and kept as a dead letter".into(),
             Some(_) => " and dropped".into(),
             None => String::new(),
         };
@@ -132,7 +133,7 @@ mod tests {
         for (level, cure, fate) in [
             (None, Some("jobs, give the group"), "given up and dropped"),
             (Some(5), Some("'hutong cluster upgrade'"), "given up and dropped"),
-            (Some(6), None, "given up, with a dead letter"),
+            (Some(6), None, "given up, and kept as a dead letter"),
         ] {
             let known = Some(Settings { limit: 5, letter_topic: None });
             let policy = |settings| Policy { settings, level: level.map(FeatureLevel) };
