@@ -317,7 +317,9 @@ pub fn copy_settings(pair: &mut Pair, sides: &Sides, bounds: &Bounds) -> Result<
     for some in ids.chunks(GROUPS_PER_REQUEST) {
         let mut copies = values(&mut pair.target, some, None)?;
         for (id, source) in values(&mut pair.source, some, None)? {
-            let copy = copies.remove(&id).and_then(Result::ok).unwrap_or_default();
+            let mut copy = copies.remove(&id).and_then(Result::ok).unwrap_or_default();
+            // A value that a user has set may mean more than an equal default, so it is set too.
+            copy.retain(|setting| setting.config_source == SOURCE_GROUP);
             if let Err(why) = &source {
                 notes.push(format!("the settings of group {id} are unknown: {why}"));
             }
