@@ -49,7 +49,7 @@ fn commit(cluster: &mut Cluster, group: &str, partition: i32, offset: i64) {
 }
 
 fn grow(cluster: &mut Cluster, count: i32) {
-    let answer = cluster.call(cluster.leader(), 3, &create_partitions(&["t"], count));
+    let answer = cluster.call(0, 3, &create_partitions(&["t"], count));
     assert_eq!(answer.results[0].error_code, 0);
     cluster.run_ms(100);
 }
@@ -217,7 +217,7 @@ fn a_group_without_members_begins_only_later_partitions_at_their_first_records()
 
 /// Joins a classic group as its only member, and takes these partitions of `t`.
 fn take(node: &mut Node, partitions: &[i32]) {
-    let call = node.cluster.send(0, 2, &join("classic"));
+    let call = node.cluster.send(0, 2, &join("classic").with_rebalance_timeout_ms(20_000));
     let joined = node.answer(&call, 5000);
     let mut bytes = b"\0\0\0\0\0\x01\0\x01t".to_vec();
     bytes.extend((partitions.len() as i32).to_be_bytes());
@@ -323,7 +323,7 @@ fn the_log_start_comes_from_another_shard() {
 #[test]
 fn the_log_start_comes_from_another_node_also_after_a_failover() {
     let mut cluster = Cluster::start_with(3, |_, config| config.groups = 3);
-    cluster.create_topic("t", 1);
+    cluster.create_topic_at(0, "t", 1);
     cluster.run_ms(100);
     commit(&mut cluster, "g", 0, 7);
     grow(&mut cluster, 4);
