@@ -49,7 +49,7 @@ fn a_reset_that_would_delete_records_is_refused_with_the_name_of_its_setting() {
         (&[], &[forever, ("segment.ms", "1000")], TOPIC, "retention.ms=-1"),
         (&[], &[("cleanup.policy", "")], TOPIC, "cleanup.policy="),
         (&[], &[("hutong.retention.queues", "wait")], TOPIC, "hutong.retention.queues=wait"),
-        (&[], &[("hutong.delay.ms", "864000000")], TOPIC, "hutong.delay.ms=864000000"),
+        (&[], &[("hutong.delay.ms", "432000000")], TOPIC, "hutong.delay.ms=432000000"),
         (
             &[("log.retention.ms", "-1"), compact],
             &[("cleanup.policy", "delete")],
