@@ -75,7 +75,8 @@ fn leave_jobs(cluster: &mut Cluster) {
     put(cluster, 2);
     cluster.ask_coordinator(G, &alter_start(G, HERE, 0));
     assert_eq!(work(cluster, G), [0, 1]);
-    put(cluster, 3);
+    put(cluster, 2);
+    put(cluster, 1);
 }
 
 #[test]
@@ -102,8 +103,9 @@ fn the_settings_of_a_topic_and_a_limit_of_bytes_win_over_its_queues() {
         (On::Topic("t"), "hutong.retention.queues", "auto", 2),
         (On::Topic("t"), "hutong.retention.queues", "ignore", 5),
         (On::Topic("t"), "retention.ms", "604800000", 5),
-        (On::Topic("t"), "retention.bytes", "0", 5),
-        (On::Cluster, "log.retention.bytes", "0", 5),
+        // A limit of bytes never deletes the last batch.
+        (On::Topic("t"), "retention.bytes", "0", 4),
+        (On::Cluster, "log.retention.bytes", "0", 4),
     ] {
         let cluster = &mut Layout::OneGroup.start();
         leave_jobs(cluster);
