@@ -1,6 +1,6 @@
 //! The `hutong acl explain` command. It applies the broker's rules to the ACLs that it reads.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use anyhow::Result;
@@ -14,6 +14,8 @@ use crate::cli::access_settings::{ALLOW_EVERYONE, AccessSettings};
 use crate::cli::output::print_as;
 use hutong_client::access::{AclsOff, acl_to_json};
 use hutong_client::cluster::Cluster;
+use hutong_client::settings::{Of, describe, value_of};
+use hutong_protocol::model::letters;
 use hutong_protocol::model::text::printable;
 use hutong_protocol::security::acl::{
     Acl, CLUSTER_NAME, Decision, Operation, Question, ResourceKind, explain,
@@ -58,7 +60,10 @@ struct Explanation<'a> {
 /// Prints for each operation on each resource whether it is allowed, and why.
 pub fn run(cluster: &mut Cluster, args: &ExplainArgs) -> Result<()> {
     let resources = args.resources.all();
-    let acls = acls_on(cluster, &resources)?;
+    let sources = letter_sources(cluster, &resources)?;
+    let of_sources = sources.values().flatten().flatten();
+    let of_sources = of_sources.map(|name| Resource { kind: ResourceKind::Topic, name });
+    let acls = acls_on(cluster, &Vec::from_iter(resources.iter().copied().chain(of_sources)))?;
     // A login that may read ACLs may lack the right to read the cluster's access settings, such as
     // its super users. The settings are then treated as unknown.
     let settings = AccessSettings::read(cluster).unwrap_or_default();
@@ -70,7 +75,16 @@ pub fn run(cluster: &mut Cluster, args: &ExplainArgs) -> Result<()> {
         for &operation in if wants_all { operations_on(kind) } else { &args.operations[..] } {
             check_operation(operation, kind)?;
             let asked = Question { principal, host, operation, kind, name };
-            explanations.push(judge(asked, acls.as_ref(), &settings));
+            let mut explanation = judge(asked, acls.as_ref(), &settings);
+            if let (ResourceKind::Topic, Operation::Read, Some(sources)) =
+                (kind, operation, sources.get(name))
+                && explanation.is_allowed
+                && acls.is_some()
+            {
+                explanation =
+                    with_sources(explanation, sources.as_deref(), acls.as_ref(), &settings);
+            }
+            explanations.push(explanation);
         }
     }
     let json = || explanations.iter().map(Explanation::acl_to_json).collect();
@@ -80,6 +94,46 @@ pub fn run(cluster: &mut Cluster, args: &ExplainArgs) -> Result<()> {
     } else {
         Err(FoundBad.into())
     }
+}
+
+/// For each topic for dead letters among the resources, the topics from which its letters come.
+/// They are `None` if the cluster doesn't tell them.
+fn letter_sources(
+    cluster: &mut Cluster,
+    resources: &[Resource<'_>],
+) -> Result<BTreeMap<String, Option<Vec<String>>>> {
+    let topics = resources.iter().filter(|resource| resource.kind == ResourceKind::Topic);
+    let topics = topics.filter(|topic| topic.name.starts_with(letters::PREFIX));
+    let topics = Vec::from_iter(topics.map(|topic| Of::Topic(topic.name)));
+    let told = if topics.is_empty() { Vec::new() } else { describe(cluster, &topics)? };
+    let sources = told.into_iter().map(|(name, settings)| {
+        let sources = settings.ok().map(|settings| {
+            let list = value_of(&settings, letters::SOURCES).unwrap_or_default();
+            list.split(',').filter(|name| !name.is_empty()).map(str::to_owned).collect()
+        });
+        (name, sources)
+    });
+    Ok(sources.collect())
+}
+
+/// Narrows the right to read a topic for dead letters, which needs that right on their `sources`.
+fn with_sources<'a>(
+    mut allowed: Explanation<'a>,
+    sources: Option<&'a [String]>,
+    acls: Option<&'a BTreeSet<Acl>>,
+    settings: &AccessSettings,
+) -> Explanation<'a> {
+    let Some(sources) = sources else {
+        allowed.reason.push_str("; it must also be allowed to read the sources of dead letters");
+        return allowed;
+    };
+    let asked = allowed.asked;
+    let mut each = sources.iter().map(|name| judge(Question { name, ..asked }, acls, settings));
+    each.find(|source| !source.is_allowed).map_or(allowed, |source| {
+        let (name, why) = (source.asked.name, &source.reason);
+        let reason = format!("its dead letters come from topic {name}, where {why}");
+        Explanation { asked, reason, ..source }
+    })
 }
 
 /// The ACLs on these resources and on the cluster. `None` if ACLs are off.

@@ -1,13 +1,34 @@
 //! Tests of dead letters of a worker without settings.
 
 use crate::broker::{Broker, Scratch};
+use crate::console::queues::script;
 use crate::console::{consume, produce, run};
-use crate::program::{ask, hutong};
+use crate::program::{ask, first_block, hutong};
 
 /// Lets a group reject all records of a topic.
 fn reject_all(at: &str, group: &str, topic: &str) {
     let worker = ["consume", topic, "--queue", group, "--until-end", "--exec", "exit 65"];
     hutong(&[&worker[..], &["--bootstrap", at]].concat()).ok();
+}
+
+#[test]
+fn the_first_lines_of_the_page_work_as_written() {
+    let broker = Broker::start(1, &[]);
+    let printed = script(&broker.address(), &first_block("docs/use/dead-letters.md")).ok();
+    assert_eq!(printed, "invoice\n1 dead letter of group workers sent back\ninvoice\n");
+}
+
+#[test]
+fn the_right_to_read_letters_is_explained_by_their_source() {
+    let broker = Broker::start(1, &["--super-users", "User:ANONYMOUS"]);
+    let at = &broker.address();
+    produce(at, "t", "job\n");
+    reject_all(at, "g", "t");
+    run(at, "acl enable");
+    run(at, "acl allow ann read --topic dlq.g");
+    ask(at, "acl explain ann read --topic dlq.g").expect(1, "its dead letters come from topic t");
+    run(at, "acl allow ann read --topic t");
+    run(at, "acl explain ann read --topic dlq.g");
 }
 
 #[test]
