@@ -117,7 +117,7 @@ fn letters(cluster: &mut Cluster, topic: &'static str) -> Vec<String> {
 fn a_group_without_settings_gets_one_topic_beside_its_queues_when_it_needs_it() {
     for layout in LAYOUTS {
         let cluster = &mut layout.start();
-        cluster.configure(None, "auto.create.topics.enable", "false");
+        alter(cluster, On::Cluster, "auto.create.topics.enable", "false");
         Worker::join(cluster, G, FAR).leave(cluster);
         cluster.run_coarsely_ms(11_000);
         assert_eq!(topics_of(cluster, G), "");
@@ -249,7 +249,7 @@ fn a_letter_that_is_given_up_stays_in_its_topic_and_makes_no_other() {
 #[test]
 fn the_largest_records_are_copied_whole_and_their_letters_can_move() {
     let cluster = &mut Layout::Shards.start_with(|it| it.segment_bytes = 64 << 20);
-    cluster.configure(Some(FAR.0), "max.message.bytes", &RECORD_BATCH_BYTES_MAX.to_string());
+    alter(cluster, On::Topic(FAR.0), "max.message.bytes", &RECORD_BATCH_BYTES_MAX.to_string());
     let sizes = [(RECORD_BATCH_BYTES_MAX - 85, CODEC_NONE), (20 << 20, CODEC_ZSTD)];
     for (bytes, codec) in sizes {
         put(cluster, FAR, &vec![b'x'; bytes], codec);
@@ -281,9 +281,12 @@ fn below_level_6_no_topic_is_made_and_nothing_is_copied_unasked() {
 /// Lets a group of a node with ACLs reject the first record of a topic.
 fn reject_guarded(node: &mut Node, group: &str, topic: &str) {
     let (root, partition) = (node.client("root"), (node.topic_id(topic), 0));
+    // A group's next subscription must wait a while after its last one.
+    node.pass(1100);
     node.ask(root, 1, &beat(group, "member", 0, &[topic]));
     node.pass(100);
-    node.ask(root, 1, &share_fetch(group, "member", partition));
+    let fetched = node.ask(root, 1, &share_fetch(group, "member", partition));
+    assert_eq!(fetched.responses[0].partitions[0].acquired_records.len(), 1);
     let request = share_acknowledge(group, "member", partition, &[(0, 0, Reject)]);
     assert_eq!(node.ask(root, 1, &request).responses[0].partitions[0].error_code, 0);
     node.pass(100);
