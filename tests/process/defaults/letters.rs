@@ -3,6 +3,7 @@
 use crate::broker::{Broker, Scratch};
 use crate::console::queues::script;
 use crate::console::{consume, produce, run};
+use crate::mirror::Sites;
 use crate::program::{ask, first_block, hutong};
 
 /// Lets a group reject all records of a topic.
@@ -91,4 +92,20 @@ fn a_file_of_apply_neither_lists_nor_deletes_an_automatic_topic() {
         run(at, &format!("apply {} --delete topics,settings", file.display()));
         assert_eq!(consume(at, "dlq.g"), "job\n");
     }
+}
+
+#[test]
+fn a_promoted_standby_goes_on_with_the_topic_of_its_source() {
+    let sites = Sites::with(&["jobs"]);
+    reject_all(&sites.source.address(), "g", "jobs");
+    let mut mirror = sites.start("");
+    sites.wait_until_equal("jobs");
+    sites.wait_until_equal("dlq.g");
+    sites.ask("promote --all").ok();
+    mirror.ends_with(0);
+    let at = &sites.target.address();
+    produce(at, "jobs", "next\n");
+    reject_all(at, "g", "jobs");
+    assert!(consume(at, "dlq.g").ends_with("next\n"));
+    ask(at, "group resend-dead g").expect(0, "11 dead letters");
 }
