@@ -7,6 +7,7 @@ use kafka_protocol::messages::DescribeLogDirsRequest;
 
 use super::inherited::{Defaults, is_default, is_retention};
 use super::survey::{Pair, State, Topic};
+use crate::access::are_acls_on;
 use crate::cluster::Cluster;
 use crate::command_line::UsageError;
 use crate::connection::code_of;
@@ -18,7 +19,7 @@ use crate::topic::change::{NewTopic, add_partitions, create};
 use hutong_protocol::kafka::bucket_fields::BucketHealth;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::RECORD_BATCH_BYTES_MAX;
-use hutong_protocol::model::MIRROR_SOURCE;
+use hutong_protocol::model::{MIRROR_SOURCE, letters};
 
 const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
 const TIERING: &str = "remote.storage.enable";
@@ -208,6 +209,9 @@ impl Followed {
         options: &str,
         dry: bool,
     ) -> Result<()> {
+        // Without its list of sources, a topic would give dead letters to the wrong readers.
+        let needs_sources = value_of(source, letters::SOURCES).is_some_and(|list| !list.is_empty())
+            && are_acls_on(target.controller()?)?;
         let mut ask = |settings: &[(&str, String)], validate_only| {
             let settings = settings.iter().map(|(name, value)| (*name, value.as_str())).collect();
             let (name, partitions) = (topic.name.as_str(), Some(topic.partitions as i32));
@@ -229,6 +233,12 @@ impl Followed {
                 match ask(std::slice::from_ref(&setting), true) {
                     Err(why) if is_refusal(&why) && name == MIRROR_SOURCE => {
                         bail!(UsageError(format!("the target takes no mirrors: {why:#}")));
+                    }
+                    Err(why) if needs_sources && name == letters::SOURCES => {
+                        return Err(why).context(
+                            "the target can't guard its dead letters yet: run 'hutong cluster \
+                             upgrade' there",
+                        );
                     }
                     Err(why) if is_refusal(&why) => self.note(topic, name, why),
                     _ => taken.push(setting),
