@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
+use kafka_protocol::messages::DescribeLogDirsRequest;
 
 use super::groups::Bounds;
 use super::settings::own_value;
@@ -12,6 +13,7 @@ use crate::records::now_ms;
 use crate::settings::{Described, Of, value_of, values};
 use crate::topic::offsets::at_time;
 use crate::topic::sizes::Sizes;
+use hutong_protocol::kafka::node_health::NodeHealth;
 
 const RETENTION_MS: &str = "retention.ms";
 const RETENTION_QUEUES: &str = "hutong.retention.queues";
@@ -26,6 +28,14 @@ pub fn holds_retention(cluster: &mut Cluster) -> Result<bool> {
     let told = values(cluster, &[Of::Broker(&id)], Some(&[HOLD]))?.remove(&id);
     let told = told.and_then(Result::ok).unwrap_or_default();
     Ok(value_of(&told, HOLD).is_some_and(|value| value.eq_ignore_ascii_case("true")))
+}
+
+/// Whether a cluster says that its retention by age still spares restored records.
+pub fn spares_restored(cluster: &mut Cluster) -> bool {
+    let request = DescribeLogDirsRequest::default().with_topics(Some(Vec::new()));
+    let answer = cluster.controller().ok().and_then(|broker| broker.send(&request).ok());
+    let mut told = answer.iter().flat_map(|answer| &answer.results).filter_map(NodeHealth::of);
+    told.any(|health| health.spared_ms > 0)
 }
 
 /// The topics among `names` whose retention by age waits for their queues.

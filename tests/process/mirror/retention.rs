@@ -4,6 +4,7 @@ use kafka_protocol::messages::AlterConfigsRequest;
 use kafka_protocol::messages::alter_configs_request::AlterConfigsResource;
 
 use super::{Sites, lines, write};
+use crate::broker::Scratch;
 use crate::console::{consume, run};
 use crate::program::{ask, hutong};
 use crate::waiting::{LONG_PATIENCE, wait_until};
@@ -81,6 +82,25 @@ fn a_promotion_deletes_no_records_that_the_source_holds() {
     sites.ask("promote t").expect_line(1, "hutong.retention.hold=true' at the target");
     run(&west, "cluster config set hutong.retention.hold=true");
     sites.ask("promote t").expect(0, "promoted 1 topic");
+}
+
+#[test]
+fn a_promotion_deletes_no_records_that_a_restore_spares() {
+    let (mut sites, scratch) = (Sites::with(&["t"]), Scratch::new());
+    let (data, backups) = (sites.source.data_dir(), scratch.path.join("backups"));
+    let east = sites.source.address();
+    // The hold keeps the records until they are in the backup.
+    run(&east, "cluster config set hutong.retention.hold=true");
+    run(&east, "topic alter t -c retention.ms=1");
+    hutong(&["backup", data.to_str().unwrap(), backups.to_str().unwrap()]).ok();
+    sites.source.kill();
+    std::fs::remove_dir_all(&data).unwrap();
+    hutong(&["cluster", "restore", backups.to_str().unwrap(), data.to_str().unwrap()]).ok();
+    sites.source.restart();
+    run(&east, "cluster config unset hutong.retention.hold");
+    let _mirror = sites.start("");
+    sites.wait_until_equal("t");
+    sites.ask("promote t").expect_line(1, "the source spares old records of topic t");
 }
 
 #[test]
