@@ -92,7 +92,7 @@ struct Properties(BTreeMap<String, String>);
 impl Properties {
     fn parse(text: &str) -> Result<Properties> {
         let lines = text.lines().map(|line| {
-            // Around a name, a no-break space would hide the property or become a part of its value.
+            // Around a name, a no-break space would hide the property or spoil its value.
             let (head, rest) = line.split_at(line.find(['=', ':']).unwrap_or(line.len()));
             let line = head.replace(is_odd_space, " ") + rest;
             let name = line.split('=').next().unwrap_or_default().trim();

@@ -1,7 +1,7 @@
 //! The broker settings that users can see, and those that can be changed while a broker runs.
 //!
 //! A change applies to the whole cluster. It comes from a command, or from the nodes' options
-//! (`origins`). A few settings also have a value of each node, which the shard passes in.
+//! (`node_options`). A few settings also have a value of each node, which the shard passes in.
 
 use std::collections::{BTreeMap, BTreeSet};
 

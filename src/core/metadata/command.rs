@@ -13,12 +13,12 @@ use std::collections::BTreeMap;
 use super::access::AccessChange;
 use super::codec::{put_settings, read_settings};
 use super::epochs::{Terms, put_terms, read_terms};
-use super::first_settings::FirstSettings;
 use super::layout::Layout;
 use super::letter_topics::NewLetterTopic;
 use super::mirrored::ReceiptChange;
 use super::move_target::Target;
 use super::moves::MoveChange;
+use super::origins::FirstSettings;
 use super::setting::{LONG_VALUE_BYTES_MAX, SETTING_NAME_BYTES_MAX, SETTINGS_MAX};
 use super::share_groups::ShareChange;
 use hutong_protocol::limits::{

@@ -1,8 +1,6 @@
 //! The settings of the cluster that a node is started with, which are also called its *options*:
-//! how it gives them to the cluster, and what it says of those that don't count. `origins` has the
-//! rules by which they count.
-
-use std::collections::BTreeMap;
+//! how it gives them to the cluster, and what it says of those that don't count. `node_options` has
+//! the rules by which they count.
 
 use super::asked::Asked;
 use super::broker_config::{BrokerConfig, TABLES};
@@ -15,10 +13,8 @@ use super::setting::{ConfigChange, ConfigError, Setting, find};
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::release::FeatureLevel;
 
+pub use super::origins::FirstSettings;
 pub use super::other_names::instead;
-
-/// Values by the names of their settings.
-pub type FirstSettings = BTreeMap<String, String>;
 
 /// The command by which a node gives its options to the cluster.
 pub(crate) struct Offer {

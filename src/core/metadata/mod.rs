@@ -45,7 +45,8 @@
 //! - `resets`: what the old request AlterConfigs puts at risk by resetting settings
 //! - `other_names`: what a user may have meant by an unknown setting
 //! - `first_settings`: the settings of the cluster that a node is started with
-//! - `origins`: where the values of broker settings come from, and which of the nodes' values counts
+//! - `origins`: where the values of broker settings come from
+//! - `node_options`: which value counts if nodes were started with a setting
 //! - `keeping`: which of two values of a setting keeps more
 //! - `name`: Kafka's rules for topic names
 //! - `access/`: users, ACLs, quotas and their settings: the state, its changes, and their bytes
@@ -76,6 +77,7 @@ mod mirrored;
 mod move_target;
 mod moves;
 pub mod name;
+mod node_options;
 mod origins;
 mod other_names;
 pub mod placement;

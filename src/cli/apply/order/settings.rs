@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 
 use crate::cli::apply::file::Settings;
+use hutong_core::metadata::first_settings::decides_deletions;
 use hutong_core::metadata::{Compaction, TopicConfig};
 
 const POLICY: &str = "cleanup.policy";
@@ -74,6 +75,14 @@ pub fn between(before: &AllSettings, after: &AllSettings, started: &Settings) ->
         }
     }
     steps
+}
+
+/// Adds those of the nodes' options to a cluster's settings that decide what is deleted, unless a
+/// value of the cluster hides them.
+pub fn add_keeping_options(cluster: &mut Settings, started: BTreeMap<String, String>) {
+    for (name, value) in started.into_iter().filter(|(name, _)| decides_deletions(name)) {
+        cluster.0.entry(name).or_insert(value);
+    }
 }
 
 /// A mix of two sets of settings: the keys that `is_new` accepts come from `new`, and all other
