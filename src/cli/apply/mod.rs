@@ -32,7 +32,6 @@ use hutong_client::access::{self, AclsOff};
 use hutong_client::cluster::{Cluster, ConnectArgs};
 use hutong_client::command_line::UsageError;
 use hutong_client::settings;
-use hutong_core::metadata::first_settings::decides_deletions;
 use hutong_protocol::model::text::printable;
 use plan::{Purpose, Step};
 
@@ -178,11 +177,7 @@ pub fn export(args: &ExportArgs) -> Result<()> {
         complain(&format!("some partitions of topic {name} have more replicas than is exported"));
     }
     // A cluster that is made from the file must keep as much, whatever options its nodes have.
-    for (name, value) in settings::started_with(cluster)? {
-        if decides_deletions(&name) {
-            file.cluster.0.entry(name).or_insert(value);
-        }
-    }
+    order::settings::add_keeping_options(&mut file.cluster, settings::started_with(cluster)?);
     let of_topics = file.topics.values_mut().map(|topic| &mut topic.settings);
     for settings in of_topics.chain([&mut file.cluster]) {
         settings.0.retain(|name, _| !current::is_state(name));
