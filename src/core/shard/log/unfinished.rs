@@ -1,7 +1,7 @@
 //! The limits that queues put on retention, so that no unfinished record is deleted.
 //!
-//! With `hutong.retention.queues` set to `wait` or `follow`, all retention waits for a topic's share
-//! groups. By default, only a retention by age waits that the topic inherits.
+//! With `hutong.retention.queues` set to `wait` or `follow`, all retention waits for a topic's
+//! share groups. By default, only a retention by age waits that the topic inherits.
 
 use crate::metadata::{AlteredStart, Catalog, Reset, Subscription, Topic};
 use crate::partition::Partition;

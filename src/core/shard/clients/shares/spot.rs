@@ -125,8 +125,8 @@ impl<'a> Spot<'a> {
         self.altered().map_or(self.subscription.key, |(number, _)| number)
     }
 
-    /// The topic that the group names for dead letters. It is never the queue's own topic, since letters
-    /// about letters would never end.
+    /// The topic that the group names for dead letters. It is never the queue's own topic,
+    /// since letters about letters would never end.
     pub(super) fn letter_topic(&self) -> Option<&'a str> {
         self.config.letter_topic.as_deref().filter(|name| **name != *self.topic.name)
     }
