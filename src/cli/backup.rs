@@ -120,8 +120,8 @@ pub fn run(args: &BackupArgs) -> anyhow::Result<()> {
     };
     ensure!(
         args.partial,
-        "{} {lack}, since this node has only a part of the cluster: use 'hutong cluster backup', or \
-         ask for a partial copy with --partial",
+        "{} {lack}, since this node has only a part of the cluster: use 'hutong cluster backup', \
+         or ask for a partial copy with --partial",
         args.to.display()
     );
     Ok(())

@@ -130,8 +130,8 @@ pub struct ConsumeArgs {
     json: bool,
     /// What to print: %v value, %k key (both also with {hex} or {base64}), %V and %K their sizes,
     /// %h headers, %h{NAME} one header, %t topic, %p partition, %o offset, %d time, %T time in
-    /// milliseconds, %% and escapes such as \n. kcat's %s and %S are the same as %v and %V [default:
-    /// %v\n, and %v with --exec]
+    /// milliseconds, %% and escapes such as \n. kcat's %s and %S are the same as %v and %V
+    /// [default: %v\n, and %v with --exec]
     #[arg(short, long, value_name = "TEXT")]
     format: Option<Format>,
     /// What to print for a key or a value that is null [default: nothing]
