@@ -36,7 +36,7 @@ pub struct AccessConfig {
 impl AccessConfig {
     /// Whether ACLs have yet to be turned on. No client gets in until then. A founding node that
     /// starts late may find a cluster in use, which stays as it is.
-    pub(crate) fn awaits_acls(&self, catalog: &Catalog) -> bool {
+    pub(crate) fn must_enable_acls(&self, catalog: &Catalog) -> bool {
         self.begins_with_acls && catalog.access().version == 0 && catalog.topics().next().is_none()
     }
 }

@@ -290,7 +290,7 @@ impl Shard {
         let Some(user) = &self.config.access.first_user else { return };
         // ACLs come first, so nobody can log in while they are off. Releases before level 6 know
         // both commands.
-        self.access.has_proposed_acls = self.config.access.awaits_acls(&self.control.catalog);
+        self.access.has_proposed_acls = self.config.access.must_enable_acls(&self.control.catalog);
         let command = Command::Access(match self.access.has_proposed_acls {
             true => AccessChange::Settings {
                 authorizer: Some(true),

@@ -88,7 +88,8 @@ impl Shard {
             // cause that turn.
             self.again |= self.lacks_first_user();
         }
-        if !self.control.has_catalog() || self.config.access.awaits_acls(&self.control.catalog) {
+        if !self.control.has_catalog() || self.config.access.must_enable_acls(&self.control.catalog)
+        {
             return;
         }
         self.offer_options(now);

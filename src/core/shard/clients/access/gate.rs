@@ -46,7 +46,7 @@ impl Sessions {
         if client.principal != ANONYMOUS && self.staleness == Staleness::RightsOutOfDate {
             return Trust { is_unknown: true, ..Trust::NONE };
         }
-        let knows_rights = control.has_catalog() && !self.config.awaits_acls(&control.catalog);
+        let knows_rights = control.has_catalog() && !self.config.must_enable_acls(&control.catalog);
         if client.principal != ANONYMOUS && knows_rights {
             let asker = Asker { connection: *connection, api: API_VERSIONS_KEY };
             let rights = self.rights(&control.catalog).of(asker);
