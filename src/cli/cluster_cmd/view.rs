@@ -9,7 +9,7 @@ use super::found::{Found, Node, list};
 use crate::cli::output::{human_age, human_bytes, plural, table};
 use hutong_client::quorum::{Group, Led, Replica};
 use hutong_core::metadata::layout::NodeState;
-use hutong_core::shard::log::retention::HOLD_LONGER;
+use hutong_node::backup::restore::HOLD_LONGER;
 use hutong_protocol::kafka::replica_lag::{NodeLag, ReplicaLag};
 use hutong_protocol::model::text::printable;
 

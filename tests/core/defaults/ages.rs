@@ -141,8 +141,8 @@ fn a_jump_ages_no_offset() {
 fn a_long_stop_puts_off_no_deadline_of_compaction() {
     let cluster = &mut start(1, LEVELS[1]);
     cluster.configure(Some("t"), "cleanup.policy", "compact");
-    cluster.configure(Some("t"), "min.compaction.lag.ms", "1d");
-    cluster.configure(Some("t"), "max.compaction.lag.ms", "2d");
+    cluster.configure(Some("t"), "min.compaction.lag.ms", "86400000");
+    cluster.configure(Some("t"), "max.compaction.lag.ms", "172800000");
     put(cluster, T, 8, 0);
     cluster.set_ahead(0, 3);
     crash_all(cluster);

@@ -204,7 +204,7 @@ impl Evidence<'_> {
     }
 
     /// The timestamp before which something was `ms` milliseconds old at the moment of this
-    /// evidence. Jumps of the clock don't count. `None` without `ms`, or if the clocks didn't agree.
+    /// evidence. Jumps of the clock don't count. `None` without `ms`, or if the clocks disagreed.
     pub fn ago(&self, ms: Option<i64>) -> Option<i64> {
         Some(self.clock.ago(self.agreed?, ms?))
     }
