@@ -9,6 +9,12 @@ use crate::console::{consume, run};
 use crate::program::{ask, hutong};
 use crate::waiting::{LONG_PATIENCE, wait_until};
 
+fn sorted(text: &str) -> Vec<String> {
+    let mut lines = Vec::from_iter(text.lines().map(str::to_owned));
+    lines.sort();
+    lines
+}
+
 fn reject_all(at: &str, group: &str, topic: &str) {
     let worker = ["consume", topic, "--queue", group, "--until-end", "--exec", "exit 65"];
     hutong(&[&worker[..], &["--bootstrap", at]].concat()).ok();
@@ -66,9 +72,11 @@ fn dead_letters_go_with_the_topic_of_their_jobs() {
     assert!(!ask(&west, "topic describe dlq.payroll").is_ok());
     write(&sites.target, "jobs", 10..12);
     reject_all(&west, "workers", "jobs");
-    assert_eq!(consume(&west, "dlq.workers --from beginning"), lines(0..12));
+    // The new letters may get a partition of their own.
+    assert_eq!(sorted(&consume(&west, "dlq.workers --from beginning")), sorted(&lines(0..12)));
     run(&west, "group resend-dead workers");
-    assert_eq!(run(&west, "consume jobs --queue workers --count 12"), lines(0..12));
+    let again = run(&west, "consume jobs --queue workers --count 12");
+    assert_eq!(sorted(&again), sorted(&lines(0..12)));
 }
 
 #[test]
