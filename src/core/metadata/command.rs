@@ -14,7 +14,6 @@ use super::access::AccessChange;
 use super::codec::{put_settings, read_settings};
 use super::epochs::{Terms, put_terms, read_terms};
 use super::layout::Layout;
-use super::letter_topics::NewLetterTopic;
 use super::mirrored::ReceiptChange;
 use super::move_target::Target;
 use super::moves::MoveChange;
@@ -173,6 +172,37 @@ pub enum Command {
         /// The target of each new partition. There are at most `MOVES_MAX`.
         targets: Vec<Target>,
     },
+}
+
+/// Creates the automatic topic for a share group and a source, unless they have one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NewLetterTopic {
+    /// The topic's random id.
+    pub id: TopicId,
+    /// The id of the share group.
+    pub share_group: String,
+    /// The topic whose records become the letters.
+    pub source: TopicId,
+    /// The Raft group of the topic's first partition.
+    pub group: RaftGroupId,
+}
+
+impl NewLetterTopic {
+    fn encode(&self, out: &mut Vec<u8>) {
+        out.extend(self.id.0);
+        put_text(out, &self.share_group);
+        out.extend(self.source.0);
+        out.extend(self.group.0.to_le_bytes());
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<NewLetterTopic, DecodeError> {
+        Ok(NewLetterTopic {
+            id: reader.topic_id()?,
+            share_group: reader.text(CONSUMER_GROUP_NAME_BYTES_MAX)?.to_owned(),
+            source: reader.topic_id()?,
+            group: RaftGroupId(reader.u32()?),
+        })
+    }
 }
 
 impl Command {

@@ -10,8 +10,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use super::Applied;
 use super::catalog::{Catalog, Topic};
-use super::command::Command;
+use super::command::{Command, NewLetterTopic};
+use super::error::CatalogError;
+use super::name;
 use super::setting::{
     ConfigChange, ConfigError, ConfigKind, DescribedConfig, LONG_VALUE_BYTES_MAX, Rule, Setting,
     list_items, text,
@@ -21,10 +24,8 @@ use super::topic_settings::{
     CLEANUP_POLICY, DELETE, MAX_LAG_MS, MAX_MESSAGE_BYTES, MIN_LAG_MS, RETENTION_BYTES,
     RETENTION_MS, TAKES_LETTERS,
 };
-use super::{Applied, CatalogError, name};
-use hutong_protocol::limits::{CONSUMER_GROUP_NAME_BYTES_MAX, RECORD_BATCH_BYTES_MAX};
-use hutong_protocol::model::codec::{DecodeError, Reader, put_text};
-use hutong_protocol::model::ids::{RaftGroupId, TopicId};
+use hutong_protocol::limits::RECORD_BATCH_BYTES_MAX;
+use hutong_protocol::model::ids::TopicId;
 use hutong_protocol::model::letters::{
     AND_MORE, CHOSEN, GROUP, OVERRIDES, PREFIX, SOURCES, TOPICS,
 };
@@ -32,22 +33,6 @@ use hutong_protocol::model::release::FeatureLevel;
 
 /// How many characters of a group's id and of a source's name a numbered name has at most.
 const NAME_PART_CHARS: usize = 100;
-
-/// The settings in which the cluster notes what it knows of a topic for dead letters.
-pub(super) const OF_LETTER_TOPICS: &[Setting] = &[
-    text(GROUP, "", Rule::Long).about(
-        "The share group for whose dead letters the cluster has made this topic. The cluster sets \
-         it.",
-    ),
-    Setting { kind: ConfigKind::List, ..text(SOURCES, "", Rule::Long) }.about(
-        "The topics whose dead letters this topic has. With ACLs, its readers need READ on all of \
-         them. The cluster sets it, and no topic can be taken off the list.",
-    ),
-    Setting { kind: ConfigKind::List, ..text(OVERRIDES, "", Rule::Any) }.about(
-        "The settings of a topic for dead letters that no longer follow the topic of its jobs, \
-         because somebody has set them. The cluster sets it.",
-    ),
-];
 
 const TOPICS_SETTING: Setting = Setting {
     kind: ConfigKind::List,
@@ -66,37 +51,6 @@ pub(crate) enum Destination<'a> {
     Missing,
     /// Nowhere, until an operator takes this step.
     Blocked(String),
-}
-
-/// Creates the automatic topic for a share group and a source, unless they have one.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NewLetterTopic {
-    /// The topic's random id.
-    pub id: TopicId,
-    /// The id of the share group.
-    pub share_group: String,
-    /// The topic whose records become the letters.
-    pub source: TopicId,
-    /// The Raft group of the topic's first partition.
-    pub group: RaftGroupId,
-}
-
-impl NewLetterTopic {
-    pub(super) fn encode(&self, out: &mut Vec<u8>) {
-        out.extend(self.id.0);
-        put_text(out, &self.share_group);
-        out.extend(self.source.0);
-        out.extend(self.group.0.to_le_bytes());
-    }
-
-    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<NewLetterTopic, DecodeError> {
-        Ok(NewLetterTopic {
-            id: reader.topic_id()?,
-            share_group: reader.text(CONSUMER_GROUP_NAME_BYTES_MAX)?.to_owned(),
-            source: reader.topic_id()?,
-            group: RaftGroupId(reader.u32()?),
-        })
-    }
 }
 
 /// What bounds the life of letters. `None` sets no bound.
@@ -200,8 +154,8 @@ impl Topic {
         }
     }
 
-    /// Whether this is an automatic topic that follows `source`. It doesn't follow a later topic of the same
-    /// name that has other bounds, since its letters are from the earlier one.
+    /// Whether this is an automatic topic that follows `source`. It doesn't follow a later topic of
+    /// the same name that has other bounds, since its letters are from the earlier one.
     pub(crate) fn follows(&self, source: &Topic) -> bool {
         self.is_automatic() && self.letter_sources().next() == Some(&*source.name) && {
             let overrides = self.overrides();

@@ -4,12 +4,12 @@
 //! so that tools which set them work. Their documentation says so.
 
 use super::legacy;
-use super::letter_topics::OF_LETTER_TOPICS;
 use super::setting::{ConfigKind, DefaultValue, Rule, Setting, Tables, boolean, int, long, text};
 use super::topic_config::Compaction;
 use super::without_effect::{KEPT_LATER, KEPT_WITHOUT_EFFECT};
 use crate::metadata::bucket_config::{TIERING_DEFAULTS, TIERING_SETTINGS};
 use hutong_protocol::limits::{RECORD_BATCH_BYTES_DEFAULT, RECORD_BATCH_BYTES_MAX};
+use hutong_protocol::model::letters::{GROUP, OVERRIDES, SOURCES};
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::{MIRROR_SOURCE, MIRRORED_DEFAULTS};
 
@@ -107,6 +107,22 @@ pub(super) const OF_MIRRORED_DEFAULTS: &[Setting] = &[
     long(MIRRORED_DEFAULTS[1].1, -2, -2).about(
         "The retention.bytes that the topic inherits; -2 takes the cluster's. A mirror sets it if \
          its source has another default.",
+    ),
+];
+
+/// The settings in which the cluster notes what it knows of a topic for dead letters.
+pub(super) const OF_LETTER_TOPICS: &[Setting] = &[
+    text(GROUP, "", Rule::Long).about(
+        "The share group for whose dead letters the cluster has made this topic. The cluster sets \
+         it.",
+    ),
+    Setting { kind: ConfigKind::List, ..text(SOURCES, "", Rule::Long) }.about(
+        "The topics whose dead letters this topic has. With ACLs, its readers need READ on all of \
+         them. The cluster sets it, and no topic can be taken off the list.",
+    ),
+    Setting { kind: ConfigKind::List, ..text(OVERRIDES, "", Rule::Any) }.about(
+        "The settings of a topic for dead letters that no longer follow the topic of its jobs, \
+         because somebody has set them. The cluster sets it.",
     ),
 ];
 
