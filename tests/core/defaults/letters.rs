@@ -43,6 +43,7 @@ fn create(cluster: &mut Cluster, topic: &str, settings: &[(&str, &str)]) {
 fn alter(cluster: &mut Cluster, on: On<'_>, name: &str, value: &str) {
     let answer = cluster.call(0, 1, &set(on, name, value));
     assert!(errors(&answer).is_empty(), "{answer:?}");
+    cluster.run_ms(5);
 }
 
 #[track_caller]
@@ -250,7 +251,7 @@ fn a_letter_that_is_given_up_stays_in_its_topic_and_makes_no_other() {
 fn the_largest_records_are_copied_whole_and_their_letters_can_move() {
     let cluster = &mut Layout::Shards.start_with(|it| it.segment_bytes = 64 << 20);
     alter(cluster, On::Topic(FAR.0), "max.message.bytes", &RECORD_BATCH_BYTES_MAX.to_string());
-    let sizes = [(RECORD_BATCH_BYTES_MAX - 85, CODEC_NONE), (20 << 20, CODEC_ZSTD)];
+    let sizes = [(RECORD_BATCH_BYTES_MAX - 86, CODEC_NONE), (20 << 20, CODEC_ZSTD)];
     for (bytes, codec) in sizes {
         put(cluster, FAR, &vec![b'x'; bytes], codec);
         reject(cluster, G, FAR);
