@@ -52,7 +52,7 @@ fn records_are_not_refused_for_a_full_disk_when_a_disk_only_stood_still() {
         let (mut cluster, leader, [dead, slow]) = with_roles(Cluster::with_topic(3));
         cluster.kill(dead);
         cluster.stall_disk(slow, true);
-        assert_eq!(cluster.produce(leader, "t", 1), Outcome::At(0));
+        assert_eq!(cluster.produce(leader, "t", 3), Outcome::At(0));
         cluster.run_ms(stands_ms);
         cluster.stall_disk(slow, false);
         cluster.run_ms(100);
@@ -122,7 +122,7 @@ fn a_node_leads_again_when_the_entries_that_needed_another_segment_were_cut_off(
     cluster.fill_disk(0, true);
     cluster.cut_off(0, true);
     // The second of these records begins a segment, so the journal asks for another one.
-    cluster.fill_with(0, 1, &value, 1..3);
+    cluster.fill_with(0, 3, &value, 1..3);
     cluster.run_ms(5000);
     cluster.assert_said(0, "no disk space for segment");
     cluster.cut_off(0, false);

@@ -71,7 +71,7 @@ fn a_new_leader_goes_on_in_a_segment_that_the_old_one_has_closed() {
     let value = vec![7; VALUE_BYTES as usize];
     produce(&mut cluster, 0..30);
     cluster.cut_off(0, true);
-    cluster.fill_with(0, 1, &value, 30..33);
+    cluster.fill_with(0, 3, &value, 30..33);
     cluster.run_ms(100);
     let append = |cluster: &Cluster| cluster.snapshot(0).groups[0].append;
     assert!(append(&cluster) > 128 * MIB, "the old leader has closed its segment");
