@@ -35,7 +35,7 @@ fn plant(cluster: &mut Cluster, code: u32, data: &[u8]) {
     let position = cluster.position_of(0, 0);
     let first = cluster.block(0, position);
     let first = Entry::read(&first, position).expect("it is whole");
-    let (records, batch) = first.runs().next().expect("it has the record");
+    let (records, batch) = first.runs().last().expect("it ends with the record");
     (0..cluster.node_count()).for_each(|node| cluster.kill(node));
     let mut last = (first.end(), first.crc);
     for (offset, code, data) in [(1, code, data), (2, 1, first.data(batch))] {
