@@ -135,6 +135,11 @@ impl Topic {
         self.name.starts_with(PREFIX) && self.config.raw.get(GROUP).is_some_and(|id| !id.is_empty())
     }
 
+    /// Whether the topic's retention is the deadline by which its letters' values must be erased.
+    pub(crate) fn erases_letters(&self) -> bool {
+        self.config.deadline_ms().is_some() && self.is_automatic()
+    }
+
     fn overrides(&self) -> BTreeSet<&str> {
         self.config.items(OVERRIDES).collect()
     }

@@ -233,6 +233,23 @@ fn no_letter_keeps_an_erased_value_on_the_disk() {
 }
 
 #[test]
+fn neither_a_hold_nor_a_jump_of_the_clock_delays_the_deadline_of_a_letter() {
+    for is_held in [true, false] {
+        let lag = if is_held { "20000" } else { "3600000" };
+        let cluster = &mut lone(&[("cleanup.policy", "compact"), ("max.compaction.lag.ms", lag)]);
+        fail(cluster, G, JOBS, "secret");
+        assert_eq!(letters(cluster, DEAD), ["secret"]);
+        match is_held {
+            true => cluster.configure(None, "hutong.retention.hold", "true"),
+            false => cluster.set_ahead(0, 2),
+        }
+        cluster.run_coarsely_ms(45_000);
+        fail(cluster, G, JOBS, "newer");
+        assert_eq!(letters(cluster, DEAD), ["newer"], "held: {is_held}");
+    }
+}
+
+#[test]
 fn a_letter_that_is_given_up_stays_in_its_topic_and_makes_no_other() {
     let cluster = &mut lone(&[]);
     fail(cluster, G, JOBS, "job");

@@ -6,7 +6,7 @@
 //! checkpoint covers them.
 //!
 //! Every deletion is judged as of the last moment at which the shard's catalog was confirmed to be
-//! current (`evidence`). Nothing is deleted while the operator holds retention.
+//! current (`evidence`). While the operator holds retention, only dead letters with a deadline go.
 //!
 //! A record's age counts from its timestamp or its arrival, whichever is later (`arrival_times`).
 //! For a day after a restore, nothing in the restored partitions is deleted for its age.
@@ -125,7 +125,7 @@ impl Upkeep {
         if slots.start == 0 {
             self.is_behind = log.control.iter().any(is_move);
         }
-        if !catalog.broker_config().holds_retention && !self.is_behind {
+        if !self.is_behind {
             let moves = moves(log, slots, catalog, evidence, &mut self.removed);
             log.control.extend(moves);
         }
@@ -262,6 +262,7 @@ fn moves(
     removed: &mut Removed,
 ) -> Vec<ControlItem> {
     let (mut moves, mut expiries) = (Vec::new(), Expiries::default());
+    let is_held = catalog.broker_config().holds_retention;
     for partition in log.partitions.within(slots) {
         let Some((topic, number)) = catalog.partition(partition.key) else { continue };
         // The log start of a sealed partition may be on its way to the copy, and must not go back.
@@ -269,9 +270,18 @@ fn moves(
             continue;
         }
         let config = &topic.config;
+        // Letters have copies of values that must be erased. No hold, restore or jump delays that.
+        let has_deadline = topic.erases_letters();
+        if is_held && !has_deadline {
+            continue;
+        }
         let is_restored = evidence.spares(topic.partitions[number as usize].first_key);
-        let kept_from = |ms: Option<i64>, bytes| {
-            let retention = evidence.retention(log, partition, ms.filter(|_| !is_restored), bytes);
+        let kept_from = |ms: Option<i64>, bytes: Option<u64>| {
+            let (age_ms, bytes) = (ms.filter(|_| !is_restored), bytes.filter(|_| !is_held));
+            let mut retention = evidence.retention(log, partition, age_ms, bytes);
+            if has_deadline {
+                retention.timestamp = ms.and_then(|ms| evidence.ago_with_jumps(ms));
+            }
             retained_from(partition, &log.settled, &log.stores.arrival_times, &retention)
         };
         let finished = finished_until(partition, &log.stores.queues, catalog);
@@ -287,7 +297,7 @@ fn moves(
             offset = offset.max(local.min(log.packed_end(partition)));
         }
         let offset = offset.min(finished);
-        if config.drops_finished && finished > partition.log_start() {
+        if config.drops_finished && !is_held && finished > partition.log_start() {
             let (partition, offset) = (partition.key, finished);
             moves.push(ControlItem::LogStart { partition, offset, request: None });
         } else if offset > partition.log_start() {
