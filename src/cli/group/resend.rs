@@ -13,6 +13,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::Args;
 
+use self::replaced::CurrentValues;
 use crate::cli::complain;
 use crate::cli::limits::{
     CONSOLE_DECOMPRESSED_BYTES_MAX, CONSOLE_FETCH_BYTES, CONSOLE_QUEUE_BYTES_MAX,
@@ -24,7 +25,7 @@ use hutong_client::cluster::{Cluster, Key, topic};
 use hutong_client::command_line::signals::stop_on_signal;
 use hutong_client::connection::{check, code_of};
 use hutong_client::produce::{Entry, Receipts, SendOptions, Sender};
-use hutong_client::queue::describe::{Queues, alter_starts, altered_starts, queues};
+use hutong_client::queue::describe::{Queues, alter_starts, altered_starts, queues, share_group};
 use hutong_client::records::leaders::Leaders;
 use hutong_client::records::retry::RetryTimeout;
 use hutong_client::records::{FetchOptions, Fetched, Record, fetch};
@@ -38,6 +39,8 @@ use hutong_protocol::kafka::record_batch::{CODEC_NONE, CODEC_ZSTD};
 use hutong_protocol::limits::{CONSUMER_GROUP_NAME_BYTES_MAX, RECORD_BATCH_BYTES_MAX};
 use hutong_protocol::model::letters::{AND_MORE, TOPICS};
 use hutong_protocol::model::text::printable;
+
+mod replaced;
 
 /// How many milliseconds a producer's clock may be ahead of the broker's.
 const CLOCK_SKEW_MS: i64 = 1000;
@@ -118,6 +121,7 @@ struct Resender<'a> {
     gone: usize,
     /// The option that names the current topic of letters, if the group has several.
     which_topic: String,
+    current: CurrentValues,
 }
 
 /// Sends the dead letters that exist now. Letters that arrive meanwhile are left for the next run.
@@ -146,6 +150,7 @@ pub fn run(cluster: &mut Cluster, args: &ResendArgs) -> Result<()> {
         passed_over: 0,
         gone: 0,
         which_topic: String::new(),
+        current: CurrentValues::default(),
     };
     let outcome = topics.iter().try_for_each(|letters| {
         if topics.len() > 1 {
@@ -192,7 +197,28 @@ fn letter_topics(cluster: &mut Cluster, id: &str) -> Result<Vec<String>> {
         !topics.contains(&AND_MORE),
         "group {group} has too many topics for dead letters: name each with --letters"
     );
+    if topics.is_empty() {
+        check_none_dead(cluster, id)?;
+    }
     Ok(topics.into_iter().map(str::to_owned).collect())
+}
+
+/// Checks that a group without topics for dead letters exists, and has given up no job.
+fn check_none_dead(cluster: &mut Cluster, id: &str) -> Result<()> {
+    let group = printable(id);
+    ensure!(
+        share_group(cluster, id)?.is_some(),
+        "there is no share group {group}: 'hutong group list' names the groups"
+    );
+    let states = queues(cluster, id)?.into_values().filter_map(|queue| queue.state);
+    let dead: i64 = states.map(|state| state.dead).sum();
+    ensure!(
+        dead == 0,
+        "group {group} has given up {}, but has no topic with their letters any more: if they \
+         are in another one, name it with --letters",
+        plural(dead as usize, "job")
+    );
+    Ok(())
 }
 
 /// The id of a group's bookmark. The end of an id that leaves no room is replaced by a checksum.
@@ -317,11 +343,15 @@ impl Resender<'_> {
         for letter in letters {
             self.retry_timeout.check_stop()?;
             if let Err(error) = leaders.check_partition(letter.origin.partition) {
-                self.pass_over(
-                    &letter.origin,
-                    &format!("{}: {error}", Quiet.describe(&letter.origin)),
-                );
+                let why = format!("{}: {error}", Quiet.describe(&letter.origin));
+                self.pass_over(&letter.origin, &format!("{why}; add partitions to its topic"));
             } else if let Some(entry) = self.filled(letter)? {
+                if self.args.only.is_none() && self.is_replaced(&entry)? {
+                    let why = "has an old value of its key, which would replace the current one";
+                    let which = Quiet.describe(&entry.origin);
+                    self.pass_over(&entry.origin, &format!("{which} {why}"));
+                    continue;
+                }
                 bytes += entry.bytes();
                 entries.push(entry);
             }
@@ -383,10 +413,10 @@ impl Resender<'_> {
     /// The record to send for a dead letter. If the letter has no copy of the record, it is read
     /// from its original partition. `None` if the record is gone or is skipped.
     fn filled(&mut self, letter: &Entry<Origin>) -> Result<Option<Entry<Origin>>> {
-        if letter.origin.has_copy {
+        let origin = &letter.origin;
+        if origin.has_copy {
             return Ok(Some(letter.clone()));
         }
-        let origin = &letter.origin;
         let which = Quiet.describe(origin);
         let fetched = self.fetch(&origin.topic, origin.partition, origin.offset, 1)?;
         let mut found = None;

@@ -56,7 +56,11 @@ fn the_jobs_of_all_topics_of_a_group_come_back_whole_from_their_letters() {
 fn sending_letters_back_fails_if_a_job_is_gone() {
     let broker = Broker::start(1, &[]);
     let at = &broker.address();
-    ask(at, "group resend-dead g").expect(0, "0 dead letters");
+    ask(at, "group resend-dead g").expect(1, "there is no share group g");
+    produce(at, "first", "a\n");
+    reject_all(at, "h", "first");
+    run(at, "topic delete dlq.h");
+    ask(at, "group resend-dead h").expect(1, "has given up 1 job, but has no topic");
 
     produce(at, "t", "a\n");
     reject_all(at, "g", "t");
@@ -76,6 +80,20 @@ fn sending_letters_back_fails_if_a_job_is_gone() {
     reject_all(at, "g", "t");
     run(at, "topic delete t");
     ask(at, "group resend-dead g").expect(1, "topic t is gone");
+}
+
+#[test]
+fn a_job_that_is_sent_back_undoes_no_change_of_its_key() {
+    let broker = Broker::start(1, &[]);
+    let at = &broker.address();
+    run(at, "topic create users --config cleanup.policy=compact");
+    produce(at, "users -K :", "ann:deleted\nbob:replaced\ncid:current\n");
+    reject_all(at, "g", "users");
+    produce(at, "users -K : --tombstones", "ann:\nbob:new\n");
+    ask(at, "group resend-dead g").expect(1, "1 dead letter of group g sent back, and 2 passed");
+    assert_eq!(consume(at, "users --from 5"), "current\n");
+    run(at, "group resend-dead g --only 0:1");
+    assert_eq!(consume(at, "users --from 6"), "replaced\n");
 }
 
 #[test]
