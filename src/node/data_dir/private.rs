@@ -17,8 +17,17 @@ use super::files::{names_in, unless_gone};
 const OTHERS: u32 = 0o007;
 
 /// The files that lie directly in a data directory. Any other file there is the operator's.
-const OWN_FILES: [&str; 8] =
-    ["lock", "hutong.json", "nodes.json", "exposure.json", "acls-on", "votes", "copy", "checksums"];
+const OWN_FILES: [&str; 9] = [
+    "lock",
+    "hutong.json",
+    "nodes.json",
+    "exposure.json",
+    "ages.json",
+    "acls-on",
+    "votes",
+    "copy",
+    "checksums",
+];
 
 /// Adds the rights of others to the umask of this process. It must have no other thread yet.
 pub fn close_new_files() {

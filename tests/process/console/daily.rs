@@ -128,7 +128,6 @@ fn what_will_surprise_is_told(at: &str) {
     let dated = |ms: i64| format!("{{\"value\":1}}\n{{\"value\":2,\"timestamp\":{ms}}}");
     for (line, input, words) in [
         ("odd", "[\n  {\"id\": 1}\n]\n".into(), "looks like one JSON document"),
-        ("odd --json", dated(1_700_000_000_000), "line 2 of standard input is older than"),
         ("odd --json", dated(now_ms() / 1000), "looks like seconds"),
         ("froms", "a".into(), "did you mean forms?"),
     ] {
@@ -138,6 +137,7 @@ fn what_will_surprise_is_told(at: &str) {
     assert_eq!(warning(at, "odd", "[INFO] a\n[INFO] b\n"), "");
     assert_eq!(warning(at, "odd", "{\"id\":1}\n{\"id\":2}\n"), "");
     assert_eq!(warning(at, "odd --json", &dated(now_ms())), "");
+    assert_eq!(warning(at, "odd --json", &dated(1_700_000_000_000)), "");
 }
 
 fn lag_and_trim(at: &str) {
