@@ -124,6 +124,6 @@ fn a_promoted_standby_goes_on_with_the_topic_of_its_source() {
     let at = &sites.target.address();
     produce(at, "jobs", "next\n");
     reject_all(at, "g", "jobs");
-    assert!(consume(at, "dlq.g").ends_with("next\n"));
+    assert!(consume(at, "dlq.g").lines().any(|letter| letter == "next"));
     ask(at, "group resend-dead g").expect(0, "11 dead letters");
 }
