@@ -328,4 +328,6 @@ fn a_worker_that_may_not_read_its_groups_settings_skips_no_job() {
         site.tool(ANN).run("consume jobs --queue workers --from end --until-end").ok(),
         PIPED
     );
+    site.tool(ADMIN).ok("acl consume ann --topic jobs --group late");
+    assert_eq!(site.tool(ANN).run("consume jobs --queue late --from end --until-end").ok(), "");
 }

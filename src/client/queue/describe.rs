@@ -15,7 +15,9 @@ use crate::connection::check;
 use crate::group::consumer_group::{ConsumerGroup, Member};
 use crate::group::coordinator::{Committed, Subject, group_id};
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::share_offsets::{ALTERED_START_TAG, QUEUE_STATE_TAG, QueueState};
+use hutong_protocol::kafka::share_offsets::{
+    ALTERED_START_TAG, QUEUE_STATE_TAG, QueueState, UNLESS_SET_TAG,
+};
 use hutong_protocol::model::codec::Reader;
 
 /// The type and the protocol of share groups.
@@ -148,6 +150,14 @@ pub fn sum<'a>(mut queues: impl Iterator<Item = &'a Queue>) -> Option<QueueState
 /// Lets a share group without members begin again at these offsets. A missing group is created.
 pub fn alter_starts(cluster: &mut Cluster, id: &str, starts: &Committed) -> Result<()> {
     send_starts(cluster, id, starts, AlterShareGroupOffsetsRequest::default())
+}
+
+/// Like [`alter_starts`], but Hutong from level 6 on changes nothing if the group has a
+/// `share.auto.offset.reset`.
+pub fn offer_starts(cluster: &mut Cluster, id: &str, starts: &Committed) -> Result<()> {
+    let request = AlterShareGroupOffsetsRequest::default();
+    let request = request.with_unknown_tagged_field(UNLESS_SET_TAG, Default::default());
+    send_starts(cluster, id, starts, request)
 }
 
 /// Like [`alter_starts`], but fills in and sends a request that the caller may have given tagged

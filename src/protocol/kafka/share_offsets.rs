@@ -22,6 +22,10 @@ pub const QUEUE_STATE_TAG: i32 = 10_000;
 /// offset, it stays when retention passes it.
 pub const ALTERED_START_TAG: i32 = 10_001;
 
+/// An AlterShareGroupOffsets request with this tagged field changes nothing if the group has a
+/// `share.auto.offset.reset`. It is for workers that may not read the group's settings.
+pub const UNLESS_SET_TAG: i32 = 10_000;
+
 /// How far a share group has come in one partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct QueueState {

@@ -111,7 +111,7 @@ impl Settings {
 }
 
 /// The cluster's feature level, which every login may know.
-fn level(cluster: &mut Cluster) -> Result<Option<FeatureLevel>> {
+pub(super) fn level(cluster: &mut Cluster) -> Result<Option<FeatureLevel>> {
     let request = ApiVersionsRequest::default()
         .with_client_software_name(text("hutong"))
         .with_client_software_version(text(env!("CARGO_PKG_VERSION")));

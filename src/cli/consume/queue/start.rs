@@ -2,16 +2,18 @@
 
 use anyhow::{Result, ensure};
 
+use super::policy::level;
 use crate::cli::complain;
 use crate::cli::consume::ConsumeArgs;
 use crate::cli::position::Position;
 use hutong_client::cluster::{Cluster, topic};
 use hutong_client::connection::code_of;
 use hutong_client::group::settings::settings;
-use hutong_client::queue::describe::{alter_starts, queues};
+use hutong_client::queue::describe::{offer_starts, queues};
 use hutong_client::records::leaders::Leaders;
 use hutong_client::records::retry::RetryTimeout;
 use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::model::release::FeatureLevel;
 
 const RESET: &str = "share.auto.offset.reset";
 
@@ -50,6 +52,10 @@ fn place(
     match settings(cluster, group)? {
         Some(own) if own.iter().any(|setting| setting.name.as_str() == RESET) => return Ok(true),
         Some(_) => {}
+        // The broker itself then prefers the group's setting.
+        None if level(cluster)? >= Some(FeatureLevel::SAFE_DEFAULTS) => {}
+        // There, a group without that setting begins at the end anyway.
+        None if args.from == Position::END => return Ok(true),
         None => complain(&format!(
             "without DESCRIBE_CONFIGS on the group, --from counts, and not its {RESET}"
         )),
@@ -57,7 +63,7 @@ fn place(
     let partitions = Vec::from_iter(0..leaders.count());
     let starts = args.from.find(cluster, name, &partitions, false)?;
     let named = starts.iter().map(|(number, start)| ((topic(name), *number), *start));
-    let Err(error) = alter_starts(cluster, group, &named.collect()) else { return Ok(true) };
+    let Err(error) = offer_starts(cluster, group, &named.collect()) else { return Ok(true) };
     if code_of(&error) != Some(ErrorCode::NON_EMPTY_GROUP) {
         return Err(error);
     }

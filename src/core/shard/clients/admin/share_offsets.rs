@@ -18,6 +18,7 @@ use crate::shard::clients::fetch::place;
 use crate::shard::clients::shares::check_empty;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::mirror_fields::MIRROR_TAG;
+use hutong_protocol::kafka::share_offsets::UNLESS_SET_TAG;
 
 impl Admin<'_> {
     /// Handles an AlterShareGroupOffsets request. It creates a group that doesn't exist.
@@ -55,6 +56,10 @@ impl Admin<'_> {
                     .with_topic_id(uuid_of(topic))
                     .with_partitions(partitions.collect()),
             );
+        }
+        let config = self.control.catalog.group_configs().of_share(&request.group_id);
+        if config.reset.is_some() && request.unknown_tagged_fields.contains_key(&UNLESS_SET_TAG) {
+            starts.clear();
         }
         let mut change = (!starts.is_empty()).then_some(ShareChange::AlterOffsets(starts));
         if request.unknown_tagged_fields.contains_key(&MIRROR_TAG) {
