@@ -200,8 +200,9 @@ fn a_new_worker_gets_all_jobs_of_a_new_topic_while_a_killed_one_is_still_a_membe
     killed.signal(Signal::SIGKILL);
     run(at, "topic delete t");
     produce(at, "t", "first\nsecond\n");
-    ask(at, "consume t --queue g --from 1").expect_line(1, "the group has members");
     assert_eq!(consume(at, "t --queue g"), "first\nsecond\n");
+    produce(at, "u", "first\nsecond\n");
+    assert_eq!(consume(at, "u --queue g --from 1"), "second\n");
 }
 
 #[test]
