@@ -145,14 +145,15 @@ impl AgeClock {
     }
 }
 
-/// Joins the two neighbouring jumps whose ages differ least in proportion. The result never lets
-/// anything be deleted earlier.
+/// Joins two neighbouring jumps at the age of the younger one, so nothing is deleted earlier. It
+/// takes the two that leave the smallest gap in proportion. If only their own ages counted, the
+/// oldest jump would be joined again and again, and would never grow old.
 fn join_closest(jumps: &mut Vec<Jump>) {
     let ratio = |at: &usize| {
-        let (older, younger) = (jumps[*at].age_ms, jumps[*at + 1].age_ms);
+        let (older, younger) = (jumps[*at - 1].age_ms, jumps[*at + 1].age_ms);
         1000 * i128::from(older.max(1)) / i128::from(younger.max(1))
     };
-    let Some(at) = (0..jumps.len() - 1).min_by_key(ratio) else { return };
+    let Some(at) = (1..jumps.len() - 1).min_by_key(ratio) else { return };
     let older = jumps.remove(at);
     jumps[at].by_ms = jumps[at].by_ms.saturating_add(older.by_ms.max(0));
 }
