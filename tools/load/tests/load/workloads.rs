@@ -1,8 +1,9 @@
 //! Runs each workload as a user would, against a sink or a broker.
 
 use std::path::Path;
+use std::process::Command;
 
-use crate::common::{Scratch, Server, complaints, json, load};
+use crate::common::{Scratch, Server, broker_binary, complaints, json, load};
 use hutong_hlog::log::LogReader;
 
 /// Without a warm-up, everything that is sent is measured.
@@ -111,7 +112,10 @@ fn a_queue_is_worked_through_and_its_deliveries_are_timed() {
         let timed = run(line);
         assert!(timed["p50_ns"].as_u64().is_some_and(|ns| ns > 0), "{timed}");
     }
-    // This topic takes no notice of delays.
+    // With this setting, the topic takes no notice of delays.
+    let alter = "topic alter deliveries --config hutong.delay.max.ms=0 --bootstrap";
+    let mut hutong = Command::new(broker_binary().unwrap());
+    assert!(hutong.args(alter.split(' ')).arg(&broker.address).output().unwrap().status.success());
     let words =
         ["deliveries", "--duration", "200ms", "--delay", "1h", "--bootstrap", &broker.address];
     assert!(complaints(&load(&words))[0].ends_with("early"));
