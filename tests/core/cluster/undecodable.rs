@@ -41,7 +41,7 @@ fn plant(cluster: &mut Cluster, code: u32, data: &[u8]) {
     for (offset, code, data) in [(1, code, data), (2, 1, first.data(batch))] {
         let (position, previous_crc) = last;
         let index = LogIndex(first.header.index.0 + offset as u64);
-        let header = EntryHeader { position, index, previous_crc, ..first.header };
+        let header = EntryHeader { position, index, previous_crc, run_count: 1, ..first.header };
         let (base_offset, last_offset, bytes) = (Offset(offset), Offset(offset), data.len() as u32);
         let run = Run { kind: RunKind::Records, base_offset, last_offset, bytes, ..records };
         let mut block = vec![0; 4096];
