@@ -23,6 +23,8 @@ const FIRST_ANSWER: i32 = i32::MIN;
 pub struct Operator {
     waiting_since: Option<u64>,
     next_at: u64,
+    /// The request that follows once the hello on this connection is answered.
+    unsent: Option<(u64, Visit)>,
 }
 
 impl Behaviour for Operator {
@@ -33,7 +35,7 @@ impl Behaviour for Operator {
             return again;
         }
         link.hang_up(world);
-        self.waiting_since = None;
+        (self.waiting_since, self.unsent) = (None, None);
         let (place, visit) = match world.next_rise() {
             Some(rise) => rise,
             None if !world.plan.has_changes() && world.is_loaded() => return again,
@@ -56,14 +58,8 @@ impl Behaviour for Operator {
         world.trace.event(world.now, &[21, id], || format!("{place:?} is asked for {visit:?}"));
         let mut hello = Vec::new();
         Request::Hello(Hello::of_visitor("")).encode(&mut hello);
-        let asked = visit.encode();
-        let what =
-            if let Visit::Change(change) = visit { What::Change(change) } else { What::Raise };
-        for (serial, (what, payload)) in (0..).zip([(What::Hello, hello), (what, asked)]) {
-            let mut frame = Vec::new();
-            put(&mut frame, Kind::Request, Serial::new(serial), &payload);
-            world.ask_frame(id, FIRST_ANSWER + serial as i32, 0, what, None, frame.into());
-        }
+        ask(world, id, 0, What::Hello, &hello);
+        self.unsent = Some((id, visit));
         again
     }
 
@@ -71,6 +67,14 @@ impl Behaviour for Operator {
     fn told(&mut self, world: &mut World, reply: Reply) {
         // Only the answer to the hello comes as a frame.
         if matches!(reply, Reply::Frame(_)) {
+            if let Some((id, visit)) = self.unsent.take() {
+                let asked = visit.encode();
+                let what = match visit {
+                    Visit::Change(change) => What::Change(change),
+                    _ => What::Raise,
+                };
+                ask(world, id, 1, what, &asked);
+            }
             return;
         }
         self.waiting_since = None;
@@ -81,6 +85,13 @@ impl Behaviour for Operator {
 
     /// It finds out by itself whether the change was made.
     fn disconnected(&mut self) {
-        self.waiting_since = None;
+        (self.waiting_since, self.unsent) = (None, None);
     }
+}
+
+/// Sends the request with this number on a connection.
+fn ask(world: &mut World, connection: u64, serial: u32, what: What, payload: &[u8]) {
+    let mut frame = Vec::new();
+    put(&mut frame, Kind::Request, Serial::new(serial), payload);
+    world.ask_frame(connection, FIRST_ANSWER + serial as i32, 0, what, None, frame.into());
 }
