@@ -144,7 +144,7 @@ def check(work: Path, first_port: int, folder: Path, shape: str, wanted: Stored)
         if later:
             yield from use(nodes, later, wanted["ends"]["copied/0"][1])
         if has_level_4:
-            yield from level_4.use(nodes, later["ordered"], wanted["journals"])
+            yield from level_4.use(nodes, later["ordered"], wanted["journals"], is_backup)
     finally:
         nodes.stop(signal.SIGKILL)
 

@@ -116,12 +116,16 @@ def work_in_order(nodes: Nodes, group: str, topic: str, wanted: dict[str, list[A
     yield from differences({group: wanted}, {group: found})
 
 
-def use(nodes: Nodes, ordered: dict[str, Any], journals_before: dict[str, int]) -> Iterator[str]:
+def use(nodes: Nodes, ordered: dict[str, Any], journals_before: dict[str, int], is_restored: bool) -> Iterator[str]:
     """The other queues must have been worked off, so that retention may take their records."""
     for group, (topic, jobs) in ordered.items():
         yield from work_in_order(nodes, group, topic, jobs)
-    finished = [f"{way}-{part}" for way in ("wait", "follow") for part in PARTS]
+    # Retention by age spares restored records for a day. With `follow`, age doesn't count.
+    spared = [f"wait-{part}" for part in PARTS if is_restored]
+    finished = {f"{way}-{part}" for way in ("wait", "follow") for part in PARTS} - set(spared)
     wait("retention behind the queues", lambda: not any(records(nodes, topic, 0, "read_committed") for topic in finished))
+    kept = {topic: bool(records(nodes, topic, 0, "read_committed")) for topic in spared}
+    yield from differences({"restored records": dict.fromkeys(spared, True)}, {"restored records": kept})
     nodes.tool("topic", "create", "placed-now", "--partitions", "12")
     wait("the new partitions", lambda: sum(journals(nodes).values()) >= sum(journals_before.values()) + 12)
     wanted, found = ({group: count > 0 for group, count in counts.items()} for counts in (journals_before, journals(nodes)))
