@@ -64,7 +64,7 @@ mod cluster {
     #[test]
     #[ignore = "takes long"]
     fn skipping_the_truncation() {
-        breaks(large_journals(3), Lie::SkipsTruncation, 22, "doesn't hold Written");
+        breaks(large_journals(3), Lie::SkipsTruncation, 7, "doesn't hold Written");
     }
 
     #[test]
@@ -112,7 +112,7 @@ mod membership {
     #[test]
     #[ignore = "takes long"]
     fn taking_the_catalog_from_a_node_with_the_only_replica() {
-        breaks(lasting(4, "removals"), Lie::TakesCatalogFromLeaver, 3, "takes no record");
+        breaks(lasting(4, "removals"), Lie::TakesCatalogFromLeaver, 18, "takes no record");
     }
 }
 
@@ -208,7 +208,7 @@ mod dense {
     #[test]
     #[ignore = "takes long"]
     fn compacting_the_last_record_away() {
-        breaks(nodes(1), Lie::DropsLastRecord, 5, "it is the last record");
+        breaks(nodes(1), Lie::DropsLastRecord, 4, "it is the last record");
     }
 
     #[test]
@@ -322,13 +322,13 @@ mod queues {
     #[ignore = "takes long"]
     fn a_delayed_record_that_is_passed_over_or_comes_early() {
         breaks(queues(1), Lie::SkipsDelayed, 2, "waits in vain");
-        breaks(queues(1), Lie::DeliversEarly, 1, "it is early");
+        breaks(queues(1), Lie::DeliversEarly, 4, "it is early");
     }
 
     #[test]
     #[ignore = "takes long"]
     fn a_bound_that_is_not_reported() {
-        breaks(queues(1), Lie::HidesBound, 40, "waits in vain");
+        breaks(queues(1), Lie::HidesBound, 37, "waits in vain");
     }
 
     #[test]
@@ -341,7 +341,7 @@ mod queues {
     #[ignore = "takes long"]
     fn a_record_that_overtakes_another_with_its_key() {
         breaks(queues(1), Lie::IgnoresKeys, 1, "out of order");
-        breaks(queues(1), Lie::FreesKeyAtRelease, 7, "out of order");
+        breaks(queues(1), Lie::FreesKeyAtRelease, 24, "out of order");
     }
 
     #[test]
@@ -462,7 +462,7 @@ mod packs {
     #[test]
     #[ignore = "takes long"]
     fn searching_only_the_disk() {
-        breaks(bucket(1), Lie::SearchesDiskAlone, 5, "a search for");
+        breaks(bucket(1), Lie::SearchesDiskAlone, 6, "a search for");
     }
 
     #[test]
@@ -486,7 +486,7 @@ mod packs {
     #[test]
     #[ignore = "takes long"]
     fn freeing_blocks_whose_bucket_was_replaced() {
-        breaks(bucket(1), Lie::SkipsPackCheck, 18, "whose pack is lost");
+        breaks(bucket(1), Lie::SkipsPackCheck, 8, "whose pack is lost");
     }
 
     #[test]
@@ -622,7 +622,7 @@ mod moves {
     #[test]
     #[ignore = "takes long"]
     fn balancing_by_loads_that_have_ended() {
-        breaks(with_moves(large_journals(1)), Lie::ReportsOldLoads, 1, "has long been idle");
+        breaks(with_moves(large_journals(1)), Lie::ReportsOldLoads, 2, "has long been idle");
     }
 
     #[test]
