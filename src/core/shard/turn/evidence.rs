@@ -26,7 +26,7 @@ impl Shard {
     }
 
     /// Lets the deletions of mirrors go on that have their evidence, and asks for evidence for the
-    /// others. They need no timer: they only wait in a cluster, where Raft's clock causes turns.
+    /// others.
     #[cold]
     pub(super) fn tend_mirror_trims(&mut self, now: Now) {
         let confirmed = self.gate.evidence(now).map(|evidence| evidence.at());

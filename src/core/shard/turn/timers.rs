@@ -17,11 +17,12 @@ impl Shard {
 
     /// The timers that exist once in a shard, and not once for each group.
     #[inline(always)]
-    fn timers(&self) -> [Option<Time>; 19] {
+    fn timers(&self) -> [Option<Time>; 20] {
         [
             // Clients
             self.connections.next_deadline(),
             self.access.deadline,
+            self.produce.next_deadline(),
             self.fetches.next_deadline(),
             self.admin_requests.next_deadline(),
             self.producer_ids.next_deadline(),

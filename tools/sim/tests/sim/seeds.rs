@@ -224,7 +224,8 @@ fn seeds_pass_with_upkeep_in_small_steps() {
 #[test]
 fn seeds_with_a_mirror_pass_and_promote_its_topic() {
     let options = Options { mirror: true, ..nodes(3) };
-    pass_and_count(options, &[5], 40, |report| report.mirror.named());
+    // In the second seed, a mirror's deletion gets no evidence before its deadline.
+    pass_and_count(options, &[5, 510_436], 40, |report| report.mirror.named());
     all_pass(options, fresh(1));
 }
 

@@ -34,6 +34,12 @@ impl ProduceState {
     pub(crate) fn has_mirror_trims(&self) -> bool {
         !self.mirror_trims.is_empty()
     }
+
+    /// When the next of those deletions is given up.
+    #[inline(always)]
+    pub(crate) fn next_deadline(&self) -> Option<Time> {
+        self.mirror_trims.iter().map(|trim| trim.deadline).min()
+    }
 }
 
 impl Produce<'_> {
