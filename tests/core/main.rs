@@ -16,3 +16,4 @@ mod moves;
 mod queues;
 mod shard;
 mod transactions;
+mod undo;

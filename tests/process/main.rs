@@ -71,6 +71,7 @@ mod snapshots;
 mod stops_and_refusals;
 mod tls;
 mod transactions;
+mod undo;
 mod upgrade;
 mod verified;
 mod zones;

@@ -1,0 +1,1 @@
+//! The audit log has the old values that undo a change.

@@ -1,0 +1,4 @@
+//! Tests that a mistake can be undone.
+
+mod audit;
+mod trash;

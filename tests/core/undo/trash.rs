@@ -1,0 +1,1 @@
+//! A deleted topic stays in the trash, and comes back whole.

@@ -1,0 +1,1 @@
+//! A change that would delete records at once needs a confirmation.

@@ -1,0 +1,1 @@
+//! Chosen topics come back from a backup into a running cluster.

@@ -1,0 +1,5 @@
+//! Tests that a mistake can be undone.
+
+mod confirmations;
+mod from_backup;
+mod trash;
