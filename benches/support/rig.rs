@@ -255,6 +255,7 @@ fn config(node: u32, nodes: u32, journal_cache_bytes: usize) -> ShardConfig {
         bucket: Default::default(),
         first_settings: Default::default(),
         producer_epoch_max: PRODUCER_EPOCH_MAX,
+        is_frozen: false,
         auto_create_topics: true,
         default_partitions: 1,
         initial_rebalance_delay_ms: 3000,

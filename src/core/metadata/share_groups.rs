@@ -103,7 +103,7 @@ impl ShareGroups {
     }
 
     /// The subscriptions to a topic, each with the id of its share group.
-    pub(crate) fn readers(&self, topic: TopicId) -> impl Iterator<Item = (&str, &Subscription)> {
+    pub fn readers(&self, topic: TopicId) -> impl Iterator<Item = (&str, &Subscription)> {
         let owners = self.owners.range((topic, 0)..=(topic, u64::MAX));
         owners.filter_map(move |(_, id)| Some((id.as_str(), self.subscription(id, topic)?)))
     }

@@ -204,10 +204,21 @@ pub struct Choice {
 /// If no backup matches, the newest one can't be read or has vanished, or the matching backups
 /// belong to different clusters.
 pub fn choose(bucket: &mut dyn Claims, beginning: &str) -> Result<Choice, Halt> {
+    choose_among(bucket, &|name| name.text.starts_with(beginning))
+}
+
+/// Like [`choose`], among the backups that `is_wanted` accepts.
+///
+/// # Errors
+/// Those of [`choose`].
+pub fn choose_among(
+    bucket: &mut dyn Claims,
+    is_wanted: &dyn Fn(&ClaimName) -> bool,
+) -> Result<Choice, Halt> {
     let all = bucket.list()?;
-    let found = rank(bucket, &all, |name| name.text.starts_with(beginning), |_, _| ())?;
+    let found = rank(bucket, &all, is_wanted, |_, _| ())?;
     let Some((&newest, older)) = found.readable.split_first() else {
-        let such = if beginning.is_empty() { "" } else { " such" };
+        let such = if all.iter().any(ClaimName::is_backup) { " such" } else { "" };
         return Err(Halt(found.doubt().map_or_else(
             || format!("{bucket} has no{such} backup: see 'hutong bucket status'"),
             |unreadable| unreadable.why.clone(),

@@ -12,7 +12,8 @@ use crate::metrics::NodeFacts;
 pub(crate) fn start(node: &NodeFacts, config: &Config) -> Result<()> {
     // A backup that was interrupted by the last stop may have left its scratch folder behind.
     let _ = std::fs::remove_dir_all(node.data_dir.join(SCRATCH));
-    let Some(link) = node.bucket.clone() else { return Ok(()) };
+    // Without these threads the node gets no owner in the bucket, and so uploads nothing.
+    let Some(link) = node.bucket.clone().filter(|_| !config.is_frozen) else { return Ok(()) };
     let candidate = u64::from_ne_bytes(random()?);
     let watch = Watch { node: node.clone(), link: link.clone(), candidate };
     spawn("bucket-watch", move || watch.run())?;

@@ -107,6 +107,9 @@ pub struct Config {
     pub service_dir: Option<PathBuf>,
     /// Whether the data goes into a new directory below `data_dir`, which is deleted at the end.
     pub ephemeral: bool,
+    /// Whether the node only serves a backup for reading. It then deletes nothing, and writes
+    /// nothing to its bucket. No option sets this.
+    pub is_frozen: bool,
     /// Where the node listens, and which addresses clients are told. Other nodes use the first
     /// listener.
     pub listeners: Vec<Listener>,
@@ -220,6 +223,7 @@ impl Config {
             data_dir: raw.data_dir.unwrap_or_else(|| data_dir_default(ephemeral)),
             service_dir: None,
             ephemeral,
+            is_frozen: false,
             listeners,
             shards,
             groups: groups(raw.groups)?,

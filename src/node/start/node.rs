@@ -479,6 +479,7 @@ fn shard_config(
         scrub_bytes_per_second: config.scrub_bytes_per_second.div_ceil(u64::from(config.shards)),
         checkpoint_bytes: CHECKPOINT_JOURNAL_BYTES,
         retention_interval: config.timings.retention,
+        is_frozen: config.is_frozen,
         auto_create_topics: config.auto_create_topics,
         default_partitions: config.default_partitions,
         initial_rebalance_delay_ms: config.initial_rebalance_delay_ms,

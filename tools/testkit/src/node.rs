@@ -87,6 +87,7 @@ impl Node {
         let mut config = ShardConfig {
             endpoints: Endpoints::unnamed("localhost", 9092),
             segment_bytes: 64 << 20,
+            is_frozen: false,
             auto_create_topics: true,
             seed: 0,
             ..Cluster::config(0, 1)

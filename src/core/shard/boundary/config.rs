@@ -79,6 +79,9 @@ pub struct ShardConfig {
     pub checkpoint_bytes: u64,
     /// How often retention is applied, and work on dense files is planned.
     pub retention_interval: Duration,
+    /// Whether the node only serves a backup for reading. It then deletes and compacts nothing, and
+    /// writes no dead letters.
+    pub is_frozen: bool,
     /// Whether a topic is created when a client asks for one that doesn't exist.
     pub auto_create_topics: bool,
     /// The number of partitions of a topic that is created without one.
@@ -163,6 +166,7 @@ pub(crate) mod tests {
             disk_bytes: u64::MAX,
             checkpoint_bytes: CHECKPOINT_JOURNAL_BYTES,
             retention_interval: RETENTION_INTERVAL,
+            is_frozen: false,
             auto_create_topics: false,
             default_partitions: 1,
             initial_rebalance_delay_ms: 3000,

@@ -56,6 +56,8 @@ pub(crate) struct Gate {
     is_alone: bool,
     /// Whether the node was started with options that keep more, and the catalog still lacks them.
     pub lacks_options: bool,
+    /// Whether the node serves a backup, in which nothing may be deleted.
+    is_frozen: bool,
     asked: Option<Noted>,
     confirmed: Option<Noted>,
     /// The time of the last confirmation, if a majority's clocks agreed with it.
@@ -84,6 +86,7 @@ impl Gate {
         Gate {
             is_alone: false,
             lacks_options: false,
+            is_frozen: config.is_frozen,
             asked: None,
             confirmed: None,
             agreed: None,
@@ -134,7 +137,7 @@ impl Gate {
 
     /// The newest proof that the shard's catalog was current, if there has been any.
     pub fn evidence(&self, now: Now) -> Option<Evidence<'_>> {
-        if self.lacks_options {
+        if self.lacks_options || self.is_frozen {
             return None;
         }
         let clock = &self.clock;

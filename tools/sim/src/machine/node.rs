@@ -150,6 +150,7 @@ pub fn config(plan: &Plan, node: usize, shards: u16, shard: ShardId, seed: u64) 
         },
         checkpoint_bytes: plan.checkpoint_bytes,
         retention_interval: Duration::from_nanos(interval),
+        is_frozen: false,
         auto_create_topics: false,
         default_partitions: 1,
         initial_rebalance_delay_ms: 3000,

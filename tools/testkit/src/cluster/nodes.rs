@@ -131,6 +131,7 @@ impl Cluster {
             bucket: Default::default(),
             first_settings: Default::default(),
             producer_epoch_max: PRODUCER_EPOCH_MAX,
+            is_frozen: false,
             auto_create_topics: false,
             default_partitions: 1,
             initial_rebalance_delay_ms: 3000,

@@ -130,6 +130,7 @@ impl<'a> Sharing<'a> {
             let upkeep = &mut self.state.upkeep;
             let leader = log.leaders.queues.leader.as_deref().expect("it has a leader");
             if !leader.has_dying()
+                || self.config.is_frozen
                 || leader.is_far_ahead()
                 || log.refuses_records(0)
                 || upkeep.reading.contains(&raft_group)
