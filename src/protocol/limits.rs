@@ -250,6 +250,13 @@ pub const TOPIC_PARTITIONS_MAX: i32 = 100_000;
 /// How many partitions all topics may have together.
 pub const PARTITIONS_MAX: usize = 1_000_000;
 
+/// How many partitions the topics in the trash may have together. The largest topic fits. A further
+/// deletion purges the oldest topics.
+pub const TRASH_PARTITIONS_MAX: usize = TOPIC_PARTITIONS_MAX as usize;
+
+/// How full a node's disk may be, in percent, before the node has topics in the trash purged early.
+pub const TRASH_DISK_PERCENT: u64 = 90;
+
 /// How many partitions may be moving to other Raft groups at a time, including those that wait.
 pub const MOVES_MAX: usize = 4096;
 

@@ -237,7 +237,7 @@ fn partitions(settled: &Settled<'_>, contents: &Contents) -> Vec<Value> {
 
 /// A partition's topic and its number in that topic, for people and for scripts.
 pub fn topic_partition(catalog: &Catalog, key: PartitionKey) -> (String, Option<i32>) {
-    match catalog.partition(key) {
+    match catalog.stored_partition(key) {
         Some((topic, number)) => (printable(&topic.name), Some(number)),
         None if catalog.move_to(key).is_some() => ("(moving here)".to_owned(), None),
         None => ("(deleted)".to_owned(), None),

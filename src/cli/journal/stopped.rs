@@ -168,7 +168,9 @@ impl GroupState {
         let Some(catalog) = catalog else { return };
         let keys = self.partitions.iter().map(|partition| partition.key);
         let gone: Vec<PartitionKey> = keys
-            .filter(|key| catalog.partition(*key).is_none() && catalog.move_to(*key).is_none())
+            .filter(|key| {
+                catalog.stored_partition(*key).is_none() && catalog.move_to(*key).is_none()
+            })
             .collect();
         for key in gone {
             self.partitions.remove(key);

@@ -79,7 +79,8 @@ impl Catalog {
             Ok((PartitionKey(reader.u32()?), Assignment::decode(reader)?))
         })?;
         let mut catalog = rest(reader.rest)?;
-        let exists = |key| catalog.partition(key).is_some() || catalog.move_to(key).is_some();
+        let exists =
+            |key| catalog.stored_partition(key).is_some() || catalog.move_to(key).is_some();
         let fits = !all.is_empty()
             && all.is_sorted_by(|(one, _), (next, _)| one < next)
             && all.iter().all(|(key, _)| exists(*key))

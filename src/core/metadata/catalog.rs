@@ -153,9 +153,14 @@ impl Catalog {
         self.slot(*last)
     }
 
-    /// All topics, in the order of their names.
-    pub fn topics(&self) -> impl Iterator<Item = &Topic> {
+    /// The topics that clients see, in the order of their names.
+    pub fn live_topics(&self) -> impl Iterator<Item = &Topic> {
         self.by_name.values().filter_map(|&slot| self.slot(slot))
+    }
+
+    /// The topics whose records the nodes keep.
+    pub fn stored_topics(&self) -> impl Iterator<Item = &Topic> {
+        self.live_topics()
     }
 
     /// The topics whose names begin with `prefix`, in the order of their names.
@@ -172,14 +177,19 @@ impl Catalog {
 
     /// The topic that a partition belongs to, and the partition's number there. It takes one hash
     /// and no allocation.
-    pub fn partition(&self, key: PartitionKey) -> Option<(&Topic, i32)> {
+    pub fn live_partition(&self, key: PartitionKey) -> Option<(&Topic, i32)> {
         let &(slot, number) = self.by_key.get(&key)?;
         Some((self.slot(slot)?, number))
     }
 
+    /// Like [`Catalog::live_partition`], for all topics whose records the nodes keep.
+    pub fn stored_partition(&self, key: PartitionKey) -> Option<(&Topic, i32)> {
+        self.live_partition(key)
+    }
+
     /// The Raft group of the partition with this key, and the base of its leader epochs.
     pub fn placement(&self, key: PartitionKey) -> Option<PartitionPlacement> {
-        self.partition(key).map(|(topic, number)| topic.partitions[number as usize])
+        self.stored_partition(key).map(|(topic, number)| topic.partitions[number as usize])
     }
 
     /// Whether a key's partition was deleted, or has moved on to another key. If it isn't in the
@@ -244,7 +254,7 @@ impl Catalog {
     /// The topics that have partitions in a group. The copy of a moving partition doesn't count.
     pub fn topics_in(&self, group: RaftGroupId) -> impl Iterator<Item = &Topic> {
         let is_there = move |placement: &PartitionPlacement| placement.group == group;
-        self.topics().filter(move |topic| topic.partitions.iter().any(is_there))
+        self.stored_topics().filter(move |topic| topic.partitions.iter().any(is_there))
     }
 
     /// How many of a node's journals have partitions. `None` unless `hutong.journals.per.node`
@@ -444,7 +454,7 @@ impl PartialEq for Catalog {
             && self.mirrored == other.mirrored
             && self.moves == other.moves
             && self.assignments == other.assignments
-            && self.topics().eq(other.topics())
+            && self.stored_topics().eq(other.stored_topics())
     }
 }
 

@@ -143,7 +143,7 @@ impl Catalog {
     pub(crate) fn check_targets_stay(&self, next: &Layout) -> Result<(), String> {
         let stranded = self.moves().find(|moving| next.is_given_up(moving.target));
         let Some(Move { from, target, .. }) = stranded else { return Ok(()) };
-        let name = &self.partition(*from).expect("a move has a partition").0.name;
+        let name = &self.stored_partition(*from).expect("a move has a partition").0.name;
         Err(format!(
             "topic {name} is moving to group {target}, of whose nodes too few can be reached: \
              that is no majority. The topic still has its records, so run \

@@ -65,7 +65,7 @@ impl Catalog {
     /// the least to copy for their traffic, and then the busiest.
     fn candidates(&self, cause: Overload, measured: &Measured<'_>) -> Vec<Relief<'_>> {
         let candidate = |load: &PartitionLoad| {
-            let (topic, partition) = self.partition(load.key)?;
+            let (topic, partition) = self.live_partition(load.key)?;
             let placement = &topic.partitions[partition as usize];
             let from = placement.group;
             // A copy isn't compacted, so a move may make a deadline late. And a move that was

@@ -49,7 +49,7 @@ impl Catalog {
             Command::AlterTopicConfig { id, replace_all: true, .. } => {
                 Vec::from_iter(self.topic_by_id(id))
             }
-            Command::AlterBrokerConfig { replace_all: true, .. } => self.topics().collect(),
+            Command::AlterBrokerConfig { replace_all: true, .. } => self.stored_topics().collect(),
             _ => return Vec::new(),
         };
         let resets = self.resets(command);

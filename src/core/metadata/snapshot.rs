@@ -139,7 +139,7 @@ impl Catalog {
             out.push(WITH_EPOCHS);
             self.epoch_floor.encode(out);
             put_count(out, self.partition_count());
-            for partition in self.topics().flat_map(|topic| &topic.partitions) {
+            for partition in self.stored_topics().flat_map(|topic| &topic.partitions) {
                 out.extend_from_slice(&partition.epoch_base.to_le_bytes());
             }
         }
@@ -174,7 +174,7 @@ impl Catalog {
         out.extend_from_slice(&self.next_producer_id.to_le_bytes());
         put_settings(out, &self.broker_config.raw);
         put_count(out, self.topic_count());
-        self.topics().for_each(|topic| put_topic(out, topic));
+        self.stored_topics().for_each(|topic| put_topic(out, topic));
         if has_features {
             out.extend_from_slice(&transactions.version.to_le_bytes());
             out.extend_from_slice(&transactions.version_changes.to_le_bytes());
@@ -332,7 +332,7 @@ impl Catalog {
         // The keys within a topic must be ascending. So this also finds duplicate keys.
         let mut last = PartitionKey(0);
         for &PartitionPlacement { key, group, .. } in &topic.partitions {
-            let free = key > last && key.0 < self.next_key && self.partition(key).is_none();
+            let free = key > last && key.0 < self.next_key && self.stored_partition(key).is_none();
             if !free || group.0 >= self.groups() {
                 return inconsistent(format!("topic {} has a partition misplaced", topic.name));
             }

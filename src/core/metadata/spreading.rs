@@ -79,7 +79,7 @@ impl Catalog {
     fn shares(&self, leaders: &Leaders) -> BTreeMap<usize, Vec<Share<'_>>> {
         let (layout, mut all) = (&self.layout, BTreeMap::<_, Vec<_>>::new());
         let spares_catalog = self.spares_catalog();
-        for topic in self.topics() {
+        for topic in self.live_topics() {
             let mut of_topic = BTreeMap::new();
             for (number, placement) in (0..).zip(&topic.partitions) {
                 let group = self.destination(placement);

@@ -68,7 +68,7 @@ impl Catalog {
     }
 
     fn of_move(&self, verb: &str, copy: PartitionKey) -> String {
-        match self.move_to(copy).and_then(|moving| self.partition(moving.from)) {
+        match self.move_to(copy).and_then(|moving| self.stored_partition(moving.from)) {
             Some((topic, number)) => {
                 format!("{verb} the move of partition {number} of topic {}", topic.name)
             }

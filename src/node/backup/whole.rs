@@ -66,7 +66,7 @@ pub(super) fn check_group(
         manifest.set_flaw(*key, block, Flaw::Rotten);
     }
     for partition in checkpoint.partitions.iter() {
-        let Some((topic, number)) = catalog.partition(partition.key) else { continue };
+        let Some((topic, number)) = catalog.stored_partition(partition.key) else { continue };
         let name = format!("{}-{number}", topic.name);
         let settled = partition.log_start().max(checkpoint.stores.packs.end(partition.key))
             ..partition.journal_from();

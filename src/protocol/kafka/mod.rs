@@ -18,6 +18,7 @@
 //! - `mirror`: batches that keep the offsets of another cluster
 //! - `mirror_fields`: the tagged fields by which a mirror copies offsets, queues and ACLs
 //! - `move_fields`: the tagged fields by which commands move partitions, and watch their moves
+//! - `trash_fields`: the tagged fields by which commands list, restore and purge deleted topics
 //! - `replica_fields`: the tagged field of a partition that is being reassigned, and the rack that
 //!   stands for a node
 //! - `snapshot_progress`, `replica_lag`: the tagged fields in which DescribeQuorum says how far a
@@ -73,6 +74,7 @@ pub mod share_offsets;
 pub mod slice;
 pub mod snapshot_progress;
 pub mod topic_id_requests;
+pub mod trash_fields;
 pub mod unpack;
 pub mod varint;
 mod wire;

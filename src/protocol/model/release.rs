@@ -36,6 +36,8 @@ impl FeatureLevel {
     pub const FILE_OWNERS: FeatureLevel = FeatureLevel(6);
     /// The first level with the safe defaults that change replicated state or create topics.
     pub const SAFE_DEFAULTS: FeatureLevel = FeatureLevel(6);
+    /// The first level at which a deleted topic stays in a trash.
+    pub const TRASH: FeatureLevel = FeatureLevel(6);
 
     /// The lowest level at which a node serves clients: the newest one of the previous release. A
     /// cluster that is below it rises by itself.

@@ -64,7 +64,7 @@ fn keeps_for_ever(topic: &Topic) -> bool {
 
 /// The names of the chosen topics, or `None` if there are none.
 fn names(catalog: &Catalog, is_chosen: impl Fn(&Topic) -> bool) -> Option<String> {
-    let chosen = catalog.topics().filter(|topic| is_chosen(topic));
+    let chosen = catalog.live_topics().filter(|topic| is_chosen(topic));
     let all = Vec::from_iter(chosen.map(|topic| &*topic.name));
     match all.len() {
         0 => None,

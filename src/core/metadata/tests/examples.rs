@@ -34,13 +34,13 @@ fn a_topic_lives_and_dies() {
         [0, 1, 0]
     );
     assert_eq!(topic.replication_factor, 1);
-    assert_eq!(catalog.partition(PartitionKey(2)), Some((topic, 1)));
+    assert_eq!(catalog.live_partition(PartitionKey(2)), Some((topic, 1)));
     assert_eq!((catalog.partition_count(), catalog.topic_count()), (3, 1));
 
     let deleted = apply(&mut catalog, &delete(1)).unwrap();
     assert_eq!(deleted, Applied::TopicDeleted { id: id(1), name: "orders".to_owned(), keys });
     assert_eq!(catalog.topic(b"orders"), None);
-    assert_eq!(catalog.partition(PartitionKey(2)), None);
+    assert_eq!(catalog.live_partition(PartitionKey(2)), None);
     assert_eq!((catalog.partition_count(), catalog.topic_count()), (0, 0));
 
     let again = apply(&mut catalog, &create("orders", 2, 1)).unwrap();
@@ -55,7 +55,7 @@ fn topics_come_in_name_order_and_spread_over_groups() {
         apply(&mut catalog, &create(name, number, 1)).unwrap();
     }
     let seen: Vec<_> =
-        catalog.topics().map(|topic| (&*topic.name, topic.partitions[0].group.0)).collect();
+        catalog.live_topics().map(|topic| (&*topic.name, topic.partitions[0].group.0)).collect();
     assert_eq!(seen, [("a", 1), ("b", 2), ("c", 0)]);
 }
 
@@ -71,7 +71,7 @@ fn partitions_grow_on_the_next_groups() {
     let topic = catalog.topic(b"t").unwrap();
     let groups: Vec<_> = topic.partitions.iter().map(|partition| partition.group).collect();
     assert_eq!(groups, [1, 2, 0].map(RaftGroupId));
-    assert_eq!(catalog.partition(PartitionKey(4)), Some((topic, 2)));
+    assert_eq!(catalog.live_partition(PartitionKey(4)), Some((topic, 2)));
     for total in [3, 2, 0, i32::MIN, TOPIC_PARTITIONS_MAX + 1] {
         let error = refusal(&mut catalog, &grow(total));
         assert!(matches!(error, CatalogError::InvalidPartitions(_)), "{total}");

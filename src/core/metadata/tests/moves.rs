@@ -147,7 +147,7 @@ fn step() -> impl Strategy<Value = Step> {
 
 /// Checks that the counts of each topic are those that a walk through its partitions finds.
 fn assert_counts_hold(catalog: &Catalog) {
-    for topic in catalog.topics() {
+    for topic in catalog.stored_topics() {
         let mut walked = BTreeMap::<RaftGroupId, [u32; 2]>::new();
         for placement in &topic.partitions {
             walked.entry(placement.group).or_default()[0] += 1;

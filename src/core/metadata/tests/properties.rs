@@ -141,20 +141,20 @@ proptest! {
         let catalog = catalog_after(&commands);
         let mut partitions = 0;
         let mut last_topic = 0;
-        for topic in catalog.topics() {
+        for topic in catalog.live_topics() {
             prop_assert_eq!(catalog.topic(topic.name.as_bytes()), Some(topic));
             let found = catalog.topic_again(topic.name.as_bytes(), &mut last_topic);
             prop_assert_eq!(found, Some(topic), "whichever was asked for before");
             prop_assert_eq!(catalog.topic_again(b"no such", &mut last_topic), None);
             prop_assert_eq!(catalog.topic_by_id(&topic.id), Some(topic));
             for (number, placement) in (0..).zip(&topic.partitions) {
-                prop_assert_eq!(catalog.partition(placement.key), Some((topic, number)));
+                prop_assert_eq!(catalog.live_partition(placement.key), Some((topic, number)));
                 prop_assert!(placement.group.0 < catalog.groups());
             }
             partitions += topic.partitions.len();
         }
         prop_assert_eq!(partitions, catalog.partition_count());
-        prop_assert!(catalog.topics().map(|topic| &topic.name).is_sorted());
+        prop_assert!(catalog.live_topics().map(|topic| &topic.name).is_sorted());
     }
 
     #[test]

@@ -37,7 +37,9 @@ impl AccessConfig {
     /// Whether ACLs have yet to be turned on. No client gets in until then. A founding node that
     /// starts late may find a cluster in use, which stays as it is.
     pub(crate) fn must_enable_acls(&self, catalog: &Catalog) -> bool {
-        self.begins_with_acls && catalog.access().version == 0 && catalog.topics().next().is_none()
+        self.begins_with_acls
+            && catalog.access().version == 0
+            && catalog.stored_topics().next().is_none()
     }
 }
 

@@ -41,7 +41,7 @@ pub struct Spared {
 impl AgeNotes {
     /// The notes with which a node begins on a backup that has this catalog.
     pub fn of_restore(catalog: &Catalog) -> AgeNotes {
-        let partitions = catalog.topics().flat_map(|topic| &topic.partitions);
+        let partitions = catalog.stored_topics().flat_map(|topic| &topic.partitions);
         let last_key = partitions.map(|placement| placement.first_key).max();
         let spared = last_key.map(|last_key| Spared { last_key, left_ms: SPARED_MS });
         AgeNotes { spared, ..AgeNotes::default() }

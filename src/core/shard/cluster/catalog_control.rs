@@ -448,7 +448,7 @@ impl CatalogControl {
 
     /// A group was created here. Adds its partitions according to the catalog.
     pub(crate) fn fill_group(&self, group: RaftGroupId, groups: &mut RaftGroups) {
-        let placed = self.catalog.topics().flat_map(|topic| &topic.partitions);
+        let placed = self.catalog.stored_topics().flat_map(|topic| &topic.partitions);
         for placement in placed.filter(|placement| placement.group == group) {
             add_partition(&self.catalog, placement.key, groups);
         }

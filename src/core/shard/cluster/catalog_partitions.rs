@@ -65,7 +65,7 @@ pub(super) fn adopt(catalog: &Catalog, groups: &mut RaftGroups) -> Vec<Partition
             gone.push(key);
         }
     }
-    for topic in catalog.topics() {
+    for topic in catalog.stored_topics() {
         for placement in &topic.partitions {
             add_partition(catalog, placement.key, groups);
         }

@@ -91,7 +91,7 @@ impl Erasures {
         self.seen_version = catalog.version;
         self.seen_trust = self.trust;
         let mut partitions = Vec::new();
-        for topic in catalog.topics() {
+        for topic in catalog.stored_topics() {
             let erasure = match topic.config.compaction {
                 Some(rules) if rules.has_deadline() => Erasure::ByDeadline,
                 Some(_) => Erasure::InSpareTime,

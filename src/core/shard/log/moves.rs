@@ -73,7 +73,7 @@ impl Log {
         let is_owed = start < until
             && self.compacted_until(partition) < until
             && self.settled.packed.end(key) <= start
-            && catalog.partition(key)?.0.config.compaction?.has_deadline();
+            && catalog.stored_partition(key)?.0.config.compaction?.has_deadline();
         is_owed.then_some(until)
     }
 

@@ -239,7 +239,7 @@ impl Log {
     pub(crate) fn needs_bucket(&self, catalog: &Catalog) -> bool {
         let is_used = || {
             catalog.broker_config().bucket.backs_up
-                || catalog.topics().any(|topic| topic.config.tiering.packs())
+                || catalog.stored_topics().any(|topic| topic.config.tiering.packs())
         };
         !self.stores.packs.ends.is_empty() || (self.stores.packs.owner.is_some() && is_used())
     }

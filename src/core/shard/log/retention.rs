@@ -221,7 +221,7 @@ impl Upkeep {
 
     /// On a node without a bucket: returns a warning when the first topic becomes a tiered one.
     pub(crate) fn warn_of_tiering(&mut self, catalog: &Catalog) -> Option<Output> {
-        let tiered = catalog.topics().find(|topic| topic.config.tiering.packs());
+        let tiered = catalog.stored_topics().find(|topic| topic.config.tiering.packs());
         let was_told = std::mem::replace(&mut self.lacks_bucket, tiered.is_some());
         if was_told {
             return None;
@@ -264,7 +264,7 @@ fn moves(
     let (mut moves, mut expiries) = (Vec::new(), Expiries::default());
     let is_held = catalog.broker_config().holds_retention;
     for partition in log.partitions.within(slots) {
-        let Some((topic, number)) = catalog.partition(partition.key) else { continue };
+        let Some((topic, number)) = catalog.stored_partition(partition.key) else { continue };
         // The log start of a sealed partition may be on its way to the copy, and must not go back.
         if log.is_closed(partition.key, catalog.version) {
             continue;

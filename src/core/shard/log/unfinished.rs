@@ -15,7 +15,7 @@ const NO_LIMIT: Offset = Offset(i64::MAX);
 /// The offset beyond which no retention deletes a partition's records. There is no such limit
 /// unless the topic's settings ask to keep unfinished records.
 pub(crate) fn finished_until(partition: &Partition, queues: &Store, catalog: &Catalog) -> Offset {
-    match catalog.partition(partition.key) {
+    match catalog.stored_partition(partition.key) {
         Some((topic, number)) if topic.config.keeps_unfinished => {
             let readers = catalog.share_groups().readers(topic.id);
             let starts = readers.map(|(_, own)| start_of(own, partition.key, number, queues));
@@ -30,7 +30,7 @@ pub(crate) fn finished_until(partition: &Partition, queues: &Store, catalog: &Ca
 /// no such limit in a topic without share groups.
 pub(crate) fn spared_from(partition: &Partition, queues: &Store, catalog: &Catalog) -> Offset {
     let waits = |(topic, _): &(&Topic, i32)| topic.config.age_waits_for_queues(catalog.level());
-    let Some((topic, number)) = catalog.partition(partition.key).filter(waits) else {
+    let Some((topic, number)) = catalog.stored_partition(partition.key).filter(waits) else {
         return NO_LIMIT;
     };
     let starts = catalog.share_groups().readers(topic.id).filter_map(|(group, own)| {

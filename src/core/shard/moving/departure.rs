@@ -470,7 +470,7 @@ impl Moving<'_> {
         let Some(partition) = log.partitions.by_key(moving.from) else { return };
         let header = self.header(departure, log, partition, &offer);
         let is_large = matches!(offer, Offer::Excerpt(_)) && departure.sealed.is_none();
-        let topic = self.catalog.partition(moving.from).map(|(topic, _)| &topic.config);
+        let topic = self.catalog.stored_partition(moving.from).map(|(topic, _)| &topic.config);
         let upload_end = topic.map(|topic| topic.upload_end(log.packed_end(partition)));
         if is_large && Some(departure.end) < upload_end {
             departure.held_since.get_or_insert(now);
@@ -500,7 +500,7 @@ impl Moving<'_> {
             (_, header.bytes_left) = excerpts::sizes(log, partition, Some(departure.end));
         }
         let has_level = self.catalog.level() >= FeatureLevel::SOURCE_ENDS;
-        let found = self.catalog.partition(partition.key);
+        let found = self.catalog.stored_partition(partition.key);
         let Some((topic, _)) = found.filter(|_| has_level && *offer != Offer::Nothing) else {
             return header;
         };

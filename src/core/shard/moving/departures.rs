@@ -95,7 +95,8 @@ impl Moving<'_> {
                 continue;
             }
             (*all, *copying) = (*all + 1, *copying + 1);
-            let (topic, number) = self.catalog.partition(moving.from).expect("it has a placement");
+            let (topic, number) =
+                self.catalog.stored_partition(moving.from).expect("it has a placement");
             let name = format!("partition {number} of topic {}", topic.name);
             let departure = Departure::new(name, placement, log.replica.term(), self.now.time);
             let (name, from, to) = (&departure.name, placement.group, moving.target);

@@ -184,7 +184,7 @@ impl Moving<'_> {
 
     /// The `max.compaction.lag.ms` of a moving partition's topic, if it has one.
     fn deadline_of(&self, moving: &Move) -> Option<Duration> {
-        let rules = self.catalog.partition(moving.from)?.0.config.compaction?;
+        let rules = self.catalog.stored_partition(moving.from)?.0.config.compaction?;
         rules.has_deadline().then(|| Duration::from_millis(rules.max_lag_ms as u64))
     }
 

@@ -52,7 +52,7 @@ impl Moving<'_> {
         let log = &self.groups.get(moving.target).expect("it is led").log;
         let Some(copy) = log.partitions.by_key(key) else { return Room::Enough };
         let packed_at_source = log.stores.moves.source_ends(key).merged(header.ends).packed;
-        let upload_end = match self.catalog.partition(moving.from) {
+        let upload_end = match self.catalog.stored_partition(moving.from) {
             Some((topic, _)) if self.config.bucket != BucketState::None => {
                 topic.config.upload_end(packed_at_source)
             }

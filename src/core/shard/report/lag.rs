@@ -144,7 +144,7 @@ impl OffsetsPart {
             *room -= 1;
             // Offsets of deleted topics aren't removed at once.
             let key = catalog.present_key(key);
-            let Some((topic, partition)) = catalog.partition(key) else { continue };
+            let Some((topic, partition)) = catalog.live_partition(key) else { continue };
             if self.topics.last().is_none_or(|last| **last != *topic.name) {
                 self.topics.push(topic.name.to_string());
             }

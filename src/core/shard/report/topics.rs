@@ -72,7 +72,9 @@ impl Shard {
         let mut topics: BTreeMap<&str, TopicSize> = BTreeMap::new();
         for (group, slot) in places.by_ref().take(METRICS_PART_MAX) {
             let Some(partition) = group.log.partitions.get(PartitionSlot(slot)) else { continue };
-            let Some((topic, _)) = self.control.catalog.partition(partition.key) else { continue };
+            let Some((topic, _)) = self.control.catalog.live_partition(partition.key) else {
+                continue;
+            };
             let kept = group.log.kept(partition);
             let sum = topics.entry(&topic.name).or_default();
             sum.bytes += kept.bytes;

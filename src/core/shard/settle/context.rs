@@ -127,7 +127,7 @@ impl<'a> Context<'a> {
 
     /// The settings of a partition's topic, if the catalog knows the partition.
     pub(super) fn settings(&self, key: PartitionKey) -> Option<&'a TopicConfig> {
-        self.catalog.partition(key).map(|(topic, _)| &topic.config)
+        self.catalog.stored_partition(key).map(|(topic, _)| &topic.config)
     }
 
     /// The settings that decide how a partition's records are stored. Unlike [`Context::settings`],
@@ -160,7 +160,7 @@ impl<'a> Context<'a> {
 
     /// A partition in words, for the log.
     pub(super) fn describe(&self, key: PartitionKey) -> String {
-        match self.catalog.partition(key) {
+        match self.catalog.stored_partition(key) {
             Some((topic, number)) => format!("partition {number} of topic {}", topic.name),
             None => format!("partition key {key}"),
         }

@@ -36,7 +36,7 @@ impl Expired {
         settled.packed = Packed::new(&group.stores.packs);
         settled.packed.list = Some(PackList::new(&group.stores.packs));
         for partition in group.partitions.iter() {
-            let Some((topic, _)) = catalog.partition(partition.key) else { continue };
+            let Some((topic, _)) = catalog.stored_partition(partition.key) else { continue };
             let timestamp = topic.config.retention_ms.map(|ms| now.saturating_sub(ms));
             let retention = Retention { timestamp, bytes: topic.config.retention_bytes };
             let counts = self.topics.entry(topic.name.to_string()).or_default();

@@ -322,7 +322,7 @@ impl Alone {
     /// caller adds the groups' files.
     fn without(new: &[RaftGroupId], gone: Vec<NodeId>, catalog: &Catalog) -> Alone {
         let (mut emptied, mut emptied_in_part) = (Vec::new(), BTreeMap::new());
-        for topic in catalog.topics() {
+        for topic in catalog.stored_topics() {
             let lost = (0..)
                 .zip(&topic.partitions)
                 .filter(|(_, placement)| new.contains(&placement.group));
@@ -469,7 +469,7 @@ fn hold_offsets(settled: &mut BTreeMap<RaftGroupId, Checkpoint>, catalog: &Catal
     let end_of = |key: FirstKey| {
         let key = catalog.present_key(key);
         // Offsets of deleted topics are removed elsewhere.
-        catalog.partition(key).map(|_| ends.get(&key).copied().unwrap_or(Offset(0)))
+        catalog.stored_partition(key).map(|_| ends.get(&key).copied().unwrap_or(Offset(0)))
     };
     for group in settled.values_mut() {
         let store = &mut group.stores.consumer_groups;
@@ -518,7 +518,8 @@ fn staged_within(store: &Store, end_of: impl Fn(FirstKey) -> Option<Offset>) -> 
 /// nodes knew them.
 fn forget_unknown(checkpoint: &mut Checkpoint, catalog: &Catalog) {
     let keys = checkpoint.partitions.iter().map(|partition| partition.key);
-    let unknown: Vec<PartitionKey> = keys.filter(|key| catalog.partition(*key).is_none()).collect();
+    let unknown: Vec<PartitionKey> =
+        keys.filter(|key| catalog.stored_partition(*key).is_none()).collect();
     unknown.into_iter().for_each(|key| checkpoint.partitions.remove(key));
 }
 

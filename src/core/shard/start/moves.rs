@@ -39,7 +39,7 @@ pub(super) fn arrived_behind(
     last_of: impl Fn(RaftGroupId) -> Option<LogIndex>,
 ) -> Vec<(String, usize)> {
     let mut late = Vec::new();
-    for topic in catalog.topics() {
+    for topic in catalog.stored_topics() {
         for (number, place) in topic.partitions.iter().enumerate() {
             if last_of(place.group).is_some_and(|last| last < place.arrived) {
                 late.push((topic.name.to_string(), number));
@@ -73,7 +73,7 @@ pub(super) fn end_moves(
     catalog.abandon_moves();
     for group in groups.values_mut() {
         abort_in_partial_copies(group, catalog);
-        group.stores.moves.abandon(|key| catalog.partition(key).is_some());
+        group.stores.moves.abandon(|key| catalog.stored_partition(key).is_some());
     }
     Ok(())
 }
@@ -83,7 +83,7 @@ pub(super) fn end_moves(
 /// and the target takes no part in them, so nothing else would ever end them.
 fn abort_in_partial_copies(group: &mut Checkpoint, catalog: &Catalog) {
     let Checkpoint { partitions, stores, .. } = group;
-    let is_partial = |key| stores.moves.is_copying(key) && catalog.partition(key).is_some();
+    let is_partial = |key| stores.moves.is_copying(key) && catalog.stored_partition(key).is_some();
     let partial = partitions.iter().filter(|partition| is_partial(partition.key));
     for (producer_id, _) in partial.flat_map(Partition::open_transactions) {
         let id = format!("hutong-recovered-{producer_id}");

@@ -96,8 +96,8 @@ impl Earlier {
         let backed_up = backed_up.and_then(|checkpoint| checkpoint.catalog);
         // The id of a topic is random, so one topic in common proves a common past.
         let shares_a_topic = backed_up.zip(first.catalog.as_ref()).is_some_and(|(old, current)| {
-            let ids = BTreeSet::from_iter(old.topics().map(|topic| topic.id));
-            current.topics().any(|topic| ids.contains(&topic.id))
+            let ids = BTreeSet::from_iter(old.stored_topics().map(|topic| topic.id));
+            current.stored_topics().any(|topic| ids.contains(&topic.id))
         });
         ensure!(
             shares_a_topic,

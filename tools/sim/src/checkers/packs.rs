@@ -270,7 +270,7 @@ impl Checker<'_> {
             let key = partition.key;
             let next = packs.end(key).max(partition.log_start());
             let found =
-                self.checks.consensus.placement.catalog().and_then(|all| all.partition(key));
+                self.checks.consensus.placement.catalog().and_then(|all| all.stored_partition(key));
             let is_off = found.is_some_and(|(topic, _)| topic.config.tiering.is_copy_disabled);
             let end = if is_off { packs.end_before_move(key) } else { Offset(i64::MAX) };
             if self.history(key).is_some_and(|(topic, _)| topic.is_tiered)

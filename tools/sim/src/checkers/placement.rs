@@ -152,7 +152,7 @@ impl Placement {
             }
         }
         if changed {
-            for topic in catalog.topics() {
+            for topic in catalog.stored_topics() {
                 let groups = topic.partitions.iter().map(|placement| placement.group.0);
                 self.groups.insert(topic.id.0, groups.collect());
                 for (number, placement) in (0..).zip(topic.partitions.iter()) {

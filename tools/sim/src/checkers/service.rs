@@ -100,7 +100,7 @@ impl Checker<'_> {
         let is_sealed = |replica: &Replica| replica.log.stores.moves.seals().contains_key(&key);
         self.hosts.iter().enumerate().any(|(node, host)| {
             let has_catalog = host.is_ready()
-                && host.running().all(|running| running.shard.catalog().partition(key).is_some())
+                && host.running().all(|running| running.shard.catalog().stored_partition(key).is_some())
                 && host.catalog_version() == self.newest_catalog_near(node)
                 // News also comes over a link that works in one direction, or has failed since.
                 && host.node.as_ref().is_some_and(|it| it.heard_catalog <= host.catalog_version())

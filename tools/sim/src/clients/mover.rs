@@ -45,11 +45,12 @@ fn choose(
 ) -> Option<(String, ReassignablePartition)> {
     let moving = Vec::from_iter(catalog.moves().map(|moving| moving.from));
     if !moving.is_empty() && random.chance(8) {
-        let (topic, number) = catalog.partition(random.pick(&moving))?;
+        let (topic, number) = catalog.live_partition(random.pick(&moving))?;
         let cancel = ReassignablePartition::default().with_partition_index(number);
         return Some((topic.name.to_string(), cancel.with_replicas(None)));
     }
-    let all = catalog.topics().flat_map(|topic| &topic.partitions).map(|placement| placement.key);
+    let all =
+        catalog.live_topics().flat_map(|topic| &topic.partitions).map(|placement| placement.key);
     let all = Vec::from_iter(all);
     if all.is_empty() || moving.len() >= UNFINISHED_MAX {
         return None;
@@ -58,7 +59,7 @@ fn choose(
     let longest = all.iter().copied().max_by_key(|key| packs.end(*key));
     let longest = longest.filter(|key| packs.end(*key).0 > 0 && random.chance(40));
     let key = longest.unwrap_or_else(|| random.pick(&all));
-    let ((topic, number), own) = (catalog.partition(key)?, catalog.placement(key)?.group);
+    let ((topic, number), own) = (catalog.live_partition(key)?, catalog.placement(key)?.group);
     // A run counts on the usual number of replicas when it takes nodes away.
     let layout = catalog.layout();
     let copies = layout.count_members().min(3);
@@ -81,7 +82,7 @@ fn choose(
 
 /// Chooses a tiered topic, and a value for its `remote.log.copy.disable`.
 fn choose_uploads(catalog: &Catalog, random: &mut Random) -> Option<(String, bool)> {
-    let tiered = Vec::from_iter(catalog.topics().filter(|topic| topic.config.tiering.is_on));
+    let tiered = Vec::from_iter(catalog.live_topics().filter(|topic| topic.config.tiering.is_on));
     if tiered.is_empty() || !random.chance(12) {
         return None;
     }

@@ -107,7 +107,7 @@ fn check_moved(
 ) -> Result<(), String> {
     let catalogs = restored.values().filter_map(|state| state.catalog.as_ref());
     let placements =
-        catalogs.flat_map(|catalog| catalog.topics()).flat_map(|topic| &topic.partitions);
+        catalogs.flat_map(|catalog| catalog.stored_topics()).flat_map(|topic| &topic.partitions);
     for placement in placements.filter(|placement| placement.has_moved()) {
         let kept =
             restored.get(&placement.group).and_then(|state| state.partitions.by_key(placement.key));
@@ -174,7 +174,8 @@ impl Cutting<'_> {
     /// that its copy never gets, so markers don't count.
     fn committed_ends(&self) -> BTreeMap<FirstKey, Offset> {
         let consensus = &self.run.world.checks.consensus;
-        let topics = consensus.placement.catalog().into_iter().flat_map(|catalog| catalog.topics());
+        let topics =
+            consensus.placement.catalog().into_iter().flat_map(|catalog| catalog.stored_topics());
         let ends = topics.flat_map(|topic| &topic.partitions).filter_map(|placement| {
             let records = &consensus.ledger.history(placement.key)?.records;
             let last =

@@ -100,7 +100,7 @@ impl Admin<'_> {
             };
             list(GROUP, &mut catalog.group_configs().ids().map(text));
             list(BROKER, &mut self.cluster.broker_ids().map(|id| text(&id.to_string())));
-            list(TOPIC, &mut catalog.topics().map(|topic| text(&topic.name)));
+            list(TOPIC, &mut catalog.live_topics().map(|topic| text(&topic.name)));
         }
         self.connections.respond(ticket, &response);
     }

@@ -220,7 +220,7 @@ impl Admin<'_> {
 
     /// The topics that the client may know of.
     fn visible_topics(&self) -> impl Iterator<Item = &Topic> {
-        self.control.catalog.topics().filter(|topic| self.rights().sees_topic(&topic.name))
+        self.control.catalog.live_topics().filter(|topic| self.rights().sees_topic(&topic.name))
     }
 
     fn topic_operations(&self, name: &str) -> i32 {

@@ -40,7 +40,7 @@ impl Admin<'_> {
             }
             None if denied.is_some() => Vec::new(),
             // As in Kafka, a request for all partitions leaves out those that need no election.
-            None => Vec::from_iter(catalog.topics().map(|topic| {
+            None => Vec::from_iter(catalog.live_topics().map(|topic| {
                 let all = (0..).zip(&topic.partitions);
                 let needed =
                     all.filter(|(_, placement)| self.needs_election(placement.group, request));

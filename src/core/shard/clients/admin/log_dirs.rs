@@ -62,7 +62,7 @@ impl Admin<'_> {
         for topic in request.topics.iter().flatten() {
             named.entry(topic.topic.as_str()).or_default().extend(&topic.partitions);
         }
-        for topic in self.control.catalog.topics() {
+        for topic in self.control.catalog.live_topics() {
             let asked = named.get(&*topic.name);
             if asked.is_none() && request.topics.is_some() {
                 continue;

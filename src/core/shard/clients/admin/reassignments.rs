@@ -93,7 +93,7 @@ impl Admin<'_> {
     ) -> impl Iterator<Item = Row<'_>> {
         let catalog = &self.control.catalog;
         catalog.moves().filter_map(move |moving| {
-            let (topic, number) = catalog.partition(moving.from)?;
+            let (topic, number) = catalog.live_partition(moving.from)?;
             let from = place(topic, number)?.group;
             let led = self.groups.get(from).filter(|group| group.log.is_serving());
             let progress = led.and_then(|group| progress(moving, &group.log));
@@ -107,7 +107,7 @@ impl Admin<'_> {
         let groups = catalog.layout().group_ids();
         let changing = BTreeSet::from_iter(groups.filter(|group| self.cluster.is_changing(*group)));
         let mut rows = Vec::new();
-        for topic in catalog.topics().take_while(|_| !changing.is_empty()) {
+        for topic in catalog.live_topics().take_while(|_| !changing.is_empty()) {
             for (number, placement) in (0..).zip(&topic.partitions) {
                 if changing.contains(&placement.group) && catalog.move_from(placement.key).is_none()
                 {
@@ -121,7 +121,7 @@ impl Admin<'_> {
     fn cancelled(&self) -> impl Iterator<Item = Row<'_>> {
         let catalog = &self.control.catalog;
         catalog.cancellations().filter_map(|(key, why)| {
-            let (topic, number) = catalog.partition(catalog.present_key(key))?;
+            let (topic, number) = catalog.live_partition(catalog.present_key(key))?;
             Some(Row::new(topic, number, Listed::Cancelled(why)))
         })
     }
@@ -133,7 +133,7 @@ impl Admin<'_> {
             let from = place(topic, partition)?.group;
             Some(Row::new(topic, partition, Listed::Proposed { from, to: target, motive }))
         };
-        let staying = catalog.topics().flat_map(|topic| {
+        let staying = catalog.live_topics().flat_map(|topic| {
             (0..).zip(&topic.partitions).filter_map(move |(number, placement)| {
                 Some(Row::new(topic, number, Listed::Stays(catalog.stay_of(topic, placement)?)))
             })

@@ -208,7 +208,7 @@ impl Admin<'_> {
             }
         };
         if let Some((key, harm)) = harm {
-            match self.control.catalog.partition(key) {
+            match self.control.catalog.stored_partition(key) {
                 Some((topic, _)) => {
                     let harm = format!("{harm} of topic {}", topic.name);
                     self.refuse_resets(&mut waiting, part, topic, &harm);

@@ -158,7 +158,7 @@ impl Coordination<'_> {
             stored.into_iter().flat_map(|group| group.offsets.keys().chain(group.staged.keys()));
         let is_unheard_of = |key: &FirstKey| {
             let key = self.catalog.present_key(*key);
-            self.catalog.partition(key).is_none() && !self.catalog.was_deleted(key)
+            self.catalog.stored_partition(key).is_none() && !self.catalog.was_deleted(key)
         };
         if keys.any(is_unheard_of) {
             // This node's catalog is out of date. A topic that it doesn't know yet may still have
@@ -237,7 +237,9 @@ impl Coordination<'_> {
         let keys = keys.copied().chain(new_partitions(self.catalog, stored));
         let mut topics = BTreeMap::<&str, Vec<_>>::new();
         for key in keys.collect::<BTreeSet<_>>() {
-            if let Some((topic, number)) = self.catalog.partition(self.catalog.present_key(key)) {
+            if let Some((topic, number)) =
+                self.catalog.live_partition(self.catalog.present_key(key))
+            {
                 let partition = stored_partition(number, key, form, stored)
                     .unwrap_or_else(|| new_partition(number, starts.get(key)));
                 topics.entry(&*topic.name).or_default().push(partition);

@@ -65,7 +65,7 @@ pub(super) fn ended_by(
 ) -> Vec<(FirstKey, Option<i32>)> {
     let mut topics = BTreeMap::new();
     for (topic, number) in
-        lost.iter().filter_map(|key| catalog.partition(catalog.present_key(*key)))
+        lost.iter().filter_map(|key| catalog.stored_partition(catalog.present_key(*key)))
     {
         let Some(read) = reading(stored, topic) else { continue };
         let (_, new) = topics.entry(key_of_topic(topic)).or_insert((topic, Vec::new()));
@@ -120,7 +120,7 @@ fn classic_assignments(state: &ClassicState) -> impl Iterator<Item = (&str, Vec<
 }
 
 fn topic_of(catalog: &Catalog, key: FirstKey) -> Option<&Topic> {
-    catalog.partition(catalog.present_key(key)).map(|(topic, _)| topic)
+    catalog.stored_partition(catalog.present_key(key)).map(|(topic, _)| topic)
 }
 
 fn key_of_topic(topic: &Topic) -> FirstKey {

@@ -146,7 +146,7 @@ impl Coordination<'_> {
         let live = coordinator.group(id);
         let read_by = |mut subscribed: Subscribed<'_>| {
             self.old(&stored.offsets, |key, offset| {
-                let topic = self.catalog.partition(self.catalog.present_key(*key));
+                let topic = self.catalog.stored_partition(self.catalog.present_key(*key));
                 self.is_past(*key, offset, offset.committed_at)
                     && !topic.is_some_and(|(topic, _)| subscribed.contains(&topic.name))
             })

@@ -32,7 +32,8 @@ impl Topics for Known<'_> {
     }
 
     fn each_name(&self, see: &mut dyn FnMut(&str)) {
-        let visible = self.catalog.topics().filter(|topic| self.rights.sees_topic(&topic.name));
+        let visible =
+            self.catalog.live_topics().filter(|topic| self.rights.sees_topic(&topic.name));
         visible.for_each(|topic| see(&topic.name));
     }
 

@@ -447,7 +447,7 @@ impl Fetches {
         context: &FetchContext<'_>,
     ) {
         if let Some(reader) = part.reader.as_ref().filter(|reader| reader.disk_bytes > 0)
-            && let Some((topic, _)) = context.catalog.partition(reader.key)
+            && let Some((topic, _)) = context.catalog.stored_partition(reader.key)
         {
             let client_id = connection.map_or(BROKER, |id| context.connections.reader_id(id));
             self.disk_readers.add(now, client_id, &topic.name, reader.disk_bytes as u64);

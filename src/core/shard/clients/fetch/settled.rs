@@ -37,7 +37,7 @@ impl RecordSource {
             && !group.log.replica.is_alone()
             && context
                 .catalog
-                .partition(key)
+                .stored_partition(key)
                 .is_some_and(|(topic, _)| topic.config.compaction.is_some())
         {
             part.lacks_block();

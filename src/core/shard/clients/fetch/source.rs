@@ -184,7 +184,7 @@ impl RecordSource {
         }
         reader.end = end;
         if part.asked.is_delayed
-            && let Some((topic, _)) = context.catalog.partition(part.asked.key)
+            && let Some((topic, _)) = context.catalog.stored_partition(part.asked.key)
             && topic.config.delay_ms > 0
         {
             reader.latest = self.wallclock.0.saturating_sub(topic.config.delay_ms);

@@ -233,7 +233,7 @@ impl<'a> Sharing<'a> {
         std::mem::take(&mut self.state.runnable).into_iter().for_each(|caller| self.run(caller));
         let has_more = self.keep_up() | self.survey();
         for key in self.state.grown.drain(..) {
-            if let Some((topic, number)) = self.catalog.partition(key) {
+            if let Some((topic, number)) = self.catalog.live_partition(key) {
                 self.state.lines.wake_all((topic.id, number));
             }
         }

@@ -85,7 +85,7 @@ impl<'a> Spot<'a> {
     /// Looks up a queue by its id. `None` if the subscription has ended, or the catalog doesn't
     /// have it yet.
     pub(crate) fn of_queue(catalog: &'a Catalog, id: QueueId) -> Option<Spot<'a>> {
-        let (topic, partition) = catalog.partition(id.partition)?;
+        let (topic, partition) = catalog.stored_partition(id.partition)?;
         let group = catalog.share_groups().owner(topic.id, id.subscription)?;
         Spot::find(catalog, group, (topic.id, partition))
     }

@@ -156,7 +156,7 @@ impl Sharing<'_> {
                 // This node's catalog may be behind the journal, so a queue is only deleted if the
                 // catalog is known to have had it.
                 let is_known = self.catalog.was_deleted(id.partition)
-                    || self.catalog.partition(id.partition).is_some();
+                    || self.catalog.stored_partition(id.partition).is_some();
                 if is_known && id.subscription <= self.catalog.version {
                     self.leader(raft_group).expect("it has a leader").delete(id);
                 }
@@ -178,8 +178,10 @@ impl Sharing<'_> {
     fn begin_unasked(&mut self, raft_group: RaftGroupId, slots: Range<usize>) {
         let (catalog, log) =
             (self.catalog, &self.groups.get(raft_group).expect("it has a leader").log);
-        let partitions =
-            log.partitions.within(slots).filter_map(|partition| catalog.partition(partition.key));
+        let partitions = log
+            .partitions
+            .within(slots)
+            .filter_map(|partition| catalog.live_partition(partition.key));
         // No queue is begun in a mirrored topic, because the mirror would mistake it for the work
         // of consumers.
         let spots =

@@ -80,7 +80,7 @@ impl Describing {
         for state in self.states.iter_mut().filter(|state| state.error_code == 0) {
             let keys = self.partitions.remove(&state.producer_id.0).unwrap_or_default();
             let mut topics: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
-            for (topic, number) in keys.into_iter().filter_map(|key| catalog.partition(key)) {
+            for (topic, number) in keys.into_iter().filter_map(|key| catalog.live_partition(key)) {
                 topics.entry(&topic.name).or_default().insert(number);
             }
             topics.retain(|name, _| rights.sees_topic(name));

@@ -91,7 +91,7 @@ impl Checkpoint {
     /// The offsets that the checkpoint keeps of each partition that the catalog knows.
     pub fn kept_records(&self, catalog: &Catalog) -> Vec<KeptRecords> {
         let known = self.partitions.iter().filter_map(|partition| {
-            let (topic, _) = catalog.partition(partition.key)?;
+            let (topic, _) = catalog.stored_partition(partition.key)?;
             let offsets = partition.log_start()..partition.log_end();
             Some(KeptRecords { key: partition.key, topic: topic.name.to_string(), offsets })
         });

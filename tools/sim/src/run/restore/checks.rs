@@ -106,7 +106,7 @@ impl Restored {
     }
 
     fn targets(&self) -> Vec<Target> {
-        let targets = self.shard.catalog().topics().flat_map(|topic| {
+        let targets = self.shard.catalog().live_topics().flat_map(|topic| {
             (0..).zip(&topic.partitions).map(move |(number, partition)| Target {
                 topic: topic.name.to_string(),
                 partition: (topic.id.0, number),
