@@ -7,9 +7,9 @@
 
 use super::catalog::{Catalog, Topic};
 use super::command::Command;
+use super::retention_rules::RetentionRules;
 use super::setting::ConfigChange;
 use super::topic_config::{Compaction, ForAllTopics, TopicConfig};
-use hutong_protocol::model::codec::{DecodeError, Reader};
 
 /// The harm that resets may do to a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -17,20 +17,8 @@ pub(crate) enum Risk {
     EndsCompaction,
     /// Any record may be deleted, as when compaction begins.
     AnyRecord,
-    /// The records are deleted that are within the limits `before`, and beyond those `after`.
-    Retention {
-        before: Limits,
-        after: Limits,
-    },
-}
-
-/// The limits of a topic's retention.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Limits {
-    pub ms: Option<i64>,
-    pub bytes: Option<u64>,
-    /// Whether records stay until all queues have finished them.
-    pub waits_for_queues: bool,
+    /// The records are deleted that the first rules keep, and the second ones don't.
+    Retention([RetentionRules; 2]),
 }
 
 /// The settings that decide what a topic deletes.
@@ -62,7 +50,7 @@ impl Catalog {
             let is_held = self.broker_config.holds_retention;
             Box::new(move |topic| Some(Rules { config: topic.config.clone(), is_held }))
         });
-        let risk_of = |topic| Some((topic, risk(&before(topic)?, &after(topic)?)?));
+        let risk_of = |topic| Some((topic, self.risk(topic, &before(topic)?, &after(topic)?)?));
         topics.into_iter().filter_map(risk_of).collect()
     }
 
@@ -72,7 +60,9 @@ impl Catalog {
         let (resets, after) = (self.resets(command), rules(&[]));
         let protects = |reset: &&(String, String)| {
             let before = rules(std::slice::from_ref(*reset));
-            before.zip(after.as_ref()).is_some_and(|(before, after)| risk(&before, after).is_some())
+            before
+                .zip(after.as_ref())
+                .is_some_and(|(before, after)| self.risk(topic, &before, after).is_some())
         };
         let risky = Vec::from_iter(resets.iter().filter(protects));
         // Some settings only protect records together.
@@ -119,82 +109,33 @@ impl Catalog {
             _ => None,
         }
     }
-}
 
-/// The risk for a topic whose rules change. `None` if the new rules keep all that the old ones do.
-fn risk(before: &Rules, after: &Rules) -> Option<Risk> {
-    let compacts_sooner = |old: Compaction, new: Compaction| {
-        new.min_lag_ms < old.min_lag_ms || new.delete_retention_ms < old.delete_retention_ms
-    };
-    match (before.config.compaction, after.config.compaction) {
-        (Some(_), None) => return Some(Risk::EndsCompaction),
-        (None, Some(_)) => return Some(Risk::AnyRecord),
-        (Some(old), Some(new)) if compacts_sooner(old, new) => return Some(Risk::AnyRecord),
-        _ => {}
-    }
-    if after.drops_finished() && !before.drops_finished() {
-        return Some(Risk::AnyRecord);
-    }
-    let (before, after) = (before.limits(), after.limits());
-    let has_limit = after.ms.is_some() || after.bytes.is_some();
-    let keeps_less = lower(before.ms, after.ms) != before.ms
-        || lower(before.bytes, after.bytes) != before.bytes
-        || has_limit && before.waits_for_queues && !after.waits_for_queues;
-    keeps_less.then_some(Risk::Retention { before, after })
-}
-
-/// The lower of two limits. `None` is no limit.
-fn lower<T: Ord>(one: Option<T>, other: Option<T>) -> Option<T> {
-    one.into_iter().chain(other).min()
-}
-
-impl Rules {
-    fn drops_finished(&self) -> bool {
-        self.config.drops_finished && !self.is_held
-    }
-
-    fn limits(&self) -> Limits {
-        if self.is_held {
-            return Limits::default();
+    /// The risk for a topic whose rules change. `None` if the new rules keep all that the old ones
+    /// do.
+    fn risk(&self, topic: &Topic, before: &Rules, after: &Rules) -> Option<Risk> {
+        match (before.config.compaction, after.config.compaction) {
+            (Some(_), None) => return Some(Risk::EndsCompaction),
+            (old, Some(new)) if new.may_keep_less_than(old) => return Some(Risk::AnyRecord),
+            _ => {}
         }
-        let TopicConfig { retention_ms, retention_bytes, tiering, .. } = self.config;
-        // After tiering was turned off, the local retention deletes the records in the bucket.
-        let local = Some(tiering).filter(|tiering| tiering.deletes_on_disable && !tiering.is_on);
-        Limits {
-            ms: lower(retention_ms, local.and_then(|local| local.local_ms)),
-            bytes: lower(retention_bytes, local.and_then(|local| local.local_bytes)),
-            waits_for_queues: self.config.keeps_unfinished,
+        // Nobody has asked for the resets. So a record counts as lost even if a restore or a jump
+        // of the clock spares it for a while.
+        let rules @ [before, after] = [before, after].map(|Rules { config, is_held }| {
+            let rules = RetentionRules::new(topic, config, self.level, *is_held);
+            RetentionRules { has_deadline: true, ..rules }
+        });
+        if after.drops_finished && !before.drops_finished {
+            return Some(Risk::AnyRecord);
         }
+        self.may_keep_less(topic, before, after).then_some(Risk::Retention(rules))
     }
 }
 
-impl Risk {
-    /// Appends the bytes with which one node tells another of the risk.
-    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        let Risk::Retention { before, after } = self else {
-            return out.push(u8::from(*self == Risk::AnyRecord));
-        };
-        out.push(2);
-        for limits in [before, after] {
-            out.extend(limits.ms.unwrap_or(-1).to_le_bytes());
-            out.extend(limits.bytes.unwrap_or(u64::MAX).to_le_bytes());
-            out.push(limits.waits_for_queues.into());
-        }
-    }
-
-    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Risk, DecodeError> {
-        let limits = |reader: &mut Reader<'_>| -> Result<Limits, DecodeError> {
-            Ok(Limits {
-                ms: Some(reader.i64()?).filter(|ms| *ms >= 0),
-                bytes: Some(reader.u64()?).filter(|bytes| *bytes < u64::MAX),
-                waits_for_queues: reader.boolean()?,
-            })
-        };
-        match reader.u8()? {
-            0 => Ok(Risk::EndsCompaction),
-            1 => Ok(Risk::AnyRecord),
-            2 => Ok(Risk::Retention { before: limits(reader)?, after: limits(reader)? }),
-            tag => Err(DecodeError::UnknownTag { what: "risk", tag }),
-        }
+impl Compaction {
+    /// Whether these rules may delete a record that the `old` ones keep. `None` is no compaction.
+    pub(crate) fn may_keep_less_than(&self, old: Option<Compaction>) -> bool {
+        old.is_none_or(|old| {
+            self.min_lag_ms < old.min_lag_ms || self.delete_retention_ms < old.delete_retention_ms
+        })
     }
 }

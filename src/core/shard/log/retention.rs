@@ -14,7 +14,8 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::metadata::Catalog;
+use crate::metadata::retention_rules::{Limit, RetentionRules, Waiting};
+use crate::metadata::{Catalog, Topic};
 use crate::partition::Partition;
 use crate::partition::index::Retention;
 use crate::shard::boundary::output::{LogLevel, Output};
@@ -25,8 +26,10 @@ use crate::shard::log::entry::ControlItem;
 use crate::shard::log::evidence::{EVIDENCE_OVERDUE, Evidence};
 use crate::shard::log::partitions::PartitionSlot;
 use crate::shard::log::settled::Settled;
+use crate::shard::log::states::Stores;
 use crate::shard::log::unfinished::{Expiries, finished_until, spared_from};
 use hutong_protocol::limits::CLOCKS_APART_MS_MAX;
+use hutong_protocol::model::ids::FirstKey;
 use hutong_protocol::model::position::{Offset, Position};
 use hutong_protocol::model::time::{Now, Time, Wallclock};
 
@@ -264,43 +267,32 @@ fn moves(
     let (mut moves, mut expiries) = (Vec::new(), Expiries::default());
     let is_held = catalog.broker_config().holds_retention;
     for partition in log.partitions.within(slots) {
-        let Some((topic, number)) = catalog.stored_partition(partition.key) else { continue };
+        let Some(stored) = Stored::of(log, partition, catalog) else { continue };
+        let Stored { topic, number, .. } = stored;
         // The log start of a sealed partition may be on its way to the copy, and must not go back.
         if log.is_closed(partition.key, catalog.version) {
             continue;
         }
-        let config = &topic.config;
-        // Letters have copies of values that must be erased. No hold, restore or jump delays that.
-        let has_deadline = topic.erases_letters();
-        if is_held && !has_deadline {
+        let rules = catalog.retention_rules(topic);
+        if is_held && !rules.has_deadline {
             continue;
         }
-        let is_restored = evidence.spares(topic.partitions[number as usize].first_key);
-        let kept_from = |ms: Option<i64>, bytes: Option<u64>| {
-            let (age_ms, bytes) = (ms.filter(|_| !is_restored), bytes.filter(|_| !is_held));
-            let mut retention = evidence.retention(log, partition, age_ms, bytes);
-            if has_deadline {
+        let is_restored = evidence.spares(stored.first_key());
+        let Cut { expired, start } = stored.cut(rules, |Limit { ms, bytes }| {
+            let mut retention =
+                evidence.retention(log, partition, ms.filter(|_| !is_restored), bytes);
+            if rules.has_deadline {
                 retention.timestamp = ms.and_then(|ms| evidence.ago_with_jumps(ms));
             }
-            retained_from(partition, &log.settled, &log.stores.arrival_times, &retention)
-        };
-        let finished = finished_until(partition, &log.stores.queues, catalog);
-        let finished = finished.min(evidence.end(log, partition));
-        let mut offset = kept_from(config.retention_ms, config.retention_bytes);
-        expiries.note(log, partition.key, offset);
-        let spared = spared_from(partition, &log.stores.queues, catalog);
-        if spared < offset {
-            offset = spared.max(kept_from(None, config.retention_bytes));
+            retention
+        });
+        expiries.note(log, partition.key, expired);
+        let offset = start.min(evidence.end(log, partition));
+        if offset <= partition.log_start() {
+            continue;
         }
-        if config.tiering.deletes_on_disable && !config.tiering.is_on {
-            let local = kept_from(config.tiering.local_ms, config.tiering.local_bytes);
-            offset = offset.max(local.min(log.packed_end(partition)));
-        }
-        let offset = offset.min(finished);
-        if config.drops_finished && !is_held && finished > partition.log_start() {
-            let (partition, offset) = (partition.key, finished);
-            moves.push(ControlItem::LogStart { partition, offset, request: None });
-        } else if offset > partition.log_start() {
+        moves.push(ControlItem::LogStart { partition: partition.key, offset, request: None });
+        if !rules.drops_finished {
             removed.records += offset.0 - partition.log_start().0;
             removed.partitions += 1;
             removed.example.get_or_insert_with(|| MovedStart {
@@ -308,15 +300,72 @@ fn moves(
                 number,
                 log_start: offset,
             });
-            moves.push(ControlItem::LogStart { partition: partition.key, offset, request: None });
         }
     }
     expiries.tell_queues(log);
     moves
 }
 
+/// A partition with all that retention looks at.
+#[derive(Clone, Copy)]
+pub(crate) struct Stored<'a> {
+    pub catalog: &'a Catalog,
+    pub topic: &'a Topic,
+    pub number: i32,
+    pub partition: &'a Partition,
+    pub settled: &'a Settled,
+    pub stores: &'a Stores,
+    /// The offset before which its records are in the bucket.
+    pub packed_end: Offset,
+}
+
+/// Where retention cuts a partition.
+pub(crate) struct Cut {
+    /// The offset before which records are beyond the topic's limits, whoever still needs them.
+    pub expired: Offset,
+    /// The new log start.
+    pub start: Offset,
+}
+
+impl<'a> Stored<'a> {
+    /// A partition of a log. `None` if the catalog doesn't know it.
+    pub fn of(log: &'a Log, partition: &'a Partition, catalog: &'a Catalog) -> Option<Stored<'a>> {
+        let (topic, number) = catalog.stored_partition(partition.key)?;
+        let (settled, stores, packed_end) = (&log.settled, &log.stores, log.packed_end(partition));
+        Some(Stored { catalog, topic, number, partition, settled, stores, packed_end })
+    }
+
+    pub fn first_key(&self) -> FirstKey {
+        self.topic.partitions[self.number as usize].first_key
+    }
+
+    /// Where retention cuts the partition under these rules. Deletions go by it, and so does all
+    /// that foresees them. `measure` turns a limit into what must be kept at the caller's time.
+    pub fn cut(&self, rules: RetentionRules, measure: impl Fn(Limit) -> Retention) -> Cut {
+        let kept_from = |limit| {
+            retained_from(self.partition, self.settled, &self.stores.arrival_times, &measure(limit))
+        };
+        let expired = kept_from(rules.limit);
+        let mut start = expired;
+        if rules.waiting == Waiting::Age {
+            let spared = spared_from(self);
+            if spared < start {
+                start = spared.max(kept_from(Limit { ms: None, ..rules.limit }));
+            }
+        }
+        if rules.packed != Limit::NONE {
+            start = start.max(kept_from(rules.packed).min(self.packed_end));
+        }
+        if rules.waiting == Waiting::All {
+            let finished = finished_until(self);
+            start = if rules.drops_finished { finished } else { start.min(finished) };
+        }
+        Cut { expired, start }
+    }
+}
+
 /// Where a partition would begin under `retention`.
-pub(crate) fn retained_from(
+fn retained_from(
     partition: &Partition,
     settled: &Settled,
     arrival_times: &ArrivalTimes,

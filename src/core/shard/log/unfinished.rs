@@ -3,36 +3,31 @@
 //! With `hutong.retention.queues` set to `wait` or `follow`, all retention waits for a topic's
 //! share groups. By default, only a retention by age waits that the topic inherits.
 
-use crate::metadata::{AlteredStart, Catalog, Reset, Subscription, Topic};
+use crate::metadata::{AlteredStart, Catalog, Reset, Subscription};
 use crate::partition::Partition;
 use crate::queues::{QueueId, Store};
 use crate::shard::log::Log;
+use crate::shard::log::retention::Stored;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
 
 const NO_LIMIT: Offset = Offset(i64::MAX);
 
-/// The offset beyond which no retention deletes a partition's records. There is no such limit
-/// unless the topic's settings ask to keep unfinished records.
-pub(crate) fn finished_until(partition: &Partition, queues: &Store, catalog: &Catalog) -> Offset {
-    match catalog.stored_partition(partition.key) {
-        Some((topic, number)) if topic.config.keeps_unfinished => {
-            let readers = catalog.share_groups().readers(topic.id);
-            let starts = readers.map(|(_, own)| start_of(own, partition.key, number, queues));
-            let starts = starts.map(|start| start.unwrap_or(0));
-            earliest(starts, partition, queues, catalog).unwrap_or(partition.log_start())
-        }
-        _ => NO_LIMIT,
-    }
+/// The offset before which all share groups of a topic have finished a partition's records. It is
+/// the log start if the topic has none.
+pub(super) fn finished_until(stored: &Stored<'_>) -> Offset {
+    let Stored { topic, number, partition, catalog, stores, .. } = *stored;
+    let readers = catalog.share_groups().readers(topic.id);
+    let starts = readers.map(|(_, own)| start_of(own, partition.key, number, &stores.queues));
+    let starts = starts.map(|start| start.unwrap_or(0));
+    earliest(starts, partition, &stores.queues, catalog).unwrap_or(partition.log_start())
 }
 
-/// The offset from which on the retention by age spares a partition's records by default. There is
-/// no such limit in a topic without share groups.
-pub(crate) fn spared_from(partition: &Partition, queues: &Store, catalog: &Catalog) -> Offset {
-    let waits = |(topic, _): &(&Topic, i32)| topic.config.age_waits_for_queues(catalog.level());
-    let Some((topic, number)) = catalog.stored_partition(partition.key).filter(waits) else {
-        return NO_LIMIT;
-    };
+/// The offset from which on some share group needs a partition's records. There is no such limit in
+/// a topic without share groups.
+pub(super) fn spared_from(stored: &Stored<'_>) -> Offset {
+    let Stored { topic, number, partition, catalog, stores, .. } = *stored;
+    let queues = &stores.queues;
     let starts = catalog.share_groups().readers(topic.id).filter_map(|(group, own)| {
         // A queue that hasn't begun only needs the old records if it is going to begin with them.
         let reset = catalog.group_configs().of_share(group).reset;

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::dense::Manifest;
 use crate::metadata::Catalog;
+use crate::metadata::retention_rules::RetentionRules;
 use crate::packs::PackList;
 use crate::partition::index::Retention;
 use crate::shard::log::checkpoint::Checkpoint;
 use crate::shard::log::packed::Packed;
-use crate::shard::log::retention::retained_from;
+use crate::shard::log::retention::Stored;
 use crate::shard::log::settled::Settled;
-use crate::shard::log::unfinished::{finished_until, spared_from};
 
 /// The topics and consumer groups of a backup that have passed their retention.
 #[derive(Debug, Default)]
@@ -36,19 +36,19 @@ impl Expired {
         settled.packed = Packed::new(&group.stores.packs);
         settled.packed.list = Some(PackList::new(&group.stores.packs));
         for partition in group.partitions.iter() {
-            let Some((topic, _)) = catalog.stored_partition(partition.key) else { continue };
-            let timestamp = topic.config.retention_ms.map(|ms| now.saturating_sub(ms));
-            let retention = Retention { timestamp, bytes: topic.config.retention_bytes };
+            let Some((topic, number)) = catalog.stored_partition(partition.key) else { continue };
+            let (settled, stores) = (&settled, &group.stores);
+            let packed_end = settled.packed.end(partition.key);
+            let stored = Stored { catalog, topic, number, partition, settled, stores, packed_end };
+            // Finished jobs are no loss, and a hold only puts a loss off.
+            let rules = RetentionRules::new(topic, &topic.config, catalog.level(), false);
+            let cut = stored.cut(RetentionRules { drops_finished: false, ..rules }, |limit| {
+                let timestamp = limit.ms.map(|ms| now.saturating_sub(ms));
+                Retention { timestamp, bytes: limit.bytes }
+            });
             let counts = self.topics.entry(topic.name.to_string()).or_default();
             let start = partition.log_start();
-            let finished = finished_until(partition, &group.stores.queues, catalog);
-            let spared = spared_from(partition, &group.stores.queues, catalog);
-            let by_size = Retention { timestamp: None, bytes: retention.bytes };
-            let kept_from = |retention| {
-                retained_from(partition, &settled, &group.stores.arrival_times, retention)
-            };
-            let expired = kept_from(&retention).min(spared).max(kept_from(&by_size));
-            counts.expired += expired.min(finished).0 - start.0;
+            counts.expired += cut.start.0 - start.0;
             counts.all += partition.log_end().0 - start.0;
         }
         let kept = catalog.broker_config().offsets_retention_ms(catalog.level());

@@ -1,0 +1,129 @@
+//! What the settings of a topic and of the cluster say about retention, in one value.
+//!
+//! `shard/log/retention` deletes by these rules. It also foresees what other rules would delete, so
+//! nodes send them to each other.
+
+use super::catalog::{Catalog, Topic};
+use super::topic_config::TopicConfig;
+use hutong_protocol::model::codec::{DecodeError, Reader, put_option};
+use hutong_protocol::model::release::FeatureLevel;
+
+/// How retention treats a topic. The default keeps all records.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct RetentionRules {
+    pub limit: Limit,
+    /// The limit for the records in the bucket, after tiering was turned off.
+    pub packed: Limit,
+    pub waiting: Waiting,
+    /// Whether records are deleted once all queues have finished them.
+    pub drops_finished: bool,
+    /// Whether the limit of age holds in spite of a hold, a restore or a jump of the clock.
+    pub has_deadline: bool,
+}
+
+/// The age and the size beyond which records go. `None` is no limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Limit {
+    pub ms: Option<i64>,
+    pub bytes: Option<u64>,
+}
+
+/// Which limits wait for the unfinished jobs of queues. A later one keeps more.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Waiting {
+    #[default]
+    None,
+    Age,
+    All,
+}
+
+impl Catalog {
+    /// The rules by which retention treats a topic now.
+    pub(crate) fn retention_rules(&self, topic: &Topic) -> RetentionRules {
+        RetentionRules::new(topic, &topic.config, self.level, self.broker_config.holds_retention)
+    }
+
+    /// Whether the rules `after` may delete a record of a topic that the rules `before` keep.
+    pub(crate) fn may_keep_less(
+        &self,
+        topic: &Topic,
+        before: RetentionRules,
+        after: RetentionRules,
+    ) -> bool {
+        // `Waiting::All` also keeps the records of a topic that has no queue yet.
+        let waits_less = after.waiting < before.waiting
+            && (before.waiting == Waiting::All
+                || self.share_groups.readers(topic.id).next().is_some());
+        let has_limit = [after.limit, after.packed] != [Limit::NONE; 2];
+        after.limit.is_below(before.limit)
+            || after.packed.is_below(before.packed)
+            || after.drops_finished && !before.drops_finished
+            || has_limit && (waits_less || after.has_deadline && !before.has_deadline)
+    }
+}
+
+impl RetentionRules {
+    /// The rules of a topic if it has these settings. `is_held` is `hutong.retention.hold`.
+    pub fn new(
+        topic: &Topic,
+        config: &TopicConfig,
+        level: FeatureLevel,
+        is_held: bool,
+    ) -> RetentionRules {
+        // Letters have copies of values that must be erased, and nothing may delay that.
+        let has_deadline = topic.erases_letters(config);
+        if is_held && !has_deadline {
+            return RetentionRules::default();
+        }
+        let limit = |ms, bytes: Option<u64>| Limit { ms, bytes: bytes.filter(|_| !is_held) };
+        let packed = match config.tiering.deletes_on_disable && !config.tiering.is_on {
+            true => limit(config.tiering.local_ms, config.tiering.local_bytes),
+            false => Limit::NONE,
+        };
+        let waiting = match config.keeps_unfinished {
+            true => Waiting::All,
+            false if config.age_waits_for_queues(level) => Waiting::Age,
+            false => Waiting::None,
+        };
+        RetentionRules {
+            limit: limit(config.retention_ms, config.retention_bytes),
+            packed,
+            waiting,
+            drops_finished: config.drops_finished && !is_held,
+            has_deadline,
+        }
+    }
+
+    /// Appends the bytes with which one node tells another of the rules.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        for Limit { ms, bytes } in [self.limit, self.packed] {
+            put_option(out, ms, |out, ms| out.extend(ms.to_le_bytes()));
+            put_option(out, bytes, |out, bytes| out.extend(bytes.to_le_bytes()));
+        }
+        out.extend([self.waiting as u8, self.drops_finished.into(), self.has_deadline.into()]);
+    }
+
+    pub fn decode(reader: &mut Reader<'_>) -> Result<RetentionRules, DecodeError> {
+        let mut limit = || -> Result<Limit, DecodeError> {
+            Ok(Limit { ms: reader.option(Reader::i64)?, bytes: reader.option(Reader::u64)? })
+        };
+        let (limit, packed) = (limit()?, limit()?);
+        let waiting = match reader.u8()? {
+            0 => Waiting::None,
+            1 => Waiting::Age,
+            2 => Waiting::All,
+            tag => return Err(DecodeError::UnknownTag { what: "way to wait for queues", tag }),
+        };
+        let (drops_finished, has_deadline) = (reader.boolean()?, reader.boolean()?);
+        Ok(RetentionRules { limit, packed, waiting, drops_finished, has_deadline })
+    }
+}
+
+impl Limit {
+    pub const NONE: Limit = Limit { ms: None, bytes: None };
+
+    fn is_below(self, other: Limit) -> bool {
+        self.ms.is_some_and(|ms| other.ms.is_none_or(|other| ms < other))
+            || self.bytes.is_some_and(|bytes| other.bytes.is_none_or(|other| bytes < other))
+    }
+}
