@@ -14,6 +14,7 @@ use crate::connection::check;
 use crate::queue::describe::{alter_starts, queues, share_group, starts};
 use crate::rights;
 use crate::topic::offsets::{Offsets, at_time, offsets};
+use hutong_protocol::kafka::admin_fields::RESET_TAG;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::mirror_fields::MIRROR_TAG;
 use hutong_protocol::model::text::printable;
@@ -131,7 +132,7 @@ pub(crate) fn commit_all(
     new: Vec<(&Key, Commit)>,
 ) -> anyhow::Result<()> {
     let mut topics: BTreeMap<&TopicName, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
-    let tag = new.iter().any(|(_, commit)| commit.copied.is_some()).then_some(MIRROR_TAG);
+    let is_copy = new.iter().any(|(_, commit)| commit.copied.is_some());
     for ((topic, partition), Commit { offset, metadata, .. }) in new {
         let partition = OffsetCommitRequestPartition::default()
             .with_partition_index(*partition)
@@ -146,7 +147,10 @@ pub(crate) fn commit_all(
     let request = OffsetCommitRequest::default()
         .with_group_id(group_id(group))
         .with_generation_id_or_member_epoch(-1)
-        .with_unknown_tagged_fields(tag.map(|tag| (tag, bytes::Bytes::new())).into_iter().collect())
+        .with_unknown_tagged_field(
+            if is_copy { MIRROR_TAG } else { RESET_TAG },
+            bytes::Bytes::new(),
+        )
         .with_topics(topics.collect());
     let codes = |answer: &kafka_protocol::messages::OffsetCommitResponse| -> Vec<i16> {
         let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);

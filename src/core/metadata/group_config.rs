@@ -51,6 +51,11 @@ impl GroupConfigs {
         self.groups.keys().map(String::as_str)
     }
 
+    /// The settings that a group has of its own.
+    pub(super) fn own(&self, id: &str) -> Option<&Own> {
+        self.groups.get(id)
+    }
+
     /// The settings that hold for a group, where `all` are those of the brokers.
     ///
     /// The brokers' settings may have changed since the group's were checked. They win then, but

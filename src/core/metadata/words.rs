@@ -1,5 +1,7 @@
 //! Commands in words, for the audit log.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{Catalog, Command, ConfigChange, MoveChange};
 use hutong_protocol::model::ids::{PartitionKey, TopicId};
 
@@ -20,17 +22,20 @@ impl Catalog {
                 format!("grow topic {} to {total} partitions", topic(id))
             }
             Command::AlterTopicConfig { id, changes, replace_all } => {
-                format!("alter topic {}{}", topic(id), settings(changes, *replace_all))
+                let old = self.topic_by_id(id).map(|topic| &topic.config.raw);
+                format!("alter topic {}{}", topic(id), settings(changes, *replace_all, old))
             }
             Command::AlterBrokerConfig { changes, replace_all } => {
-                format!("alter the brokers{}", settings(changes, *replace_all))
+                let old = Some(&self.broker_config.raw);
+                format!("alter the brokers{}", settings(changes, *replace_all, old))
             }
             Command::NoteOptions { node, options } => {
                 let options = options.iter().map(|(name, value)| format!(", {name}={value}"));
                 format!("note the options of node {node}{}", String::from_iter(options))
             }
             Command::AlterGroupConfig { id, changes, replace_all } => {
-                format!("alter group {id}{}", settings(changes, *replace_all))
+                let old = self.group_configs.own(id);
+                format!("alter group {id}{}", settings(changes, *replace_all, old))
             }
             Command::ChangeShareGroup { id, change } => {
                 let topics =
@@ -77,12 +82,28 @@ impl Catalog {
     }
 }
 
-fn settings(changes: &[(String, ConfigChange)], replace_all: bool) -> String {
+/// The changes of settings, and then the values that they replace. `old` has the present settings.
+fn settings(
+    changes: &[(String, ConfigChange)],
+    replace_all: bool,
+    old: Option<&BTreeMap<String, String>>,
+) -> String {
     let each = changes.iter().map(|(name, change)| match change {
         ConfigChange::Set(value) => format!(", set {name}={value}"),
         ConfigChange::Delete => format!(", delete {name}"),
         ConfigChange::Append(items) => format!(", add {items} to {name}"),
         ConfigChange::Subtract(items) => format!(", take {items} from {name}"),
     });
-    each.chain(replace_all.then(|| ", reset all other settings".to_owned())).collect()
+    let words =
+        String::from_iter(each) + if replace_all { ", reset all other settings" } else { "" };
+    let reset = old.into_iter().flat_map(BTreeMap::keys).filter(|_| replace_all);
+    let names = BTreeSet::from_iter(changes.iter().map(|(name, _)| name).chain(reset));
+    let before = names.into_iter().map(|name| match old.and_then(|old| old.get(name)) {
+        Some(value) => format!("{name}={value}"),
+        None => format!("{name} not set"),
+    });
+    match Vec::from_iter(before) {
+        before if before.is_empty() => words,
+        before => format!("{words}; before: {}", before.join(", ")),
+    }
 }

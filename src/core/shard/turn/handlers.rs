@@ -58,6 +58,7 @@ impl Shard {
             rights: self.sessions.rights(&self.control.catalog),
             peers: &mut self.peers,
             outputs: &mut self.outputs,
+            author: self.control.changes.author.as_ref(),
             state: &mut self.consumer_groups,
         }
     }

@@ -53,6 +53,7 @@ impl Shard {
         request: &DeleteGroupsRequest,
     ) {
         for (command, waiter) in self.coordination(now).delete_groups(ticket, request) {
+            self.admin(now).note_queue_starts(&command);
             self.control.propose(
                 command,
                 waiter,

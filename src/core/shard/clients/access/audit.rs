@@ -140,3 +140,14 @@ impl Audit<'_> {
         }
     }
 }
+
+/// The end of an action that lists offsets, each as `TOPIC,PARTITION,OFFSET`. That is the form of a
+/// line for `hutong group reset-offsets --from-file`.
+pub(crate) fn listed_offsets(title: &str, mut offsets: Vec<(&str, i32, i64)>) -> String {
+    if offsets.is_empty() {
+        return format!("; no {title}");
+    }
+    offsets.sort_unstable();
+    let each = offsets.iter().map(|(topic, number, offset)| format!(" {topic},{number},{offset}"));
+    format!("; {title}:{}", String::from_iter(each))
+}

@@ -1,6 +1,6 @@
 //! The requests DescribeGroups, ListGroups and DeleteGroups.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
@@ -17,6 +17,7 @@ use crate::coordinator::modern::embedded::CONSUMER;
 use crate::coordinator::{LiveGroup, Members, StoredGroup};
 use crate::metadata::{Command, ShareChange};
 use crate::replicated::Caller;
+use crate::shard::boundary::output::Output;
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::connections::Connections;
 use crate::shard::clients::shares::{check_empty, is_share_group};
@@ -183,7 +184,11 @@ impl Coordination<'_> {
                 let delete = self.with(raft_group, |coordinator, context| {
                     coordinator.delete_group(context, caller, id.to_string())
                 });
-                delete.map(|()| missing.push(raft_group)).map_err(code_of)
+                delete.map_err(code_of)?;
+                let action = format!("delete group {}", id.as_str());
+                self.audit_change((ticket, raft_group), action, id, None);
+                missing.push(raft_group);
+                Ok(())
             });
             let code = deleted.err().unwrap_or(ErrorCode::NONE);
             results.push(
@@ -210,6 +215,7 @@ impl ConsumerGroups {
         (caller, part, raft_group): (Caller, usize, RaftGroupId),
         has_failed: bool,
         connections: &mut Connections,
+        outputs: &mut VecDeque<Output>,
     ) {
         let Some(waiting) = self.waitlist.answered(raft_group, caller) else { return };
         let Reply::DeleteGroups(response) = &mut waiting.reply else { return };
@@ -217,6 +223,7 @@ impl ConsumerGroups {
             response.results[part].error_code = ErrorCode::COORDINATOR_NOT_AVAILABLE.code();
         }
         if waiting.missing.is_empty() {
+            outputs.extend(self.audited.take(waiting.ticket, None));
             connections.respond(waiting.ticket, response);
             self.waitlist.requests.remove(&caller);
         }

@@ -12,6 +12,7 @@
 //! - `offsets`, `staging`, `fetch`: commit offsets, with or without a transaction, and tell them
 //! - `new_partitions`, `log_starts`: a group begins an added partition at its first record
 //! - `retention`, `eviction`: delete offsets that have expired, and idle groups when room runs out
+//! - `audit`: the lines of the audit log for deleted groups, and for reset or deleted offsets
 //! - `topics`: the part of the catalog that the coordinator sees
 
 use std::collections::{BTreeMap, VecDeque};
@@ -51,8 +52,10 @@ use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::{Now, Time};
 use hutong_protocol::security::acl::ResourceKind;
+use hutong_protocol::security::audit::AuditEvent;
 use topics::Known;
 
+mod audit;
 mod classic;
 mod consumer;
 mod describe;
@@ -78,6 +81,7 @@ pub struct ConsumerGroups {
     retention: Option<retention::Cursor>,
     /// The OffsetFetch requests that wait for the leaders of new partitions.
     questions: BTreeMap<u64, log_starts::Question>,
+    audited: audit::Audited,
 }
 
 /// The response that is sent once nothing is missing.
@@ -109,6 +113,8 @@ pub(crate) struct Coordination<'a> {
     pub rights: Rights<'a>,
     pub peers: &'a mut Peers,
     pub outputs: &'a mut VecDeque<Output>,
+    /// The client of the present request, if changes are audited.
+    pub author: Option<&'a AuditEvent>,
     pub state: &'a mut ConsumerGroups,
 }
 
@@ -291,6 +297,7 @@ impl Coordination<'_> {
         }
         let Some(waiting) = self.state.waitlist.requests.remove(&caller) else { return };
         let Waiting { ticket, reply, .. } = waiting;
+        self.outputs.extend(self.state.audited.take(ticket, None));
         self.note_assignment(raft_group, &reply, &answer);
         let (version, clients) = (ticket.version(), &mut *self.connections);
         match (reply, answer) {
@@ -318,6 +325,7 @@ impl Coordination<'_> {
     /// Answers a request whose coordinator no longer exists.
     fn refuse(&mut self, waiting: Waiting<Reply>, code: ErrorCode) {
         let Waiting { ticket, reply, .. } = waiting;
+        self.outputs.extend(self.state.audited.take(ticket, Some(code)));
         match reply {
             Reply::Join => {
                 let response = classic::join_refused(ticket.version(), code, StrBytes::default());

@@ -75,6 +75,7 @@ impl Coordination<'_> {
                 refuse_commit(&mut response, ErrorCode::INVALID_COMMIT_OFFSET_SIZE);
             }
             Ok(raft_group) => {
+                self.audit_commit((ticket, raft_group), request, &offsets);
                 let caller = self.wait(ticket, Reply::Commit(response), vec![raft_group]);
                 let group = request.group_id.to_string();
                 let begun = self.begun_by(raft_group, &group, offsets.iter().map(|(key, _)| *key));
@@ -236,6 +237,8 @@ impl Coordination<'_> {
         self.connections.hold(ticket.id);
         let caller = self.wait(ticket, Reply::DeleteOffsets(response), vec![raft_group]);
         let group = request.group_id.to_string();
+        let action = format!("delete offsets of group {group}");
+        self.audit_change((ticket, raft_group), action, &group, Some(&keys));
         let catalog = self.catalog;
         self.with(raft_group, |coordinator, context| {
             if let Some(stored) = context.store.group(&group) {
