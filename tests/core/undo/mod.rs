@@ -1,4 +1,5 @@
 //! Tests that a mistake can be undone.
 
 mod audit;
+mod losses;
 mod trash;

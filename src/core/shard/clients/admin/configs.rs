@@ -25,6 +25,7 @@ use crate::metadata::{
 use crate::shard::boundary::bucket::BucketState;
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::admin::{Admin, Refusal, Response, each_once, named_twice, split, text};
+use hutong_protocol::kafka::admin_fields::LOSSES_TAG;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::security::names::PeerSecurity;
@@ -219,6 +220,9 @@ impl Admin<'_> {
                 .with_error_message(result.error_message)
         });
         let response = IncrementalAlterConfigsResponse::default().with_responses(results.collect());
+        if request.validate_only && request.unknown_tagged_fields.contains_key(&LOSSES_TAG) {
+            return self.count_losses(ticket, response, commands);
+        }
         let response = Response::IncrementalAlterConfigs(response);
         self.run(ticket, self.config_deadline(), response, commands, request.validate_only);
     }

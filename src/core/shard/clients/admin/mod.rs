@@ -51,6 +51,7 @@ pub mod describe;
 mod elections;
 pub mod features;
 pub mod log_dirs;
+mod losses;
 pub mod quorum;
 pub mod quotas;
 pub mod reassignments;
@@ -94,7 +95,7 @@ pub struct AdminRequests {
     /// The problems that the node's threads for the bucket have found. Only shard 0 gets them.
     pub(crate) bucket: BucketHealth,
     quorum: QuorumRequests,
-    resets: resets::ResetChecks,
+    losses: losses::Inquiries,
     /// The elections for which the ElectLeaders requests among `requests` wait.
     elections: BTreeMap<usize, elections::Election>,
 }

@@ -70,6 +70,7 @@ impl Admin<'_> {
         let (command, code, message) =
             split(checked.map(|_| command_of(&request.group_id, change)));
         let response = response.with_error_code(code.code()).with_error_message(message);
+        command.iter().for_each(|command| self.note_queue_starts(command));
         self.run(
             ticket,
             self.config_deadline(),
@@ -104,6 +105,7 @@ impl Admin<'_> {
         let (command, code, message) =
             split(checked.map(|()| command_of(&request.group_id, change)));
         let response = response.with_error_code(code.code()).with_error_message(message);
+        command.iter().for_each(|command| self.note_queue_starts(command));
         self.run(
             ticket,
             self.config_deadline(),

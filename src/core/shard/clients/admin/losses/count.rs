@@ -1,0 +1,92 @@
+//! Tells a command how many records a change of settings would delete at once.
+//!
+//! The changes are applied to a copy of the catalog. So all resources of a request count together,
+//! and so do the topics for dead letters whose settings follow those of their sources.
+
+use kafka_protocol::messages::IncrementalAlterConfigsResponse;
+
+use super::{Finding, Purpose, Questions, Subject};
+use crate::metadata::{Catalog, Command, Compaction, Topic};
+use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::clients::admin::{Admin, Response};
+use hutong_protocol::kafka::admin_fields::{Cause, Certainty, Loss};
+
+/// An IncrementalAlterConfigs request that only validates, and waits for its count.
+#[derive(Debug)]
+pub(in crate::shard::clients::admin) struct Count {
+    ticket: Ticket,
+    response: IncrementalAlterConfigsResponse,
+    commands: Vec<Option<Command>>,
+    /// The topics that may lose records. The findings name their indexes as their parts.
+    losses: Vec<Loss>,
+}
+
+impl Admin<'_> {
+    /// Validates the commands of a request, and adds the records that they would delete to its
+    /// response.
+    pub(in crate::shard::clients::admin) fn count_losses(
+        &mut self,
+        ticket: Ticket,
+        response: IncrementalAlterConfigsResponse,
+        commands: Vec<Option<Command>>,
+    ) {
+        let (mut questions, mut losses) = (Questions::new(), Vec::new());
+        let before = &self.control.catalog;
+        let mut applied = None;
+        for command in commands.iter().flatten() {
+            // The response tells of a command that is refused.
+            let _ = applied.get_or_insert_with(|| before.clone()).apply(command);
+        }
+        for (after, topic) in
+            applied.iter().flat_map(|it| it.stored_topics().map(move |one| (it, one)))
+        {
+            let Some((old, _)) = before.stored_partition(topic.partitions[0].key) else { continue };
+            let Some((cause, subject)) = threat((before, old), (after, topic)) else { continue };
+            for placement in &topic.partitions {
+                let question = (losses.len(), placement.group, subject);
+                questions.entry(question).or_default().push(placement.key);
+            }
+            // Compaction leaves offsets without records, and so may the source of a mirror.
+            let has_gaps = old.config.compaction.is_some() || old.config.is_mirror;
+            let is_exact = cause != Cause::Compaction && !has_gaps;
+            losses.push(Loss {
+                topic: self.rights().sees_topic(&topic.name).then(|| topic.name.to_string()),
+                cause: if before.topic_by_id(&topic.id).is_some() { cause } else { Cause::InTrash },
+                records: 0,
+                certainty: if is_exact { Certainty::Exact } else { Certainty::AtMost },
+            });
+        }
+        self.connections.hold(ticket.id);
+        self.inquire(questions, Purpose::Count(Count { ticket, response, commands, losses }));
+    }
+
+    pub(super) fn tell_count(&mut self, count: Count, findings: Vec<Finding>) {
+        let Count { ticket, mut response, commands, mut losses } = count;
+        for Finding { part, figure, .. } in findings {
+            let loss = &mut losses[part];
+            loss.records += figure.map_or(0, |figure| figure.value as u64);
+            loss.certainty = loss.certainty.max(match figure {
+                Some(figure) if figure.is_bound => Certainty::AtMost,
+                Some(_) => Certainty::Exact,
+                None => Certainty::Unknown,
+            });
+        }
+        losses.retain(|loss| loss.records > 0 || loss.certainty == Certainty::Unknown);
+        Loss::tag_all(&losses, &mut response);
+        let response = Response::IncrementalAlterConfigs(response);
+        self.run(ticket, self.config_deadline(), response, commands, true);
+    }
+}
+
+/// What would delete a topic's records after a change, and the question that finds out how many.
+fn threat(before: (&Catalog, &Topic), after: (&Catalog, &Topic)) -> Option<(Cause, Subject)> {
+    let ((catalog, topic), old) = (after, before.1.config.compaction);
+    // Records that retention deletes anyway are no loss to compaction.
+    let is_ahead =
+        |new: &Compaction| topic.config.retention_ms.is_none_or(|ms| new.min_lag_ms < ms);
+    if topic.config.compaction.filter(is_ahead).is_some_and(|new| new.may_keep_less_than(old)) {
+        return Some((Cause::Compaction, Subject::AllRecords));
+    }
+    let rules @ [old, new] = [before.0.retention_rules(before.1), catalog.retention_rules(topic)];
+    catalog.may_keep_less(topic, old, new).then_some((Cause::Retention, Subject::Expiring(rules)))
+}

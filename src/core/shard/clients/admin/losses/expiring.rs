@@ -1,0 +1,55 @@
+//! Counts the records of a partition that retention would delete under other rules.
+
+use std::ops::Range;
+
+use super::Figure;
+use crate::metadata::retention_rules::{Limit, RetentionRules};
+use crate::partition::Partition;
+use crate::partition::index::Retention;
+use crate::shard::clients::admin::Admin;
+use crate::shard::log::Log;
+use crate::shard::log::retention::Stored;
+use hutong_protocol::model::position::Offset;
+use hutong_protocol::model::time::{Now, Wallclock};
+
+impl Admin<'_> {
+    /// How many records of a partition the rules `before` keep, and those `after` delete at the
+    /// next check of retention. `None` if this node's catalog doesn't know the partition yet.
+    pub(super) fn expiring(
+        &self,
+        log: &Log,
+        partition: &Partition,
+        [before, after]: [RetentionRules; 2],
+    ) -> Option<Figure> {
+        let (catalog, clock) = (&self.control.catalog, &self.gate.clock);
+        let stored = Stored::of(log, partition, catalog)?;
+        let is_restored =
+            clock.spared().is_some_and(|spared| stored.first_key() <= spared.last_key);
+        let interval = self.config.retention_interval;
+        let wallclock = Wallclock(self.now.wallclock.0 + interval.as_millis() as i64);
+        let then = Now { time: self.now.time + interval, wallclock };
+        let start_under = |rules: RetentionRules| {
+            let ago = |ms: i64| match rules.has_deadline {
+                true => Some(wallclock.0.saturating_sub(ms)),
+                false => (!is_restored).then(|| clock.ago(then, ms)),
+            };
+            let measure = |Limit { ms, bytes }| Retention { timestamp: ms.and_then(ago), bytes };
+            stored.cut(rules, measure).start
+        };
+        let (from, to) = (start_under(before), start_under(after));
+        // A follower or a new leader knows neither the ages nor the sizes of single packs.
+        if to < stored.packed_end && log.settled.packed.whole_list().is_none() {
+            return Some(Figure {
+                is_bound: true,
+                ..records_in(partition, from..stored.packed_end)
+            });
+        }
+        Some(records_in(partition, from..to))
+    }
+}
+
+/// How many records a partition has at these offsets. Markers of transactions have offsets, too.
+pub(super) fn records_in(partition: &Partition, offsets: Range<Offset>) -> Figure {
+    let end = offsets.end.min(partition.records_end());
+    Figure { value: end.0 - offsets.start.0, is_bound: partition.has_transactions_to_encode() }
+}
