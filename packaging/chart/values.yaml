@@ -29,6 +29,8 @@ apply:
   passwords: ""
   # The kinds to delete if the file lacks them: topics, settings, users, acls, quotas. A topic with records stays.
   delete: []
+  # Whether the file's settings may delete records at once, as a shorter retention does. If not, the job fails then.
+  execute: false
 
 # Secrets of your own, or of cert-manager. A job makes those that aren't named.
 secrets:

@@ -7,7 +7,9 @@ use serde_json::{Value, json};
 use crate::cli::complain;
 use crate::cli::output::table;
 use hutong_client::cluster::Cluster;
-use hutong_client::settings::{Described, Of, source, value, with_unit, without_effect};
+use hutong_client::settings::{
+    Described, Of, describe, is_own, source, value, with_unit, without_effect,
+};
 use hutong_protocol::model::text::printable;
 use hutong_protocol::model::units;
 
@@ -39,6 +41,30 @@ pub fn changes<'a>(
 ) -> impl Iterator<Item = (&'a str, Option<&'a str>)> {
     let set = set.iter().map(|setting| (setting.key.as_str(), Some(setting.value.as_str())));
     set.chain(delete.iter().map(|key| (key.as_str(), None)))
+}
+
+/// The settings of a topic or a group that are in effect, or none if they can't be read.
+pub fn in_effect(cluster: &mut Cluster, of: Of<'_>) -> Vec<Described> {
+    let told = describe(cluster, &[of]).ok().and_then(|mut all| all.pop());
+    told.and_then(|(_, settings)| settings.ok()).unwrap_or_default()
+}
+
+/// A line for each change, with the value that it replaces. `old` are the settings that were in
+/// effect.
+pub fn with_old_values(of: Of<'_>, changes: &[(&str, Option<&str>)], old: &[Described]) -> String {
+    let shown = |name: &str, value: &str| match units::setting_with_unit(name, value) {
+        Some(with_unit) => format!("{value} ({with_unit})"),
+        None if value.is_empty() => "empty".to_owned(),
+        None => value.to_owned(),
+    };
+    let lines = changes.iter().filter_map(|&(name, new)| {
+        let old = old.iter().find(|setting| setting.name.as_str() == name)?;
+        let inherited = if is_own(of, old) { "" } else { " by default" };
+        let new = new.map_or("the default".to_owned(), |new| shown(name, new));
+        let line = format!("  {name}: from {}{inherited} to {new}", shown(name, &value(old)));
+        Some(printable(&line) + "\n")
+    });
+    lines.collect()
 }
 
 /// Warns about each newly set setting that has no effect, because Hutong only accepts it so that

@@ -6,6 +6,7 @@
 //! - `records/`: fetches records, follows leaders, and retries
 //! - `produce/`: an idempotent producer
 //! - `settings`: the settings of topics, groups and the cluster
+//! - `losses`: the records that a change of settings would delete
 //! - `topic/`: questions about topics, and changes of them
 //! - `group/`: questions about consumer groups, and a member of one
 //! - `queue/`: questions about share groups, and a consumer of one
@@ -24,6 +25,7 @@ pub mod command_line;
 pub mod connection;
 pub mod group;
 pub mod login;
+pub mod losses;
 pub mod mirror;
 pub mod produce;
 pub mod queue;

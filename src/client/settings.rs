@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use kafka_protocol::messages::{
-    DescribeConfigsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
+    DescribeConfigsRequest, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+    ListConfigResourcesRequest,
 };
 
 use crate::cluster::{Cluster, text};
@@ -85,6 +86,17 @@ pub fn ask_to_alter<'a>(
     changes: impl IntoIterator<Item = (&'a str, Option<&'a str>)>,
     validate_only: bool,
 ) -> Result<()> {
+    let request = IncrementalAlterConfigsRequest::default()
+        .with_resources(vec![to_alter(of, changes)])
+        .with_validate_only(validate_only);
+    send_changes(cluster, &request).map(drop)
+}
+
+/// The part of a request that changes the settings of one resource.
+pub(crate) fn to_alter<'a>(
+    of: Of<'_>,
+    changes: impl IntoIterator<Item = (&'a str, Option<&'a str>)>,
+) -> AlterConfigsResource {
     let configs = changes.into_iter().map(|(name, value)| {
         let operation = if value.is_some() { OPERATION_SET } else { OPERATION_DELETE };
         let config = AlterableConfig::default().with_name(text(name));
@@ -92,15 +104,22 @@ pub fn ask_to_alter<'a>(
     });
     let (kind, name) = of.resource();
     let resource = AlterConfigsResource::default().with_resource_type(kind);
-    let resource = resource.with_resource_name(text(name)).with_configs(configs.collect());
-    let request = IncrementalAlterConfigsRequest::default()
-        .with_resources(vec![resource])
-        .with_validate_only(validate_only);
-    let answer = cluster.ask_controller(&request, |answer| {
+    resource.with_resource_name(text(name)).with_configs(configs.collect())
+}
+
+/// Sends a request to the controller, and fails if it refuses a part.
+pub(crate) fn send_changes(
+    cluster: &mut Cluster,
+    request: &IncrementalAlterConfigsRequest,
+) -> Result<IncrementalAlterConfigsResponse> {
+    let answer = cluster.ask_controller(request, |answer| {
         answer.responses.iter().map(|resource| resource.error_code).collect()
     })?;
-    let result = answer.responses.first().context("the answer is empty")?;
-    check(result.error_code, result.error_message.as_ref())
+    ensure!(!answer.responses.is_empty(), "the answer is empty");
+    for result in &answer.responses {
+        check(result.error_code, result.error_message.as_ref())?;
+    }
+    Ok(answer)
 }
 
 /// Reads the settings of each resource, and returns them or an error with the resource's name.
@@ -118,13 +137,9 @@ pub fn own(
     cluster: &mut Cluster,
     all: &[Of<'_>],
 ) -> Result<BTreeMap<String, BTreeMap<String, String>>> {
-    let source = match all.first() {
-        Some(Of::Topic(_)) => SOURCE_TOPIC,
-        Some(Of::Group(_)) => SOURCE_GROUP,
-        _ => SOURCE_CLUSTER,
-    };
+    let kind = all.first().copied().unwrap_or(Of::Cluster);
     let found = values(cluster, all, None)?.into_iter().map(|(name, told)| {
-        let set = told?.into_iter().filter(|setting| setting.config_source == source);
+        let set = told?.into_iter().filter(|setting| is_own(kind, setting));
         Ok((
             name,
             set.filter_map(|setting| Some((setting.name.to_string(), setting.value?.to_string())))
@@ -264,6 +279,16 @@ fn with_effect(all: Vec<Described>) -> Vec<Described> {
 /// Whether a setting has a value that somebody has set, and not its default.
 pub fn is_set(setting: &Described) -> bool {
     setting.config_source != SOURCE_DEFAULT
+}
+
+/// Whether a resource has a setting of its own, and doesn't inherit it.
+pub fn is_own(of: Of<'_>, setting: &Described) -> bool {
+    let own = match of {
+        Of::Topic(_) => SOURCE_TOPIC,
+        Of::Group(_) => SOURCE_GROUP,
+        Of::Cluster | Of::Broker(_) => SOURCE_CLUSTER,
+    };
+    setting.config_source == own
 }
 
 /// The value of the setting with this name.

@@ -34,6 +34,7 @@ const FILES: &[(&str, &str)] = embedded![
     "/views/topic.js",
     "/views/topics.js",
     "/views/transactions.js",
+    "/views/trash.js",
     "/views/trouble.js",
 ];
 

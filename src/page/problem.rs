@@ -16,6 +16,8 @@ pub enum Problem {
     Unknown(String),
     Forbidden(String),
     Missing(String),
+    /// The change has an effect that the visitor must accept first.
+    Unconfirmed(String),
     /// The cluster can't tell now. Another try may work.
     Unavailable(String),
 }
@@ -44,6 +46,7 @@ impl Problem {
             Problem::Unknown(why) => (401, why),
             Problem::Forbidden(why) => (403, why),
             Problem::Missing(why) => (404, why),
+            Problem::Unconfirmed(why) => (409, why),
             Problem::Unavailable(why) => (503, why),
         }
     }

@@ -107,7 +107,8 @@ part_held_retention() {
     write young 1 10
     await grep 'retention is held' n1.log
     has old 1 10
-    follow n1.log 'cluster config unset'
+    refuses '10 records of topic old' cluster config unset hutong.retention.hold
+    follow n1.log 'cluster config unset' --execute
     await has old 1 0
     has young 1 10
 }

@@ -61,7 +61,7 @@ impl Tool {
         self
     }
 
-    fn printed(&self) -> String {
+    pub fn printed(&self) -> String {
         std::fs::read_to_string(self.dir.path.join("out")).unwrap()
     }
 

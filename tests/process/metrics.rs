@@ -154,7 +154,8 @@ fn the_size_of_a_topic_follows_its_compaction() {
     let described = ask(&broker.address(), "topic describe prices").ok();
     let size = format!("  {} B", keyless.len() + 2 * keyed.len());
     assert_eq!(described.matches(&size).count(), 2, "topic and partition: {described}");
-    let said = ask(&broker.address(), "topic alter prices --config cleanup.policy=compact").ok();
+    let said =
+        ask(&broker.address(), "topic alter prices --config cleanup.policy=compact --execute").ok();
     assert!(said.contains("records without a key will vanish"), "{said}");
     wait_until("one record is left", Duration::from_secs(120), || {
         let told = Scrape::of(&broker);

@@ -32,8 +32,11 @@ fn retention_by_size_moves_the_log_start_and_frees_segments() {
     client.create_topic("short", 1, &[]);
     client.append("short", 0..JOURNAL_MEGABYTES, MEGABYTE as usize - 1000);
     // The limit comes after the records, so that the log start moves only once.
-    ask(&broker.address(), &format!("topic alter short -c retention.bytes={}", keep * MEGABYTE))
-        .ok();
+    ask(
+        &broker.address(),
+        &format!("topic alter short -c retention.bytes={} --execute", keep * MEGABYTE),
+    )
+    .ok();
     wait_until("the log start moves", RETENTION_TIMEOUT, || {
         client.offset("short", 0, -2) >= JOURNAL_MEGABYTES - keep - 2
     });

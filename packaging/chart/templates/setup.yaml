@@ -7,6 +7,7 @@
 {{- $apply := list "apply" "/work/$(WANTED_FILE)" }}
 {{- /* A rollback runs the job of an older file, which lacks the newer topics. */}}
 {{- with .Values.apply.delete }}{{ $apply = append $apply (print "--delete=" (join "," . | replace "topics" "empty-topics")) }}{{ end }}
+{{- if .Values.apply.execute }}{{ $apply = append $apply "--execute" }}{{ end }}
 {{- $commands = append $commands $apply }}
 {{- $sources := list (dict "configMap" (dict "name" (print (include "hutong.name" .) $suffix))) }}
 {{- with .Values.apply.passwords }}{{ $sources = append $sources (dict "secret" (dict "name" .)) }}{{ end }}

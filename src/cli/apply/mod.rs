@@ -25,8 +25,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
 
-use super::complain;
 use super::output::{plural, print};
+use super::{complain, confirm};
 use file::{File, User};
 use hutong_client::access::{self, AclsOff};
 use hutong_client::cluster::{Cluster, ConnectArgs};
@@ -42,7 +42,8 @@ const READ_BACK_PAUSE: Duration = Duration::from_millis(300);
 #[command(
     about = "Bring topics, settings, users, ACLs and quotas to what a file says",
     long_about = "Bring topics, settings, users, ACLs and quotas to what a file says. The \
-                  cluster checks topics, settings and quotas before the first change. 'hutong \
+                  cluster checks topics, settings and quotas before the first change. Settings \
+                  that would delete records at once need a confirmation, or --execute. 'hutong \
                   export' writes such a file.\n\n\
                   Examples:\n\n  \
                   hutong apply shop.toml --dry-run\n  \
@@ -54,6 +55,9 @@ pub struct ApplyArgs {
     /// Only check and print the changes
     #[arg(long)]
     dry_run: bool,
+    /// Make the changes without asking, even if new settings delete records at once
+    #[arg(long)]
+    execute: bool,
     /// Delete all of these kinds that the file doesn't have
     #[arg(long, value_name = "KIND,...", value_delimiter = ',')]
     delete: Vec<Kind>,
@@ -95,13 +99,20 @@ pub fn run(args: &ApplyArgs) -> Result<()> {
         "the file is empty, so all would be deleted"
     );
     let cluster = &mut args.connect.connect()?;
-    let steps = plan::steps(cluster, &wanted, &args.delete, Purpose::Change).context(UNCHANGED)?;
-    for step in &steps {
+    let plan = plan::plan(cluster, &wanted, &args.delete, Purpose::Change).context(UNCHANGED)?;
+    let steps = &plan.steps;
+    for step in steps {
         step.validate(cluster).with_context(|| format!("{UNCHANGED}: can't {}", title(step)))?;
+    }
+    let losses = plan.losses(cluster).context(UNCHANGED)?;
+    if !args.dry_run {
+        let titles = steps.iter().flat_map(|step| &step.titles);
+        let titles = String::from_iter(titles.map(|title| format!("  {}\n", printable(title))));
+        confirm::accept_losses(&losses, &titles, args.execute)?;
     }
     let count = plural(steps.iter().map(|step| step.titles.len()).sum(), "change");
     let mut made = 0;
-    for step in &steps {
+    for step in steps {
         if !args.dry_run {
             step.make(cluster).with_context(|| {
                 format!("stopped after {made} of {count}: can't {}", title(step))
@@ -114,7 +125,9 @@ pub fn run(args: &ApplyArgs) -> Result<()> {
             let _ = print(&format!("{}\n", printable(title)));
         }
     }
-    if !args.dry_run && !steps.is_empty() {
+    if args.dry_run {
+        confirm::tell_of(&losses);
+    } else if !steps.is_empty() {
         read_back(cluster, &wanted, args).with_context(|| {
             format!("{count} made, but the cluster can't be seen to be as the file says")
         })?;
@@ -135,7 +148,9 @@ fn title(step: &Step<'_>) -> String {
 /// because Kafka's brokers learn of a change a little later.
 fn read_back(cluster: &mut Cluster, wanted: &File, args: &ApplyArgs) -> Result<()> {
     let began = Instant::now();
-    while let Some(left) = plan::steps(cluster, wanted, &args.delete, Purpose::ReadBack)?.first() {
+    while let Some(left) =
+        plan::plan(cluster, wanted, &args.delete, Purpose::ReadBack)?.steps.first()
+    {
         ensure!(
             began.elapsed() < args.connect.timeout(),
             "run the command again to {}",

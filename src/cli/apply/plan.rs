@@ -14,10 +14,14 @@ use crate::cli::access_settings::{ALLOW_EVERYONE, AUTHORIZER, SUPER_USERS};
 use crate::cli::complain;
 use crate::cli::output::plural;
 use crate::cli::settings::{Setting, changes, warn_of_idle};
+use crate::cli::topic::delete::way_back;
 use hutong_client::access::{self, Entity};
 use hutong_client::cluster::Cluster;
+use hutong_client::losses::{Changes, losses};
 use hutong_client::settings::{self, Of};
 use hutong_client::topic::change::{self, NewTopic};
+use hutong_protocol::kafka::admin_fields::Loss;
+use hutong_protocol::kafka::trash_fields::Deletion;
 
 /// The settings that control access. A cluster doesn't accept them in one request with other
 /// settings. `apply` never deletes them, because that would open the cluster, or lock its
@@ -73,17 +77,19 @@ pub(super) struct Plan<'a> {
     delete: &'a [Kind],
     pub purpose: Purpose,
     pub steps: Vec<Step<'a>>,
+    /// The settings of the cluster and of its topics, before and after the steps.
+    settings: [AllSettings; 2],
 }
 
 /// Plans all steps, in their order. The cluster's state is read from a node that is up to date.
-pub(super) fn steps<'a>(
+pub(super) fn plan<'a>(
     cluster: &mut Cluster,
     file: &'a File,
     delete: &'a [Kind],
     purpose: Purpose,
-) -> Result<Vec<Step<'a>>> {
+) -> Result<Plan<'a>> {
     cluster.turn_to_up_to_date()?;
-    let mut plan = Plan { file, delete, purpose, steps: Vec::new() };
+    let mut plan = Plan { file, delete, purpose, steps: Vec::new(), settings: Default::default() };
     let needs_cluster_settings = !file.cluster.0.is_empty() || plan.deletes(Kind::Settings);
     let old = if needs_cluster_settings { current::cluster(cluster)? } else { Settings::default() };
     let topics = current::topics(cluster, |name| file.topics.contains_key(name))?;
@@ -100,10 +106,22 @@ pub(super) fn steps<'a>(
     plan.groups(cluster)?;
     plan.quotas(cluster)?;
     plan.rights(cluster, &old)?;
-    Ok(plan.steps)
+    Ok(plan)
 }
 
 impl<'a> Plan<'a> {
+    /// The records that the new settings would delete at once. The order of the steps makes sure
+    /// that no state in between deletes others.
+    pub fn losses(&self, cluster: &mut Cluster) -> Result<Vec<Loss>> {
+        let [before, after] = &self.settings;
+        let mut all = vec![differences(Of::Cluster, &before.cluster, &after.cluster)];
+        let topics = before.topics.iter();
+        all.extend(
+            topics.map(|(name, old)| differences(Of::Topic(name), old, &after.topics[name])),
+        );
+        losses(cluster, &all)
+    }
+
     pub fn deletes(&self, kind: Kind) -> bool {
         self.delete.contains(&kind)
     }
@@ -192,6 +210,7 @@ impl<'a> Plan<'a> {
                 None => self.settings(|_| Of::Cluster, "", &step.old, &step.new),
             }
         }
+        self.settings = [before, after];
         Ok(())
     }
 
@@ -298,9 +317,12 @@ impl<'a> Plan<'a> {
                     !spares_records || !current::has_records(cluster, &name)?,
                     "it has just got records"
                 );
-                change::delete(cluster, std::slice::from_ref(&name))?
-                    .into_iter()
-                    .try_for_each(|(_, outcome)| outcome)
+                let deleted =
+                    change::delete(cluster, std::slice::from_ref(&name), Deletion::Usual)?;
+                for (name, fate) in deleted {
+                    complain(&format!("topic {name} is deleted{}", way_back(&name, fate?, false)));
+                }
+                Ok(())
             });
         }
         Ok(())
@@ -383,6 +405,14 @@ impl<'a> Plan<'a> {
         }
         Ok(())
     }
+}
+
+/// The changes that lead from the `old` settings of a resource to its `new` ones.
+fn differences<'a>(of: Of<'a>, old: &'a Settings, new: &'a Settings) -> Changes<'a> {
+    let set = new.0.iter().filter(|(key, new)| old.0.get(*key) != Some(new));
+    let set = set.map(|(key, value)| (key.as_str(), Some(value.as_str())));
+    let unset = old.0.keys().filter(|key| !new.0.contains_key(*key));
+    (of, set.chain(unset.map(|key| (key.as_str(), None))).collect())
 }
 
 /// Whether two values of a setting mean the same. A broker may write numbers, booleans and lists in

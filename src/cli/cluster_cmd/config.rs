@@ -4,10 +4,12 @@ use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
 
 use crate::cli::complain;
+use crate::cli::confirm::accept_losses;
 use crate::cli::output::{plural, print, print_as};
 use crate::cli::settings::{self, Setting, changes};
 use hutong_client::cluster::Cluster;
 use hutong_client::command_line::UsageError;
+use hutong_client::losses::losses;
 use hutong_client::settings::{Described, Of, SOURCE_START, alter, describe, value};
 use hutong_core::metadata::first_settings::instead;
 use hutong_protocol::model::words::nearest;
@@ -45,7 +47,9 @@ enum ConfigCommand {
     },
     #[command(
         about = "Set settings, all or none",
-        long_about = "Set settings, all or none. A warning names each one that has no effect.\n\n\
+        long_about = "Set settings, all or none. A warning names each one that has no effect. A \
+                      change that would delete records at once says how many, and needs a \
+                      confirmation or --execute.\n\n\
                       Example:\n\n  \
                       hutong cluster config set log.retention.ms=3d message.max.bytes=4MiB"
     )]
@@ -53,10 +57,15 @@ enum ConfigCommand {
         /// The settings with their values
         #[arg(required = true, value_name = "KEY=VALUE")]
         settings: Vec<Setting>,
+        /// Make the change without asking, even if it deletes records at once
+        #[arg(long)]
+        execute: bool,
     },
     #[command(
         about = "Put settings back to their defaults",
-        long_about = "Put settings back to their defaults, or to the options of the nodes.\n\n\
+        long_about = "Put settings back to their defaults, or to the options of the nodes. A \
+                      change that would delete records at once says how many, and needs a \
+                      confirmation or --execute.\n\n\
                       Example:\n\n  \
                       hutong cluster config unset log.retention.ms"
     )]
@@ -64,12 +73,15 @@ enum ConfigCommand {
         /// The names of the settings
         #[arg(required = true, value_name = "KEY")]
         names: Vec<String>,
+        /// Make the change without asking, even if it deletes records at once
+        #[arg(long)]
+        execute: bool,
     },
 }
 
 /// Runs `hutong cluster config list`, `set` or `unset`.
 pub fn run(cluster: &mut Cluster, args: &ConfigArgs) -> Result<()> {
-    let (set, unset) = match &args.command {
+    let (set, unset, execute) = match &args.command {
         ConfigCommand::List { part, json } => {
             let mut all = read(cluster)?;
             all.retain(|setting| setting.name.contains(part));
@@ -77,16 +89,21 @@ pub fn run(cluster: &mut Cluster, args: &ConfigArgs) -> Result<()> {
             let text = || if all.is_empty() { none() } else { settings::to_text(&all) };
             return print_as(*json, || settings::to_json(&all), text);
         }
-        ConfigCommand::Set { settings } => (&settings[..], &[][..]),
-        ConfigCommand::Unset { names } => (&[][..], check_names(cluster, names)?),
+        ConfigCommand::Set { settings, execute } => (&settings[..], &[][..], execute),
+        ConfigCommand::Unset { names, execute } => (&[][..], check_names(cluster, names)?, execute),
     };
-    alter(cluster, Of::Cluster, changes(set, unset))
-        .context("can't change the settings of the cluster")?;
+    const FAILURE: &str = "can't change the settings of the cluster";
+    let changes = Vec::from_iter(changes(set, unset));
+    let lost = losses(cluster, &[(Of::Cluster, changes.clone())]).context(FAILURE)?;
+    let old = read(cluster).unwrap_or_default();
+    let old_values = settings::with_old_values(Of::Cluster, &changes, &old);
+    accept_losses(&lost, &old_values, *execute)?;
+    alter(cluster, Of::Cluster, changes.clone()).context(FAILURE)?;
     settings::warn_of_idle(cluster, Of::Cluster, set, instead);
     if !unset.is_empty() {
         tell_of_options(cluster, unset);
     }
-    print(&format!("{} of the cluster changed\n", plural(set.len() + unset.len(), "setting")))
+    print(&format!("{} of the cluster changed\n{old_values}", plural(changes.len(), "setting")))
 }
 
 /// Names each of these settings that doesn't have its default although it was unset.

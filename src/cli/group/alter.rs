@@ -4,7 +4,7 @@ use anyhow::Context;
 use clap::Args;
 
 use crate::cli::output::{plural, print};
-use crate::cli::settings::{Setting, changes, warn_of_idle};
+use crate::cli::settings::{Setting, changes, in_effect, warn_of_idle, with_old_values};
 use hutong_client::cluster::Cluster;
 use hutong_client::settings::{Of, alter};
 use hutong_protocol::model::text::printable;
@@ -36,9 +36,11 @@ pub struct AlterArgs {
 /// Changes a group's settings. The cluster makes all of the changes, or none.
 pub fn run(cluster: &mut Cluster, args: &AlterArgs) -> anyhow::Result<()> {
     let id = printable(&args.id);
-    alter(cluster, Of::Group(&args.id), changes(&args.config, &args.delete_config))
+    let (of, changes) = (Of::Group(&args.id), changes(&args.config, &args.delete_config));
+    let (changes, old) = (Vec::from_iter(changes), in_effect(cluster, of));
+    alter(cluster, of, changes.clone())
         .with_context(|| format!("can't change the settings of group {id}"))?;
-    warn_of_idle(cluster, Of::Group(&args.id), &args.config, |_| None);
-    let count = args.config.len() + args.delete_config.len();
-    print(&format!("group {id}: {} changed\n", plural(count, "setting")))
+    warn_of_idle(cluster, of, &args.config, |_| None);
+    print(&format!("group {id}: {} changed\n", plural(changes.len(), "setting")))?;
+    print(&with_old_values(of, &changes, &old))
 }

@@ -15,7 +15,7 @@ use crate::cli::{complain, nearest};
 use hutong_client::cluster::{Cluster, Key};
 use hutong_client::command_line::UsageError;
 use hutong_client::connection::explained;
-use hutong_client::group::consumer_group::group;
+use hutong_client::group::consumer_group::{find, group};
 use hutong_client::group::coordinator::Committed;
 use hutong_client::group::reset::{Reset, Target};
 use hutong_protocol::model::text::printable;
@@ -24,7 +24,8 @@ use hutong_protocol::model::text::printable;
 #[command(
     about = "Set the offsets of a group without members, or show what would be set",
     long_about = "Set the offsets of a group without members. Without --execute nothing is \
-                  changed: what would be is shown.\n\n\
+                  changed: what would be is shown. A group that doesn't exist is created, with a \
+                  warning.\n\n\
                   Offsets before the first record or after the last are moved to there. A \
                   share group forgets its retries, and gets all records from the offset on.\n\n\
                   Examples:\n\n  \
@@ -98,14 +99,17 @@ pub fn run(cluster: &mut Cluster, args: &ResetArgs) -> anyhow::Result<()> {
     let committed = &reset.old;
     let chosen = chosen(cluster, args, committed, &target)?;
     let new = reset.plan(cluster, &chosen, &target)?;
-    if committed.is_empty() {
-        let question = nearest::group(cluster, std::slice::from_ref(&args.group));
-        if !question.is_empty() {
-            complain(&format!("group {} is new{question}", args.group));
-        }
-    }
+    let is_new = committed.is_empty() && matches!(find(cluster, &args.group), Ok(None));
+    let groups = std::slice::from_ref(&args.group);
+    let question = if is_new { nearest::group(cluster, groups) } else { String::new() };
     if args.execute {
         reset.execute(cluster, &new)?;
+    }
+    if is_new {
+        complain(&match args.execute {
+            true => format!("group {} is new: this command has created it{question}", args.group),
+            false => format!("group {} is new: --execute would create it{question}", args.group),
+        });
     }
     if args.json {
         return report_json(args, committed, &new);

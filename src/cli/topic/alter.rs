@@ -1,11 +1,14 @@
 //! The `hutong topic alter` command.
 
+use anyhow::Context;
 use clap::Args;
 
 use crate::cli::complain;
+use crate::cli::confirm::accept_losses;
 use crate::cli::output::{plural, print};
-use crate::cli::settings::{Setting, changes, warn_of_idle};
+use crate::cli::settings::{Setting, changes, in_effect, warn_of_idle, with_old_values};
 use hutong_client::cluster::Cluster;
+use hutong_client::losses::losses;
 use hutong_client::settings::{Of, without_effect};
 use hutong_client::topic::change::alter;
 
@@ -17,7 +20,8 @@ use hutong_client::topic::change::alter;
                   Settings that are not named stay as they are. Partitions can only become more, \
                   and records with a key may then go to another partition than before. With \
                   cleanup.policy=compact, records without a key will vanish. If a part of \
-                  the change is refused, none is made.\n\n\
+                  the change is refused, none is made. A change that would delete records at once \
+                  says how many, and needs a confirmation or --execute.\n\n\
                   Examples:\n\n  \
                   hutong topic alter orders --config retention.ms=1h\n  \
                   hutong topic alter orders --delete-config retention.ms\n  \
@@ -36,19 +40,29 @@ pub struct AlterArgs {
     #[arg(short, long, value_name = "N", group = "change",
           value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
+    /// Make the change without asking, even if it deletes records at once
+    #[arg(long)]
+    execute: bool,
 }
 
 /// Changes a topic's settings and partitions. If the cluster refuses one change, none is made.
 pub fn run(cluster: &mut Cluster, args: &AlterArgs) -> anyhow::Result<()> {
     let changes = Vec::from_iter(changes(&args.config, &args.delete_config));
+    let of = Of::Topic(&args.name);
+    let lost = losses(cluster, &[(of, changes.clone())])
+        .with_context(|| format!("can't change the settings of topic {}", args.name))?;
+    let old = if changes.is_empty() { Vec::new() } else { in_effect(cluster, of) };
+    let old_values = with_old_values(of, &changes, &old);
+    accept_losses(&lost, &old_values, args.execute)?;
     alter(cluster, &args.name, &changes, args.partitions)?;
-    warn_of_idle(cluster, Of::Topic(&args.name), &args.config, |_| None);
+    warn_of_idle(cluster, of, &args.config, |_| None);
     let deleted = args.delete_config.iter().map(String::as_str);
-    for (name, _) in without_effect(cluster, Of::Topic(&args.name), deleted).unwrap_or_default() {
+    for (name, _) in without_effect(cluster, of, deleted).unwrap_or_default() {
         complain(&format!("{name} is no setting with an effect, so deleting it changes nothing"));
     }
     if !changes.is_empty() {
         print(&format!("topic {}: {} changed\n", args.name, plural(changes.len(), "setting")))?;
+        print(&old_values)?;
         if args.config.iter().any(asks_for_compaction) {
             print(
                 "compaction keeps the last record of each key: records without a key will vanish, \

@@ -1,22 +1,30 @@
 //! The `hutong topic delete` command.
 
-use anyhow::ensure;
+use anyhow::{Result, ensure};
 use clap::Args;
 
+use crate::cli::complain;
 use crate::cli::output::print;
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::code_of;
 use hutong_client::topic::change::delete;
+use hutong_client::topic::trash::{crowded_node, trash};
 use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::trash_fields::{Deletion, Fate};
+use hutong_protocol::limits::TRASH_DISK_PERCENT;
 use hutong_protocol::model::text::printable;
+use hutong_protocol::model::units::setting_with_unit;
 
 #[derive(Debug, Args)]
 #[command(
     about = "Delete topics with all their records",
-    long_about = "Delete topics with all their records. There is no way back.\n\n\
+    long_about = "Delete topics with all their records. They stay in the trash for a day, or as \
+                  hutong.trash.ms says, and 'hutong topic undelete' brings them back. Kafka has \
+                  no trash.\n\n\
                   Examples:\n\n  \
                   hutong topic delete orders\n  \
-                  hutong topic delete orders payments --if-exists"
+                  hutong topic delete orders payments --if-exists\n  \
+                  hutong topic delete orders --purge"
 )]
 pub struct DeleteArgs {
     /// The topics' names
@@ -25,28 +33,71 @@ pub struct DeleteArgs {
     /// Succeed also where there is no topic of that name
     #[arg(long)]
     if_exists: bool,
+    /// Skip the trash: the space is freed, and there is no way back
+    #[arg(long)]
+    purge: bool,
 }
 
-/// Runs the command.
-pub fn run(cluster: &mut Cluster, args: &DeleteArgs) -> anyhow::Result<()> {
-    delete_all(cluster, &args.names, args.if_exists)
+/// Deletes topics without a way back. Fails if one couldn't be deleted.
+pub fn delete_for_good(cluster: &mut Cluster, names: Vec<String>) -> Result<()> {
+    run(cluster, &DeleteArgs { names, if_exists: false, purge: true })
 }
 
 /// Deletes each topic that can be deleted. Fails if one couldn't be.
-pub fn delete_all(cluster: &mut Cluster, names: &[String], if_exists: bool) -> anyhow::Result<()> {
-    let mut failures = Vec::new();
-    for (name, outcome) in delete(cluster, names)? {
+pub fn run(cluster: &mut Cluster, args: &DeleteArgs) -> Result<()> {
+    let kind = if args.purge { Deletion::Final } else { Deletion::Usual };
+    let (mut failures, mut is_any_kept) = (Vec::new(), false);
+    for (name, outcome) in delete(cluster, &args.names, kind)? {
         let name = printable(&name);
         match outcome {
-            Ok(()) => print(&format!("topic {name} deleted\n"))?,
+            Ok(fate) => {
+                is_any_kept |= matches!(fate, Some(Fate::Kept { .. }));
+                print(&format!("topic {name} deleted{}\n", way_back(&name, fate, args.purge)))?;
+            }
             Err(why)
-                if if_exists && code_of(&why) == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) =>
+                if args.if_exists
+                    && code_of(&why) == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) =>
             {
                 print(&format!("there is no topic {name}\n"))?;
             }
             Err(why) => failures.push(format!("can't delete topic {name}: {why}")),
         }
     }
+    if is_any_kept && let Some(node) = crowded_node(cluster) {
+        complain(&format!(
+            "the disk of node {node} is at least {TRASH_DISK_PERCENT} % full, so it purges the \
+             deleted topics that it has within seconds"
+        ));
+    }
+    if args.purge {
+        tell_of_namesakes(cluster, &args.names);
+    }
     ensure!(failures.is_empty(), "{}", failures.join("; "));
     Ok(())
+}
+
+/// The end of the line that says that a topic is deleted.
+pub fn way_back(name: &str, fate: Option<Fate>, is_purged: bool) -> String {
+    match fate {
+        Some(Fate::Kept { ms }) => {
+            let time = setting_with_unit("hutong.trash.ms", &ms.to_string());
+            let time = time.unwrap_or_else(|| format!("{ms}ms"));
+            format!(": 'hutong topic undelete {name}' brings it back within {time}")
+        }
+        Some(Fate::NoTrash) if !is_purged => {
+            " for good: the cluster only gets a trash with 'hutong cluster upgrade'".to_owned()
+        }
+        Some(Fate::Gone) if !is_purged => " for good, as hutong.trash.ms says".to_owned(),
+        _ => " for good".to_owned(),
+    }
+}
+
+/// Somebody who purges a topic may want its data erased, so they must hear of what is left.
+fn tell_of_namesakes(cluster: &mut Cluster, names: &[String]) {
+    let topics = trash(cluster).unwrap_or_default().topics;
+    for name in names.iter().filter(|name| topics.iter().any(|topic| topic.name == **name)) {
+        complain(&format!(
+            "the trash has an earlier topic {name}: 'hutong topic purge {name}' deletes it for good"
+        ));
+    }
 }

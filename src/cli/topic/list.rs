@@ -20,9 +20,13 @@ use hutong_protocol::kafka::mirror::source_of;
                   It needs the right DESCRIBE on the cluster.\n\n\
                   Examples:\n\n  \
                   hutong topic list\n  \
+                  hutong topic list --deleted\n  \
                   hutong topic list --json | jq -r '.[].name'"
 )]
 pub struct ListArgs {
+    /// List the topics in the trash, which 'hutong topic undelete' brings back
+    #[arg(long)]
+    deleted: bool,
     /// Print JSON: an array with an object for each topic
     #[arg(long)]
     json: bool,
@@ -30,6 +34,9 @@ pub struct ListArgs {
 
 /// Lists the topics by name.
 pub fn run(cluster: &mut Cluster, args: &ListArgs) -> anyhow::Result<()> {
+    if args.deleted {
+        return super::trash::list(cluster, args.json);
+    }
     let mut topics = cluster.metadata(None)?.topics;
     topics.sort_by(|left, right| left.name.cmp(&right.name));
     let sizes = Sizes::of_all(cluster, &topics);

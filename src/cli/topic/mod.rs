@@ -1,7 +1,7 @@
-//! The `hutong topic` command: creates, lists, describes, changes, trims, moves and deletes topics
-//! over the Kafka protocol.
+//! The `hutong topic` command: creates, lists, describes, changes, trims, moves, deletes and
+//! undeletes topics over the Kafka protocol.
 //!
-//! Only moves are specific to Hutong, so the other commands work against any Kafka.
+//! Only moves and the trash are specific to Hutong, so the other commands work against any Kafka.
 
 mod alter;
 mod create;
@@ -9,8 +9,11 @@ pub(super) mod delete;
 mod describe;
 mod list;
 mod moves;
+mod purge;
 mod relocate;
+mod trash;
 mod trim;
+mod undelete;
 
 use clap::{Args, Subcommand};
 
@@ -26,7 +29,8 @@ use hutong_client::cluster::ConnectArgs;
                   hutong topic list\n  \
                   hutong topic describe orders --bootstrap 10.0.0.7:9092\n  \
                   hutong topic alter orders --partitions 16\n  \
-                  hutong topic delete orders"
+                  hutong topic delete orders\n  \
+                  hutong topic undelete orders"
 )]
 pub struct TopicArgs {
     #[command(flatten)]
@@ -45,6 +49,8 @@ enum TopicCommand {
     Move(relocate::MoveArgs),
     Moves(moves::MovesArgs),
     Delete(delete::DeleteArgs),
+    Undelete(undelete::UndeleteArgs),
+    Purge(purge::PurgeArgs),
 }
 
 /// Runs one of the topic commands.
@@ -66,6 +72,8 @@ pub fn run(args: TopicArgs) -> anyhow::Result<()> {
         TopicCommand::Move(args) => (relocate::run(cluster, &args), vec![args.name]),
         TopicCommand::Moves(args) => return moves::run(cluster, &args),
         TopicCommand::Delete(args) => (delete::run(cluster, &args), args.names),
+        TopicCommand::Undelete(args) => return undelete::run(cluster, &args),
+        TopicCommand::Purge(args) => return purge::run(cluster, &args),
     };
     nearest::ask_after(outcome, || nearest::topic(cluster, &names))
 }

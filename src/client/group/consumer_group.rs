@@ -65,9 +65,14 @@ impl ConsumerGroup {
     }
 }
 
-/// Asks a group's coordinator to describe it. The request for groups of the consumer protocol comes
-/// first, if the broker knows it, and the one for share groups last.
+/// Asks a group's coordinator to describe it. It fails if there is no such group.
 pub fn group(cluster: &mut Cluster, id: &str) -> anyhow::Result<ConsumerGroup> {
+    find(cluster, id)?.context("there is no such group")
+}
+
+/// Asks a group's coordinator to describe it, if it exists. The request for groups of the consumer
+/// protocol comes first, if the broker knows it, and the one for share groups last.
+pub fn find(cluster: &mut Cluster, id: &str) -> anyhow::Result<Option<ConsumerGroup>> {
     let broker = Subject::Group(id).coordinator(cluster)?;
     if cluster.broker(broker)?.version::<ConsumerGroupDescribeRequest>().is_ok() {
         let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![group_id(id)]);
@@ -76,7 +81,7 @@ pub fn group(cluster: &mut Cluster, id: &str) -> anyhow::Result<ConsumerGroup> {
         })?;
         let group = answer.groups.into_iter().next().context("the answer names no group")?;
         match ErrorCode(group.error_code) {
-            ErrorCode::NONE => return Ok(of_modern(group)),
+            ErrorCode::NONE => return Ok(Some(of_modern(group))),
             // After these errors the classic DescribeGroups request is tried, since the group may
             // use the classic protocol. An empty group id is invalid for members, but may have
             // offsets.
@@ -92,10 +97,10 @@ pub fn group(cluster: &mut Cluster, id: &str) -> anyhow::Result<ConsumerGroup> {
     if group.group_state.as_str() == DEAD
         || ErrorCode(group.error_code) == ErrorCode::GROUP_ID_NOT_FOUND
     {
-        return share_group(cluster, id)?.context("there is no such group");
+        return share_group(cluster, id);
     }
     check(group.error_code, None)?;
-    Ok(of_classic(group))
+    Ok(Some(of_classic(group)))
 }
 
 pub(super) fn of_modern(group: modern::DescribedGroup) -> ConsumerGroup {

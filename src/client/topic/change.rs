@@ -18,6 +18,7 @@ use crate::cluster::{Cluster, text, topic};
 use crate::connection::check;
 use crate::records::leaders::Leaders;
 use crate::settings::{self, Of};
+use hutong_protocol::kafka::trash_fields::{Deletion, Fate};
 
 /// The first version of DeleteTopics that names topics by name or by id. Older ones hold names
 /// only.
@@ -135,8 +136,11 @@ pub fn trim(cluster: &mut Cluster, name: &str, left: &mut BTreeMap<i32, i64>) ->
     Ok(())
 }
 
-/// Deletes topics. Returns the outcome for each, with its name.
-pub fn delete(cluster: &mut Cluster, names: &[String]) -> Result<Vec<(String, Result<()>)>> {
+/// A topic's name, and the outcome of its deletion. A broker without a trash tells no [`Fate`].
+pub type Deleted = (String, Result<Option<Fate>>);
+
+/// Deletes existing topics, and returns the outcome for each.
+pub fn delete(cluster: &mut Cluster, names: &[String], kind: Deletion) -> Result<Vec<Deleted>> {
     let mut request = DeleteTopicsRequest::default().with_timeout_ms(cluster.timeout_ms());
     if cluster.controller()?.version::<DeleteTopicsRequest>()? >= DELETE_WITH_IDS {
         let named = |name: &String| DeleteTopicState::default().with_name(Some(topic(name)));
@@ -144,14 +148,13 @@ pub fn delete(cluster: &mut Cluster, names: &[String]) -> Result<Vec<(String, Re
     } else {
         request.topic_names = names.iter().map(|name| topic(name)).collect();
     }
-    let answer = cluster.ask_controller(&request, |answer| {
+    let answer = cluster.ask_controller(&kind.tag(request), |answer| {
         answer.responses.iter().map(|topic| topic.error_code).collect()
     })?;
     let outcomes = answer.responses.into_iter().map(|topic| {
-        (
-            topic.name.unwrap_or_default().to_string(),
-            check(topic.error_code, topic.error_message.as_ref()),
-        )
+        let outcome = check(topic.error_code, topic.error_message.as_ref());
+        let outcome = outcome.map(|()| Fate::of(&topic));
+        (topic.name.unwrap_or_default().to_string(), outcome)
     });
     Ok(outcomes.collect())
 }

@@ -5,6 +5,7 @@
 //! - `offsets`: where partitions begin and end
 //! - `sizes`: how many bytes they have
 //! - `change`: creates, grows, trims and deletes them
+//! - `trash`: lists deleted topics, brings them back, and purges them
 //! - `moves`: moves their partitions to other Raft groups
 
 pub mod change;
@@ -13,3 +14,4 @@ pub mod moves;
 pub mod offsets;
 pub mod settings;
 pub mod sizes;
+pub mod trash;

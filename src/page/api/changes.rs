@@ -8,13 +8,16 @@ use std::time::Duration;
 use anyhow::Context;
 use serde_json::{Value, json};
 
-use super::{Form, Handler, Problem, Result, Visitor, table, unknown};
+use super::{Form, Handler, Problem, Result, Visitor, table, trash, unknown};
 use hutong_client::group::coordinator::Committed;
 use hutong_client::group::reset::{Reset, Target};
+use hutong_client::losses::{self, losses};
 use hutong_client::produce::{Entry, Receipts, SendOptions, Sender};
 use hutong_client::records::retry::RetryTimeout;
+use hutong_client::settings::Of;
 use hutong_client::topic::change::{self, NewTopic};
 use hutong_client::transaction::abort;
+use hutong_protocol::kafka::trash_fields::Deletion;
 use hutong_protocol::model::units;
 
 /// The start of the paths of all changes.
@@ -30,6 +33,7 @@ pub fn find(path: &str) -> Result<(Handler, &'static [&'static str])> {
         "create-topic" => (create_topic, &["partitions", "settings"]),
         "alter-topic" => (alter_topic, &["partitions", "settings"]),
         "delete-topic" => (delete_topic, &[]),
+        "undelete-topic" => (trash::undelete, &[]),
         "send-record" => (send_record, &["partition"]),
         "reset-offsets" => (reset_offsets, &["to", "at"]),
         "abort-transaction" => (abort_transaction, &[]),
@@ -89,19 +93,28 @@ fn create_topic(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     Ok(change::create(&mut visitor.cluster, &new).map(|_| Value::Null)?)
 }
 
-/// Changes a topic's settings or partitions. It needs a confirmation, because a shorter retention
-/// or compaction destroys records.
+/// Changes a topic's settings or partitions. If that deletes records at once, the visitor is first
+/// told how many, and must accept that.
 fn alter_topic(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let name = confirmed(form, "topic")?;
     let settings = settings(form)?;
     let count = form.optional("partitions")?;
     let changes = Vec::from_iter(settings.iter().map(|(name, value)| (*name, value.as_deref())));
+    if form.text("accepted").is_empty() {
+        let lost = losses(&mut visitor.cluster, &[(Of::Topic(name), changes.clone())])
+            .with_context(|| format!("can't change the settings of topic {name}"))?;
+        if !lost.is_empty() {
+            let sentences = Vec::from_iter(lost.iter().map(losses::in_words));
+            return Err(Problem::Unconfirmed(sentences.join("; ")));
+        }
+    }
     change::alter(&mut visitor.cluster, name, &changes, count)?;
     Ok(Value::Null)
 }
 
 fn delete_topic(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
-    let mut outcomes = change::delete(&mut visitor.cluster, &[confirmed(form, "topic")?.into()])?;
+    let names = [confirmed(form, "topic")?.into()];
+    let mut outcomes = change::delete(&mut visitor.cluster, &names, Deletion::Usual)?;
     let (_, outcome) = outcomes.pop().context("the answer names no topic")?;
     outcome?;
     Ok(Value::Null)

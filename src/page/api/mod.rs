@@ -9,6 +9,7 @@ mod records;
 mod seen;
 mod topics;
 mod transactions;
+mod trash;
 mod trouble;
 mod wanted;
 
@@ -40,6 +41,7 @@ pub fn handler(path: &str) -> Result<Handler> {
         "/api/topics" => topics::list,
         "/api/partitions" => topics::partitions,
         "/api/settings" => topics::settings,
+        "/api/trash" => trash::list,
         "/api/ranges" => records::ranges,
         "/api/records" => records::search,
         "/api/record" => records::one,

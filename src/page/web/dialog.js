@@ -31,6 +31,7 @@ export const lines = (name, placeholder, text = "") =>
  * - `confirm`: a name that confirms the change. With `typed`, the visitor must type it
  * - `prepare`: adapts the fields before they are sent
  * - `preview`: returns elements that show what would happen. It comes before the change
+ * - `accept`: the button's text after the node has told of an effect that needs a confirmation
  * - `done`: gets the answer. If it returns a text, the dialog stays open and shows that
  */
 export function changeButton(title, describe, label = title) {
@@ -42,13 +43,16 @@ export function changeButton(title, describe, label = title) {
 }
 
 function openForm(title, options) {
-  const { name, given, fields, warning, confirm, typed, prepare, preview, done } = options;
+  const { name, given, fields, warning, confirm, typed, prepare, preview, accept, done } = options;
   const [alert, shown, status] = [alertBox(), h("div"), h("p", { role: "status" })];
   const send = h("button", { class: warning ? "danger" : "primary" });
   let isReady;
+  /** Whether the form shows an effect of the change, which the next click accepts. */
+  let isWarned;
 
   function ready(is) {
     isReady = is;
+    isWarned = false;
     say(send, is ? title : "Preview");
     if (!is) shown.replaceChildren();
   }
@@ -58,10 +62,17 @@ function openForm(title, options) {
       shown.replaceChildren(await preview(filled));
       return ready(true);
     }
-    const answer = await change(name, filled);
+    const answer = await change(name, { ...filled, accepted: isWarned ? "true" : "" });
     const text = done?.(answer, filled);
     if (text) say(status, text);
     else dialog.close();
+  }
+
+  function fail(error) {
+    say(alert, sentence(error.message));
+    if (error.status !== 409) return;
+    isWarned = true;
+    say(send, accept);
   }
 
   async function submit(event) {
@@ -73,9 +84,7 @@ function openForm(title, options) {
     const withUnixNewlines = ([key, text]) => [key, text.replaceAll("\r\n", "\n")];
     const entries = [...new FormData(form)].map(withUnixNewlines);
     const filled = { ...given, confirm: confirm ?? "", ...Object.fromEntries(entries) };
-    await carryOut(prepare?.(filled) ?? filled).catch((error) =>
-      say(alert, sentence(error.message)),
-    );
+    await carryOut(prepare?.(filled) ?? filled).catch(fail);
     send.ariaDisabled = null;
   }
 

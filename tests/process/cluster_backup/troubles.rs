@@ -130,7 +130,10 @@ fn a_restore_names_what_has_expired_and_holds_it_until_the_operator_lets_go() {
             nodes.all[0].restart();
         }
         assert_eq!(count(&nodes), 5);
-        run(&nodes, &format!("hutong cluster config list retention.hold | grep true; {cure}"));
+        run(
+            &nodes,
+            &format!("hutong cluster config list retention.hold | grep true; {cure} --execute"),
+        );
         wait_until("the records are deleted", LONG_PATIENCE, || count(&nodes) == 0);
     }
 }

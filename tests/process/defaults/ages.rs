@@ -65,7 +65,7 @@ fn restored_records_stay_and_the_named_hold_keeps_them_longer() {
         node.restart();
         node.wait_for_line("retention is held", LONG_PATIENCE);
         assert_eq!(count(&node, "t"), 2);
-        run(&node.address(), "cluster config unset hutong.retention.hold");
+        run(&node.address(), "cluster config unset hutong.retention.hold --execute");
         wait_until("the records are deleted", LONG_PATIENCE, || count(&node, "t") == 0);
     }
 }

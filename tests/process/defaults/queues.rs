@@ -23,7 +23,7 @@ fn a_queue_that_holds_records_back_is_named_everywhere_and_keeps_its_jobs() {
     assert!(!said.contains("of-own"), "{said}");
     assert!(!run(at, "cluster status").contains("of-jobs"));
 
-    run(at, "cluster config set log.retention.ms=1");
+    run(at, "cluster config set log.retention.ms=1 --execute");
     wait_until("the status names the queue", LONG_PATIENCE, || {
         run(at, "cluster status").contains("fill up: of-jobs in topic jobs (1 record); start")
     });
@@ -43,7 +43,7 @@ fn a_deleted_group_holds_nothing_back_and_takes_no_job_of_another_along() {
     produce(at, "jobs", "a\nb\nc\n");
     run(at, "consume jobs --queue unused --count 1");
     run(at, "consume jobs --queue used --count 2");
-    run(at, "cluster config set log.retention.ms=1");
+    run(at, "cluster config set log.retention.ms=1 --execute");
     wait_until("the status has the advice", LONG_PATIENCE, || {
         let said = run(at, "cluster status");
         said.contains("unused in topic jobs (2 records)") && said.contains("'hutong group delete'")

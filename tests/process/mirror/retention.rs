@@ -25,7 +25,7 @@ fn an_inherited_retention_still_waits_for_queues_after_a_promotion() {
     let sites = Sites::with(&["jobs"]);
     let (east, west) = (sites.source.address(), sites.target.address());
     run(&east, "consume jobs --queue workers --count 3");
-    run(&east, "cluster config set log.retention.ms=1s");
+    run(&east, "cluster config set log.retention.ms=1s --execute");
     wait_until("the finished jobs are deleted", LONG_PATIENCE, || {
         consume(&east, "jobs --from beginning") == lines(3..10)
     });
@@ -52,7 +52,7 @@ fn a_copy_with_the_same_default_follows_its_new_cluster() {
     sites.ask("promote t --wait 0").expect_line(1, "inherits retention.ms at the source");
     let _mirror = sites.start("");
     sites.ask("promote t").ok();
-    run(&west, "cluster config set log.retention.ms=1s");
+    run(&west, "cluster config set log.retention.ms=1s --execute");
     wait_until("the records are deleted", LONG_PATIENCE, || {
         consume(&west, "t --from beginning").is_empty()
     });

@@ -19,7 +19,7 @@ fn settle_and_compact(nodes: &mut [Broker], groups: [u32; 2], expected: &str) {
     let plain = ["first", "second"].map(|name| Stream::plain(client, name, &[]));
     plain.iter().for_each(|stream| stream.send(client, 2 * SEGMENT));
     let settings = COMPACTED.map(|(name, value)| format!("--config={name}={value}"));
-    let mut alter = vec!["topic", "alter", "keyed", "--bootstrap", &all];
+    let mut alter = vec!["topic", "alter", "keyed", "--execute", "--bootstrap", &all];
     alter.extend(settings.iter().map(String::as_str));
     hutong(&alter).ok();
     for node in nodes.iter() {

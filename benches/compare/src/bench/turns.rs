@@ -80,7 +80,7 @@ impl Watch<'_> {
             self.during("listed", || node.begin(&load).and_then(|it| pause(3.0).map(|()| it)))?;
         self.during("under load", || Report::of(load))?;
         self.during("idle", || pause(CHECK_SECONDS))?;
-        self.after("expired", "cluster config set log.retention.ms=1", CHECK_SECONDS)?;
+        self.after("expired", "cluster config set log.retention.ms=1 --execute", CHECK_SECONDS)?;
         node.load(&format!("produce --cpus 1 --keys 500000 --rate 100000 {}", lasting(0.0, 3.0)))?;
         self.after("deleted", "topic delete load", 2.0)
     }

@@ -15,7 +15,7 @@ const POLICY: &str = "cleanup.policy";
 const DEFAULT_POLICY: &str = "log.cleanup.policy";
 
 /// The settings that were set for a cluster and for some of its topics.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct AllSettings {
     pub cluster: Settings,
     pub topics: BTreeMap<String, Settings>,

@@ -76,8 +76,10 @@ struct PendingJob {
 pub struct State {
     /// The id of the worker's topic. `None` until the group has assigned the topic.
     pub topic: Option<TopicId>,
-    /// The id of the last topic that the cluster has reported as deleted.
+    /// The id of the last topic that the cluster has reported as deleted, unless it is back.
     pub deleted_topic: Option<TopicId>,
+    /// The ids that the worker's topic had earlier. Each may come back from the trash.
+    pub former_topics: Vec<TopicId>,
     /// Whether the partitions that the group has never read should begin at their first records.
     pub from_start: bool,
     pub brokers: BTreeMap<i32, Broker>,
@@ -122,17 +124,18 @@ impl State {
         self.lacks_leader || self.leaders().any(|broker| broker.is_failing)
     }
 
-    /// Notes the id of the worker's topic, and returns whether the topic was deleted and created
-    /// again. All jobs are then dropped, since their offsets name other records in the new topic.
+    /// Notes the id of the worker's topic, and returns whether another topic has its name now.
+    /// All jobs are then dropped, since their offsets name other records in that topic.
     pub fn set_topic(&mut self, id: TopicId) -> bool {
-        let is_anew = self.topic.replace(id).is_some_and(|old| old != id);
-        if is_anew {
+        let former = self.topic.replace(id).filter(|old| *old != id);
+        if let Some(former) = former {
+            self.former_topics.push(former);
             self.end_jobs();
             // The topic was created again while the worker ran. So the worker reads it from its
             // first record, whatever `--from` says.
             self.from_start = true;
         }
-        is_anew
+        former.is_some()
     }
 
     /// Notes that a topic is deleted. If it is the worker's topic, all jobs end, since their locks
@@ -142,6 +145,11 @@ impl State {
         if self.topic == Some(id) {
             self.end_jobs();
         }
+    }
+
+    /// Notes that a topic exists. It may have been deleted, and be back from the trash.
+    pub fn note_existence(&mut self, id: TopicId) {
+        self.deleted_topic.take_if(|deleted| *deleted == id);
     }
 
     fn take_job(&mut self) -> Option<Work> {
@@ -201,6 +209,7 @@ impl Board {
         let state = State {
             topic: None,
             deleted_topic: None,
+            former_topics: Vec::new(),
             from_start: false,
             brokers: BTreeMap::new(),
             jobs: BTreeMap::new(),

@@ -203,10 +203,14 @@ impl Worker<'_> {
     fn follow_topic(&mut self) {
         let (id, partitions) = &self.member.assigned;
         if !partitions.is_empty() && self.board.change(|state| state.set_topic(*id)) {
-            complain(
-                "the topic was made anew; the group begins where its share.auto.offset.reset says, \
-                 and without one at the first record (Kafka: at the end)",
-            );
+            let is_back = self.board.lock().former_topics.contains(id);
+            complain(match is_back {
+                true => "the deleted topic is back; the group goes on with its unfinished jobs",
+                false => {
+                    "the topic was made anew; the group begins where its share.auto.offset.reset \
+                     says, and without one at the first record (Kafka: at the end)"
+                }
+            });
         }
         let state = self.board.lock();
         if state.topic.is_some() && state.topic == state.deleted_topic {

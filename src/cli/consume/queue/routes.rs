@@ -56,6 +56,9 @@ fn look_up(board: &Board, cluster: &mut Cluster, topic: &str) -> Result<Leaders>
     let own = if has_failing_leader { state.topic } else { None };
     drop(state);
     let leaders = Leaders::ask(cluster, topic, false);
+    if let Ok(Leaders { id: Some(id), .. }) = &leaders {
+        board.lock().note_existence(*id);
+    }
     let Some(own) = own.filter(|own| lacks(&leaders, *own)) else { return leaders };
     cluster.turn_to_up_to_date()?;
     let leaders = Leaders::ask(cluster, topic, false);

@@ -42,6 +42,7 @@ export const alterTopic = (topic) =>
         ),
         field("Partitions", number("partitions", 1, "as many as now")),
       ],
+      accept: "Alter topic, and delete the records",
       done: () => go("topic", { topic, tab: "Settings" }),
     }),
     "Alter",
@@ -55,10 +56,25 @@ export const deleteTopic = (topic) =>
       given: { topic },
       confirm: topic,
       typed: true,
-      warning: "This deletes the topic with all its records. There is no way back.",
+      warning:
+        "This deletes the topic with all its records. If the cluster keeps it in its trash, " +
+        "the list of topics shows for how long it can come back.",
       done: () => go("topics"),
     }),
     "Delete",
+  );
+
+export const undeleteTopic = ({ id, name }) =>
+  changeButton(
+    "Undelete topic",
+    () => ({
+      name: "undelete-topic",
+      given: { id },
+      fields: [field("Name", input("topic", { value: name, required: true, maxlength: 249 }))],
+      accept: "Undelete, and replace the new topic",
+      done: (_, { topic }) => go("topic", { topic }),
+    }),
+    "Undelete",
   );
 
 export const sendRecord = (topic) =>

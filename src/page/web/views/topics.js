@@ -7,6 +7,7 @@ import { count, size, visible } from "../format.js";
 import { recordRates } from "../history.js";
 import { numbers, Table } from "../table.js";
 import { createTopic } from "./changes.js";
+import { trash } from "./trash.js";
 
 export const topicLink = (topic) => link(visible(topic), "topic", { topic });
 
@@ -54,5 +55,5 @@ export function topics(_, signal) {
     table.show(answer);
     return answer.problem;
   });
-  return [h("h1", { class: "unseen" }, "Topics"), alert, table.element];
+  return [h("h1", { class: "unseen" }, "Topics"), alert, table.element, trash(signal)];
 }

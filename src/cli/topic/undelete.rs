@@ -1,0 +1,79 @@
+//! The `hutong topic undelete` command.
+
+use anyhow::{Result, ensure};
+use clap::Args;
+
+use super::trash::{Choice, drop_namesakes, report};
+use crate::cli::output::{plural, print};
+use hutong_client::cluster::Cluster;
+use hutong_client::command_line::UsageError;
+use hutong_client::topic::trash::{Outcome, Wanted, records_of, undelete};
+use hutong_protocol::model::text::printable;
+
+#[derive(Debug, Args)]
+#[command(
+    about = "Bring deleted topics back from the trash",
+    long_about = "Bring deleted topics back from the trash, with their records, offsets, settings, \
+                  committed offsets and queues. A running producer may have created a new topic \
+                  of that name: --replace renames that one to NAME.replaced in the same step.\n\n\
+                  Examples:\n\n  \
+                  hutong topic undelete orders\n  \
+                  hutong topic undelete orders --replace\n  \
+                  hutong topic undelete orders --as orders-old\n  \
+                  hutong topic undelete --all --since 1h --replace"
+)]
+pub struct UndeleteArgs {
+    #[command(flatten)]
+    choice: Choice,
+    /// Take the name from a topic that has it now. That topic keeps its records, as NAME.replaced
+    #[arg(long)]
+    replace: bool,
+    /// Bring one topic back under another name
+    #[arg(long = "as", value_name = "NAME", conflicts_with = "all")]
+    new_name: Option<String>,
+}
+
+/// Brings back each chosen topic that can come back. Fails if one couldn't.
+pub fn run(cluster: &mut Cluster, args: &UndeleteArgs) -> Result<()> {
+    let mut failures = Vec::new();
+    let mut topics = args.choice.topics(cluster, &mut failures)?;
+    drop_namesakes(cluster, &mut topics, |_| false, &mut failures)?;
+    ensure!(
+        args.new_name.is_none() || topics.len() + failures.len() == 1,
+        UsageError("--as names one topic: bring the others back with further commands".into())
+    );
+    let wanted = topics.iter().map(|topic| Wanted {
+        id: topic.id,
+        name: args.new_name.as_deref().unwrap_or(&topic.name),
+    });
+    let wanted = Vec::from_iter(wanted);
+    let (mut said, mut taken) = (String::new(), Vec::new());
+    let outcomes = undelete(cluster, &wanted, args.replace)?;
+    for ((topic, Wanted { name, .. }), outcome) in topics.iter().zip(wanted).zip(outcomes) {
+        let old = printable(&topic.name);
+        match outcome {
+            Ok(Outcome::Back { replaced }) => {
+                let renamed = (name != topic.name).then(|| format!(" as {name}"));
+                let other = replaced.map(|new| format!(". The one that had its name is now {new}"));
+                let (renamed, other) = (renamed.unwrap_or_default(), other.unwrap_or_default());
+                said += &format!("topic {old} is back{renamed}{other}\n");
+            }
+            Ok(Outcome::NameTaken) => taken.push(name),
+            Err(why) => failures.push(format!("can't bring topic {old} back: {why}")),
+        }
+    }
+    print(&said)?;
+    failures.splice(..0, why_taken(cluster, &taken));
+    report(&failures)
+}
+
+/// The failure for the names that other topics have.
+fn why_taken(cluster: &mut Cluster, names: &[&str]) -> Option<String> {
+    let [name] = names else {
+        let (first, others) = (names.first()?, plural(names.len() - 1, "other"));
+        return Some(format!("new topics have the names of {first} and {others}: give --replace"));
+    };
+    let records = records_of(cluster, name).map(|count| plural(count as usize, "record"));
+    let records = records.unwrap_or("the name".into());
+    Some(format!("a new topic {name} has {records}: give --replace, or --as NAME"))
+}
