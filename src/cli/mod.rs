@@ -16,6 +16,7 @@
 //! - `topic/`, `group/`, `transaction/`: these commands are ordinary Kafka clients, and work with
 //!   any Kafka cluster
 //! - `settings`: the settings of topics, groups and the cluster, as users type and see them
+//! - `confirm`: says which records a change would delete, and asks for a confirmation
 //! - `user/`, `acl/`, `quota`, `access_settings`: `hutong user`, `acl` and `quota` are ordinary
 //!   Kafka clients, too
 //! - `apply/`: `hutong apply` brings topics, settings, users, ACLs and quotas to what a file says,
@@ -43,6 +44,7 @@ mod backup;
 mod bucket;
 mod cert;
 mod cluster_cmd;
+mod confirm;
 mod consume;
 mod doctor;
 mod escapes;

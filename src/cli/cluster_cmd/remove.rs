@@ -12,7 +12,7 @@ use super::change::{Cluster, PAUSE, WaitArgs, is_refusal};
 use super::found::Found;
 use crate::cli::output::print;
 use crate::cli::progress::Progress;
-use crate::cli::topic::delete::delete_all;
+use crate::cli::topic::delete::delete_for_good;
 use hutong_client::connection::Endpoint;
 use hutong_core::metadata::layout::{BEING_REMOVED, NodeState, STILL_NEEDED};
 use hutong_core::shard::peers::visit::{self, Change, REMOVALS_FROM, Visit};
@@ -106,7 +106,7 @@ impl Cluster<'_> {
              {node}: to give them up, use --delete-topics {}",
             printable(&lost.join(","))
         );
-        delete_all(&mut self.client()?, &lost, false)
+        delete_for_good(&mut self.client()?, lost)
     }
 
     /// Waits until no group has the node, and lets the cluster forget it.

@@ -135,9 +135,10 @@ impl Topic {
         self.name.starts_with(PREFIX) && self.config.raw.get(GROUP).is_some_and(|id| !id.is_empty())
     }
 
-    /// Whether the topic's retention is the deadline by which its letters' values must be erased.
-    pub(crate) fn erases_letters(&self) -> bool {
-        self.config.deadline_ms().is_some() && self.is_automatic()
+    /// Whether the topic's retention is the deadline by which its letters' values must be erased,
+    /// if it has these settings.
+    pub(super) fn erases_letters(&self, config: &TopicConfig) -> bool {
+        config.deadline_ms().is_some() && self.is_automatic()
     }
 
     fn overrides(&self) -> BTreeSet<&str> {

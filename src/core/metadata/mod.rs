@@ -36,6 +36,7 @@
 //! - `balance_config`: the settings for balancing by load
 //! - `bucket_config`: the settings that concern a bucket
 //! - `topic_config`: the settings of one topic, parsed once
+//! - `retention_rules`: what the settings of a topic and of the cluster say about retention
 //! - `group_config`: the settings of single consumer groups
 //! - `share_config`, `share_groups`: the settings of share groups, and their subscriptions
 //! - `letter_topics`: the topics for dead letters, and those that the cluster makes by itself
@@ -83,6 +84,7 @@ mod other_names;
 pub mod placement;
 pub(crate) mod relief;
 pub(crate) mod resets;
+pub(crate) mod retention_rules;
 pub mod setting;
 mod share_config;
 mod share_groups;

@@ -101,6 +101,7 @@ impl Shard {
                         whose,
                         has_failed,
                         &mut self.connections,
+                        &mut self.outputs,
                     );
                 }
                 CommandWaiter::ProducerIds => {
