@@ -18,6 +18,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::future::poll_fn;
+use std::ops::Range;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
 
@@ -87,9 +88,17 @@ impl Budgets {
 
     /// Waits for and takes the memory that [`Cut::reserve`] requests.
     pub async fn reserve(&self, bytes: usize, is_node: bool) -> Reservation {
+        self.of(bytes, is_node).reserve(ReadBuffer::cost(bytes)).await
+    }
+
+    /// Takes the memory for a frame, if that needs no wait.
+    pub(crate) fn try_reserve(&self, bytes: usize, is_node: bool) -> Option<Reservation> {
+        self.of(bytes, is_node).try_reserve(ReadBuffer::cost(bytes))
+    }
+
+    fn of(&self, bytes: usize, is_node: bool) -> &Rc<Budget> {
         let large = if is_node { &self.large_of_nodes } else { &self.large };
-        let budget = if bytes > CARRIED_FRAME_BYTES_MAX { large } else { &self.carried };
-        budget.reserve(ReadBuffer::cost(bytes)).await
+        if bytes > CARRIED_FRAME_BYTES_MAX { large } else { &self.carried }
     }
 }
 
@@ -144,6 +153,13 @@ impl Budget {
         Reservation { budget: self.clone(), bytes }
     }
 
+    fn try_reserve(self: &Rc<Self>, bytes: usize) -> Option<Reservation> {
+        let bytes = bytes.min(self.all);
+        let left = self.left.get().checked_sub(bytes).filter(|_| !self.is_contended())?;
+        self.left.set(left);
+        Some(Reservation { budget: self.clone(), bytes })
+    }
+
     fn wake_first(&self) {
         if let Some(Waiter { waker, .. }) = self.waiting.borrow().front() {
             waker.wake_by_ref();
@@ -182,6 +198,25 @@ struct LargeFrame {
     /// How many bytes of the frame have arrived.
     have: usize,
     total: usize,
+}
+
+impl LargeFrame {
+    /// The frame whose first bytes lie at `begun` in `scratch`. If they are all that was read, and
+    /// the frame needs a buffer of just that size, it takes `scratch` and nothing is copied.
+    fn begun_in(scratch: &mut ReadBuffer, begun: Range<usize>, total: usize) -> LargeFrame {
+        let (mut buffer, have) = (ReadBuffer::take(total), begun.len());
+        if begun.start == 0 && buffer.as_ref().len() == scratch.as_ref().len() {
+            std::mem::swap(&mut buffer, scratch);
+        } else {
+            buffer.memory()[..have].copy_from_slice(&scratch.as_ref()[begun]);
+        }
+        LargeFrame { buffer, have, total }
+    }
+}
+
+/// Whether a frame of `total` bytes is large, and enough of it has arrived to give it a buffer.
+fn is_begun_large(total: usize, arrived: usize) -> bool {
+    total > CARRIED_FRAME_BYTES_MAX && arrived >= LARGE_FRAME_BEGUN_BYTES
 }
 
 /// The incomplete frame of one connection.
@@ -224,7 +259,13 @@ impl Partial {
     }
 
     /// Handles `read` bytes that were read into the place from [`Partial::space`].
-    pub fn take(&mut self, scratch: &mut ReadBuffer, read: usize) -> Result<Cut, FrameError> {
+    /// `try_reserve` gives the memory for a large frame, if that needs no wait.
+    pub fn take(
+        &mut self,
+        scratch: &mut ReadBuffer,
+        read: usize,
+        try_reserve: impl FnOnce(usize) -> Option<Reservation>,
+    ) -> Result<Cut, FrameError> {
         if let Some(LargeFrame { buffer, have, total }) = self.large.take() {
             let have = have + read;
             if have < total {
@@ -239,9 +280,16 @@ impl Partial {
         scratch.memory()[..self.carried.len()].copy_from_slice(&self.carried);
         let (whole, next) = whole_frames(&scratch.as_ref()[..filled], FRAME_BYTES_MAX)?;
         self.carried.clear();
-        self.carried.extend_from_slice(&scratch.as_ref()[whole..filled]);
         if whole > 0 {
             self.give_back();
+        }
+        let large = next.filter(|total| is_begun_large(*total, filled - whole));
+        match large.and_then(|total| Some((total, try_reserve(total)?))) {
+            Some((total, reservation)) => {
+                self.large = Some(LargeFrame::begun_in(scratch, whole..filled, total));
+                (self.reservation, self.reserved) = (Some(reservation), total);
+            }
+            None => self.carried.extend_from_slice(&scratch.as_ref()[whole..filled]),
         }
         let frames = match whole {
             0 => None,
@@ -278,10 +326,9 @@ impl Partial {
 
     /// How many bytes to reserve for a frame of `total` bytes, depending on how much has arrived.
     fn wanted(&self, total: usize) -> usize {
-        if total > CARRIED_FRAME_BYTES_MAX && self.carried.len() < LARGE_FRAME_BEGUN_BYTES {
-            CARRIED_FRAME_BYTES_MAX
-        } else {
-            total
+        match is_begun_large(total, self.carried.len()) {
+            true => total,
+            false => total.min(CARRIED_FRAME_BYTES_MAX),
         }
     }
 
@@ -326,8 +373,9 @@ mod tests {
         frame
     }
 
-    /// Feeds `bytes` in reads of the given sizes, and returns the bytes of all frames.
-    fn feed(bytes: &[u8], mut sizes: impl Iterator<Item = usize>) -> Vec<u8> {
+    /// Feeds `bytes` in reads of the given sizes, and returns the bytes of all frames. Unless
+    /// memory `is_free`, each large frame has to wait for it.
+    fn feed(bytes: &[u8], mut sizes: impl Iterator<Item = usize>, is_free: bool) -> Vec<u8> {
         let budget = Budget::new(LARGE_FRAMES_BYTES_MAX);
         let mut scratch = ReadBuffer::take(READ_BYTES + CARRIED_FRAME_BYTES_MAX);
         let (mut partial, mut out, mut at) = (Partial::default(), Vec::new(), 0);
@@ -336,7 +384,8 @@ mod tests {
             let n = sizes.next().unwrap_or(1 << 20).max(1).min(space.len()).min(bytes.len() - at);
             space[..n].copy_from_slice(&bytes[at..at + n]);
             at += n;
-            let cut = partial.take(&mut scratch, n).unwrap();
+            let try_reserve = |total| budget.try_reserve(total).filter(|_| is_free);
+            let cut = partial.take(&mut scratch, n, try_reserve).unwrap();
             if let Some(frames) = cut.frames {
                 assert_eq!(whole_frames(&frames, FRAME_BYTES_MAX), Ok((frames.len(), None)));
                 out.extend_from_slice(&frames);
@@ -357,10 +406,11 @@ mod tests {
             lens in prop::collection::vec(
                 prop_oneof![1..300usize, 3_000..9_000usize, 30_000..400_000usize], 1..8),
             sizes in prop::collection::vec(1..300_000usize, 0..40),
+            is_free: bool,
         ) {
             let bytes: Vec<u8> =
                 lens.iter().enumerate().flat_map(|(i, len)| frame(*len, i as u8 + 1)).collect();
-            prop_assert!(feed(&bytes, sizes.into_iter()) == bytes);
+            prop_assert!(feed(&bytes, sizes.into_iter(), is_free) == bytes);
         }
     }
 
@@ -372,13 +422,28 @@ mod tests {
         let mut read = |partial: &mut Partial, from: usize, to: usize| {
             let space = partial.space(&mut scratch, false);
             space[..to - from].copy_from_slice(&large[from..to]);
-            partial.take(&mut scratch, to - from).unwrap().reserve
+            partial.take(&mut scratch, to - from, |_| None).unwrap().reserve
         };
         assert_eq!(read(&mut partial, 0, 4), Some(CARRIED_FRAME_BYTES_MAX));
         let reserved = futures_lite::future::block_on(budget.reserve(CARRIED_FRAME_BYTES_MAX));
         partial.grant(CARRIED_FRAME_BYTES_MAX, reserved);
         assert_eq!(read(&mut partial, 4, 10_000), None);
         assert_eq!(read(&mut partial, 10_000, LARGE_FRAME_BEGUN_BYTES), Some(large.len()));
+    }
+
+    #[test]
+    fn a_large_frame_stays_in_the_buffer_of_its_first_read_if_memory_is_free() {
+        let (budget, large) = (Budget::new(LARGE_FRAMES_BYTES_MAX), frame(200 << 10, 1));
+        let (mut partial, mut scratch) = (Partial::default(), ReadBuffer::take(READ_BYTES));
+        let first_buffer = scratch.as_ref().as_ptr();
+        let mut read = |bytes: &[u8]| {
+            partial.space(&mut scratch, false)[..bytes.len()].copy_from_slice(bytes);
+            partial.take(&mut scratch, bytes.len(), |total| budget.try_reserve(total)).unwrap()
+        };
+        assert_eq!(read(&large[..64 << 10]).reserve, None);
+        assert_eq!(budget.left.get(), LARGE_FRAMES_BYTES_MAX - large.len());
+        let frames = read(&large[64 << 10..]).frames.unwrap();
+        assert!(frames == large && frames.as_ptr() == first_buffer);
     }
 
     #[test]
@@ -423,6 +488,7 @@ mod tests {
         assert!(budget.is_contended());
         drop(all);
         assert!(second.as_mut().poll(&mut context).is_pending(), "the first goes first");
+        assert!(budget.try_reserve(1).is_none(), "nobody passes those who wait");
         drop(first);
         assert!(second.as_mut().poll(&mut context).is_ready());
         assert!(!budget.is_contended());

@@ -9,10 +9,13 @@ pub(super) mod faults;
 use std::cell::Cell;
 use std::io;
 use std::ops::Range;
+use std::os::fd::BorrowedFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
+
+use nix::sys::stat::fstat;
 
 use super::disk_memory::DiskBuffer;
 #[cfg(not(test))]
@@ -128,16 +131,42 @@ impl DirectFile {
         if self.next_name_check.get().is_some_and(|next| now < next) {
             return false;
         }
-        let Some(own) = self.file.metadata().ok().filter(|own| own.nlink() == 0) else {
+        let file = self.file.descriptor();
+        let own = if has_links(file) { None } else { fstat(file).ok() };
+        let Some(own) = own.filter(|own| own.st_nlink == 0) else {
             self.next_name_check.set(Some(now + NAME_CHECK_INTERVAL));
             return false;
         };
         // Some file systems count no links, so the path must confirm that the file is gone.
         match std::fs::metadata(path()) {
-            Ok(named) => named.ino() != own.ino(),
+            Ok(named) => named.ino() != own.st_ino,
             Err(error) => error.kind() == io::ErrorKind::NotFound,
         }
     }
+}
+
+/// Whether a file is known to have a name.
+///
+/// `fstat` would also ask for the file's times. Linux then gives the next write an exact timestamp,
+/// for which XFS needs a transaction and io_uring a worker thread (`kernel-notes/015-*`).
+#[cfg(target_env = "gnu")]
+fn has_links(file: BorrowedFd<'_>) -> bool {
+    use nix::libc::{AT_EMPTY_PATH, STATX_NLINK, statx};
+    use std::os::fd::AsRawFd;
+
+    // SAFETY: `statx` consists of numbers, and the call gets an open file, a string with its zero,
+    // and room for the result.
+    unsafe {
+        let mut found: statx = std::mem::zeroed();
+        statx(file.as_raw_fd(), c"".as_ptr(), AT_EMPTY_PATH, STATX_NLINK, &raw mut found) == 0
+            && found.stx_mask & STATX_NLINK != 0
+            && found.stx_nlink > 0
+    }
+}
+
+#[cfg(not(target_env = "gnu"))]
+fn has_links(_: BorrowedFd<'_>) -> bool {
+    false
 }
 
 /// Makes a disk request, and repeats it after a pause as long as it gets EINTR or EAGAIN.

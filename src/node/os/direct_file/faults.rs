@@ -2,9 +2,9 @@
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
-use std::fs::Metadata;
 use std::io;
 use std::ops::Range;
+use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::rc::Rc;
 
@@ -69,8 +69,8 @@ impl FaultyFile {
         self.file.fdatasync().await
     }
 
-    pub fn metadata(&self) -> io::Result<Metadata> {
-        self.file.metadata()
+    pub fn descriptor(&self) -> BorrowedFd<'_> {
+        self.file.descriptor()
     }
 }
 

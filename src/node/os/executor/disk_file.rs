@@ -1,10 +1,10 @@
 //! An open file, with one disk request for each call. `DirectFile` repeats and continues them.
 
 use std::ffi::CString;
-use std::fs::{File, Metadata};
+use std::fs::File;
 use std::io;
 use std::ops::Range;
-use std::os::fd::{AsRawFd, FromRawFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::rc::Rc;
@@ -68,8 +68,8 @@ impl DiskFile {
         synced.map(|_| ())
     }
 
-    pub fn metadata(&self) -> io::Result<Metadata> {
-        self.file.metadata()
+    pub fn descriptor(&self) -> BorrowedFd<'_> {
+        self.file.as_fd()
     }
 }
 

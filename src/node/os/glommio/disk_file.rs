@@ -4,11 +4,9 @@
 //! glommio passes O_DSYNC on to the kernel, adds O_DIRECT except on tmpfs, and neither delays nor
 //! repeats a write. It only reads and writes its own buffers, so each request costs a copy.
 
-use std::fs::{File, Metadata};
 use std::io;
-use std::mem::ManuallyDrop;
 use std::ops::Range;
-use std::os::fd::{AsRawFd, FromRawFd};
+use std::os::fd::{AsRawFd, BorrowedFd};
 use std::path::Path;
 use std::rc::Rc;
 
@@ -109,12 +107,12 @@ impl DiskFile {
         uncancelled(sync).await.map_err(system_error)
     }
 
-    pub fn metadata(&self) -> io::Result<Metadata> {
+    pub fn descriptor(&self) -> BorrowedFd<'_> {
         let descriptor = match self {
             DiskFile::Direct(file) => file.as_raw_fd(),
             DiskFile::Buffered(file) => file.as_raw_fd(),
         };
-        // SAFETY: `self` keeps the descriptor open, and this second owner is never dropped.
-        ManuallyDrop::new(unsafe { File::from_raw_fd(descriptor) }).metadata()
+        // SAFETY: `self` keeps the descriptor open.
+        unsafe { BorrowedFd::borrow_raw(descriptor) }
     }
 }
