@@ -371,7 +371,9 @@ impl Connection {
         }
         let cut = match is_unauthenticated {
             true => partial.take_from_unauthenticated(&scratch, read),
-            false => partial.take(&mut scratch, read),
+            false => partial.take(&mut scratch, read, |total| {
+                io.budgets.try_reserve(total, self.to_node.get())
+            }),
         };
         match cut {
             Ok(cut) => Poll::Ready(Ok(Some((read, cut)))),
