@@ -36,9 +36,6 @@ const PROGRESS_BYTES_CONTENDED: usize = 64 << 10;
 const TRIAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The most pieces of responses in one write.
 const WRITE_PIECES_MAX: usize = 256;
-/// A write to the socket that is smaller than this, and empties the queue, doesn't wake the core.
-/// The core learns of it at its next turn.
-const QUIET_BYTES_MAX: usize = 64 << 10;
 
 /// The time that a connection over the limit of clients gets to prove that it is from another node.
 #[derive(Clone, Copy)]
@@ -461,7 +458,8 @@ impl Connection {
         io.counters.writes.up();
         io.counters.sent_bytes.add(sent as u64);
         let input = Input::Sent { connection: self.id, bytes: sent };
-        if all_left && sent < QUIET_BYTES_MAX && !self.paused.get() {
+        // Only requests that are held back wait for this, and they have paused the connection.
+        if all_left && !self.paused.get() {
             io.inbox.push_quietly(input);
         } else {
             io.inbox.push(input);
