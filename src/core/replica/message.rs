@@ -40,6 +40,13 @@ impl Outgoing {
         wire::encode(&self.message, &self.places, out);
     }
 
+    /// Whether the message may wait for a tick. That is so for the response to a heartbeat, unless
+    /// a lead check waits for it: a leader only counts who has responded once in ten ticks.
+    pub(crate) fn may_wait(&self) -> bool {
+        self.message.msg_type == MessageType::MsgHeartbeatResponse
+            && self.message.context.is_empty()
+    }
+
     /// The last entry that is sent with the message, if any.
     pub fn last_index(&self) -> Option<LogIndex> {
         self.message.entries.last().map(|entry| LogIndex(entry.index))

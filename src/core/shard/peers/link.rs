@@ -233,6 +233,11 @@ impl Link {
         self.answers
     }
 
+    /// Whether small frames wait to be sent.
+    pub(crate) fn has_held(&self) -> bool {
+        !self.tail.is_empty()
+    }
+
     fn put(
         &mut self,
         kind: Kind,

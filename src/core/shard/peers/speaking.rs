@@ -34,6 +34,22 @@ impl Peers {
         self.ask_member_with(to, group, Asked::Raft { group }, &request, message, pages)
     }
 
+    /// Sends a Raft message that nobody waits for. Like an answer, it is held back until something
+    /// else is sent, or until the next tick.
+    pub(crate) fn hold_raft(
+        &mut self,
+        to: NodeId,
+        group: RaftGroupId,
+        message: impl FnOnce(&mut Vec<u8>),
+    ) {
+        let connection = self.up.get(&self.place_of(to, group)).copied();
+        let quiet = connection.filter(|connection| !self.dirty.contains(connection));
+        self.send_raft(to, group, false, message, Vec::new());
+        if let Some(connection) = quiet {
+            self.dirty.remove(&connection);
+        }
+    }
+
     /// Sends a command for the catalog to the leader of group 0. Returns whether it was sent.
     pub fn propose(&mut self, to: NodeId, proposal: u64, command: &[u8]) -> bool {
         self.ask_member(
@@ -229,9 +245,9 @@ impl Peers {
         }
     }
 
-    /// Sends all answers that are still held back.
+    /// Sends all answers and messages that are still held back.
     pub(crate) fn send_held(&mut self) {
-        let held = self.links.iter().filter(|(_, link)| link.answers_unsent() > 0);
+        let held = self.links.iter().filter(|(_, link)| link.has_held());
         self.dirty.extend(held.map(|(connection, _)| *connection));
     }
 

@@ -473,6 +473,9 @@ impl Shard {
 
     pub(super) fn send_raft(&mut self, index: GroupIndex, message: &Outgoing) {
         let group = self.groups.at(index);
+        if message.may_wait() {
+            return self.peers.hold_raft(message.to, group.log.id, |out| message.encode(out));
+        }
         let mut pages = Vec::with_capacity(message.places.len());
         for place in &message.places {
             // Raft's log begins where the recent entries do, so a missing entry was just evicted.
