@@ -32,6 +32,7 @@ pub struct Setup {
     pub system: System,
     pub disk: Kind,
     pub nodes: usize,
+    pub has_one_cpu: bool,
     /// Options of `hutong serve`.
     pub serve: &'static str,
     pub has_bucket: bool,
@@ -44,7 +45,8 @@ impl Setup {
         let by_topic = system == System::KafkaFlush && load.table != Table::Transactions;
         let system = if by_topic { System::Kafka } else { system };
         let serve = if system.is_hutong() { load.serve } else { "" };
-        Setup { system, disk: load.disk, nodes: load.nodes, serve, has_bucket: load.has_bucket }
+        let Load { disk, nodes, has_one_cpu, has_bucket, .. } = *load;
+        Setup { system, disk, nodes, has_one_cpu, serve, has_bucket }
     }
 }
 
@@ -75,7 +77,7 @@ impl Broker {
             let folder = place.work.path().join(format!("broker-{index}"));
             Disk::new(setup.disk, folder, bytes, place.args.broker_cpu)
         };
-        let disks = if setup.disk == Kind::SlowXfs { setup.nodes } else { 1 };
+        let disks = if setup.disk == Kind::Own { 1 } else { setup.nodes };
         let disk = new_disk(0)?;
         let other_disks = (1..disks).map(new_disk).collect::<anyhow::Result<_>>()?;
         let ports = free_ports(setup.nodes)?;
@@ -89,9 +91,9 @@ impl Broker {
             Broker { setup, nodes, commands, login, at: at.join(","), disk, other_disks, bucket };
         // A new node of Hutong measures its disk.
         broker.limit(true)?;
-        let cpus = match setup.nodes {
-            1 => place.args.broker_cpu.to_string(),
-            _ => format!("{},{}", place.args.broker_cpu, place.args.load_cpu),
+        let cpus = match setup.nodes == 1 || setup.has_one_cpu {
+            true => place.args.broker_cpu.to_string(),
+            false => format!("{},{}", place.args.broker_cpu, place.args.load_cpu),
         };
         for index in 0..setup.nodes {
             let disk = broker.disks().nth(index).unwrap_or(&broker.disk);
@@ -217,6 +219,12 @@ impl Broker {
     /// CPU seconds that all nodes have used.
     pub fn cpu_seconds(&self) -> f64 {
         self.nodes.iter().map(Process::cpu_seconds).sum()
+    }
+
+    /// The most MiB of memory that any node has had since its start.
+    pub fn most_memory(&self) -> Option<f64> {
+        let kib = self.nodes.iter().filter_map(|node| node.proc("status", "VmHWM"));
+        kib.reduce(f64::max).map(|kib| kib / 1024.0)
     }
 
     /// The bytes in its bucket.

@@ -138,6 +138,13 @@ impl Process {
         let clock = ClockId::pid_cpu_clock_id(self.pid());
         clock.and_then(ClockId::now).map_or(0.0, |used| Duration::from(used).as_secs_f64())
     }
+
+    /// A field of one of its files in `/proc`. `None` if it has ended.
+    pub fn proc(&self, file: &str, field: &str) -> Option<f64> {
+        let text = fs::read_to_string(format!("/proc/{}/{file}", self.pid())).ok()?;
+        let rest = text.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'))?;
+        rest.split_whitespace().next()?.parse().ok()
+    }
 }
 
 impl Drop for Process {

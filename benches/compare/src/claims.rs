@@ -41,7 +41,8 @@ pub fn ratio(ours: &Row, theirs: &Row, figure: Figure) -> Option<f64> {
 pub fn may_headline(results: &Results, load: &str) -> bool {
     let Some(ours) = results.row(load, System::Hutong) else { return false };
     let has_kafka_missed = results.row(load, System::Kafka).is_some_and(|row| row.missed_rate);
-    let fills_journal = load::named(load).is_some_and(|known| known.begins_empty);
+    let fills_journal =
+        load::named(load).is_some_and(|known| known.begins_empty && known.lead > 0.0);
     !ours.missed_rate && !has_kafka_missed && (ours.is_paced || fills_journal)
 }
 
@@ -72,6 +73,8 @@ pub struct Aim {
     figure: Figure,
     /// The figure that it is divided by.
     base: Option<(System, Figure)>,
+    /// The load of that figure, if it is another one.
+    base_load: Option<&'static str>,
     pub bound: Bound,
 }
 
@@ -82,7 +85,7 @@ pub enum Bound {
 }
 
 const fn of_hutong(what: &'static str, load: &'static str, figure: Figure, bound: Bound) -> Aim {
-    Aim { what, load, system: System::Hutong, figure, base: None, bound }
+    Aim { what, load, system: System::Hutong, figure, base: None, base_load: None, bound }
 }
 
 /// Hutong's p50 is ahead of that of another system with the same promise.
@@ -98,10 +101,6 @@ const fn of_kafka(what: &'static str, load: &'static str, figure: Figure, bound:
     Aim { base: Some((System::Kafka, figure)), ..of_hutong(what, load, figure, bound) }
 }
 
-const fn of_bytes(what: &'static str, figure: Figure, most: f64) -> Aim {
-    of_hutong(what, "full", figure, Bound::AtMost(most))
-}
-
 const fn of_replay(what: &'static str, figure: Figure, bound: Bound) -> Aim {
     of_hutong(what, "replay", figure, bound)
 }
@@ -110,18 +109,46 @@ const fn of_start(what: &'static str, figure: Figure, first: Figure, bound: Boun
     Aim { base: Some((System::Hutong, first)), ..of_hutong(what, "lasting", figure, bound) }
 }
 
-pub const AIMS: [Aim; 32] = {
+const fn of_cpu(load: &'static str) -> Aim {
+    of_kafka("CPU time, to Kafka's", load, Figure::Cpu, Bound::AtMost(0.33))
+}
+
+const fn of_writes(load: &'static str, most: f64) -> Aim {
+    of_hutong("bytes written for a byte of records", load, Figure::Written, Bound::AtMost(most))
+}
+
+impl Aim {
+    /// The same aim for the ratio to Hutong's figure under another load.
+    const fn to_that_of(self, load: &'static str) -> Aim {
+        Aim { base: Some((self.system, self.figure)), base_load: Some(load), ..self }
+    }
+}
+
+pub const AIMS: &[Aim] = {
     use Bound::{AtLeast, AtMost};
     use Figure::{Back, Megabytes, NewestRead, ReadBesideScrub, Uploaded, WorstP99};
     use Figure::{Backlog, BeforeP99, ConsumerP50, ConsumerP99, ReplayRead};
-    use Figure::{Cpu, FirstP99, FirstRate, Network, P99, Rate, Read, Written};
-    [
+    use Figure::{Cpu, FirstP99, FirstRate, Memory, Network, P50, P99, Rate, Read};
+    &[
         of_kafka("the rate, to Kafka's", "full", Rate, AtLeast(0.95)),
-        of_bytes("bytes written for a byte of records", Written, 1.15),
-        of_bytes("bytes read for a byte of records", Read, 0.05),
+        of_writes("full", 1.15),
+        of_hutong("bytes read for a byte of records", "full", Read, AtMost(0.05)),
         of_kafka("the p99, to Kafka's", "steady", P99, AtMost(2.0)),
-        of_kafka("CPU time, to Kafka's", "steady", Cpu, AtMost(1.0 / 3.0)),
-        of_kafka("CPU time, to Kafka's", "defaults", Cpu, AtMost(1.0 / 3.0)),
+        of_cpu("full"),
+        of_cpu("steady"),
+        of_cpu("defaults"),
+        of_cpu("rented"),
+        of_cpu("fan-out"),
+        of_kafka("the p50, to Kafka's", "defaults", P50, AtMost(1.0)),
+        of_hutong("the most memory", "keeping-up", Memory, AtMost(512.0)),
+        of_hutong("CPU time, to that with a cache of 48 MiB", "keeping-up", Cpu, AtMost(1.15))
+            .to_that_of("small-cache"),
+        of_hutong("CPU seconds of all nodes for a GB", "three-rented", Cpu, AtMost(5.0)),
+        of_hutong("requests a second", "three-single", Rate, AtLeast(1.5 * 1.65e6)),
+        of_hutong("the p99, to that with 100 partitions", "wide", P99, AtMost(1.5))
+            .to_that_of("narrow"),
+        of_hutong("the rate, to that of seconds 41 to 48", "opening", Rate, AtLeast(0.9))
+            .to_that_of("lasting"),
         of_start("the rate, to that of the first 8 seconds", Rate, FirstRate, AtLeast(0.9)),
         of_start("the p99, to that of the first 8 seconds", P99, FirstP99, AtMost(1.5)),
         of_hutong("requests a second", "lasting", Rate, AtLeast(2.5e6)),
@@ -132,12 +159,16 @@ pub const AIMS: [Aim; 32] = {
         },
         of_replay("the replay's MB/s", Backlog, AtLeast(25.0)),
         of_replay("bytes read for a byte of the replay", ReplayRead, AtMost(1.3)),
-        Aim { load: "deadline", ..of_bytes("bytes written for a byte of records", Written, 1.15) },
+        of_writes("deadline", 1.15),
+        of_writes("rented", 1.25),
+        of_writes("journals", 2.0),
         of_kafka("the p50 to the consumer, to Kafka's", "journals", ConsumerP50, AtMost(1.5)),
         of_kafka("the p99 to the consumer, to Kafka's", "journals", ConsumerP99, AtMost(1.5)),
         of_kafka("seconds until the consumer is back, to Kafka's", "pause", Back, AtMost(1.0)),
         of_kafka("seconds until the consumer is back, to Kafka's", "pause-40s", Back, AtMost(1.0)),
-        of_hutong("seconds until the node is in sync", "restart", Back, AtMost(120.0)),
+        of_hutong("seconds until the consumer is back", "pause", Back, AtMost(5.0)),
+        of_hutong("seconds until the consumer is back", "pause-40s", Back, AtMost(13.0)),
+        of_hutong("seconds until the node is in sync", "restart", Back, AtMost(88.0)),
         of_hutong("the producers' worst p99", "restart", WorstP99, AtMost(1e9)),
         of_kafka("GB/s, to Kafka's", "newest", NewestRead, AtLeast(0.9)),
         of_hutong(
@@ -194,7 +225,7 @@ impl Aim {
         let ours = row.figures.get(&self.figure)?;
         let (other, base) = match self.base {
             Some((system, figure)) => {
-                let other = results.row(self.load, system)?;
+                let other = results.row(self.base_load.unwrap_or(self.load), system)?;
                 if limit(other).is_some_and(|limit| ours.all <= limit) {
                     let verdict = match () {
                         _ if row.missed_rate => RATE_MISSED,
@@ -287,11 +318,23 @@ mod tests {
 
     #[test]
     fn each_aim_names_rows_that_can_be_measured() {
-        for aim in &AIMS {
+        for aim in AIMS {
             let load = load::named(aim.load).unwrap();
             assert!(load.is_for(aim.system), "{}", aim.what);
-            assert!(aim.base.is_none_or(|(system, _)| load.is_for(system)), "{}", aim.what);
+            let other = load::named(aim.base_load.unwrap_or(aim.load)).unwrap();
+            assert!(aim.base.is_none_or(|(system, _)| other.is_for(system)), "{}", aim.what);
         }
+    }
+
+    #[test]
+    fn an_aim_may_compare_two_loads() {
+        let aim = AIMS.iter().find(|aim| aim.load == "wide").unwrap();
+        let wide = ("wide", System::Hutong, Figure::P99, &[3.0][..]);
+        let narrow = |p99| ("narrow", System::Hutong, Figure::P99, p99);
+        let verdict = |rows: &[_]| aim.reached(&results(rows)).map(|reached| reached.verdict);
+        assert_eq!(verdict(&[wide, narrow(&[2.0][..])]), Some("met"));
+        assert_eq!(verdict(&[wide, narrow(&[1.9][..])]), Some("missed"));
+        assert_eq!(verdict(&[wide]), None);
     }
 
     #[test]

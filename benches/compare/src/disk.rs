@@ -24,10 +24,10 @@ const DIRTY_BYTES_MAX: u64 = 256 << 20;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     Own,
-    /// On a [`Volume`].
+    /// On a [`Volume`]. Each node has one of its own.
     RentedExt4,
     RentedXfs,
-    /// On a slow [`Volume`]. Each node has one of its own.
+    /// On a slow [`Volume`].
     SlowXfs,
 }
 

@@ -76,6 +76,8 @@ pub struct Load {
     /// The volume takes them from the memory that the broker's cache could use.
     pub room: Option<u64>,
     pub nodes: usize,
+    /// Whether all nodes run on the broker's CPU. Otherwise several nodes use the clients' CPU, too.
+    pub has_one_cpu: bool,
     /// Options of `hutong serve`.
     pub serve: &'static str,
     /// A thousandth of the records goes to a compacted topic with this `max.compaction.lag.ms`.
@@ -92,7 +94,7 @@ pub struct Load {
     pub lead: f64,
     /// Seconds of a round.
     pub round: f64,
-    /// Whether the load itself fills Hutong's journal before the first round.
+    /// Whether the load finds Hutong's journal empty. Otherwise large batches fill it first.
     pub begins_empty: bool,
     /// The systems that run it. [`Load::is_for`] adds their variants.
     pub systems: &'static [System],
@@ -121,6 +123,7 @@ const JAVA: Load = Load {
     disk: Kind::Own,
     room: None,
     nodes: 1,
+    has_one_cpu: false,
     serve: "",
     deadline: None,
     has_bucket: false,
@@ -189,6 +192,14 @@ const REPLAY: Load = Load {
     title: "70,000 records/s, and a replay from second 70",
     reader: Reader::Replay,
     serve: UNCACHED,
+    rate: 70_000,
+    ..RENTED
+};
+
+const KEEPING_UP: Load = Load {
+    name: "keeping-up",
+    title: "70,000 records/s, from second 70",
+    systems: ALONE,
     rate: 70_000,
     ..RENTED
 };
@@ -291,6 +302,28 @@ const SINGLE: Load = Load {
     ..REQUESTS
 };
 
+const LASTING: Load = Load {
+    name: "lasting",
+    title: "as `single`, seconds 41 to 48",
+    lead: 40.0,
+    round: 8.0 / 3.0,
+    begins_empty: true,
+    systems: ALONE,
+    ..SINGLE
+};
+
+const NARROW: Load = Load {
+    name: "narrow",
+    title: "50,000 requests/s, 100 partitions",
+    options: "--connections 8",
+    partitions: 100,
+    rate: 50_000,
+    lead: 10.0,
+    round: 10.0,
+    systems: ALONE,
+    ..REQUESTS
+};
+
 const TAIL: Load = Load {
     name: "tail",
     title: "2,000 requests/s, 4 consumers",
@@ -352,14 +385,13 @@ pub const ALL: &[Load] = &[
     },
     DEFAULTS,
     Load {
-        name: "lasting",
-        title: "as `single`, seconds 41 to 48",
-        lead: 40.0,
-        round: 8.0 / 3.0,
-        begins_empty: true,
-        systems: ALONE,
-        ..SINGLE
+        name: "opening",
+        title: "as `single`, the first 20 seconds",
+        lead: 0.0,
+        round: 20.0 / 3.0,
+        ..LASTING
     },
+    LASTING,
     Load { name: "rate-1000", title: "1,000 records/s", rate: 1000, ..LIBRDKAFKA },
     Load { name: "rate-10000", title: "10,000 records/s", rate: 10_000, ..LIBRDKAFKA },
     Load { name: "rate-30000", title: "30,000 records/s", rate: 30_000, ..LIBRDKAFKA },
@@ -380,6 +412,8 @@ pub const ALL: &[Load] = &[
         systems: &System::DEFAULT,
         ..SINGLE
     },
+    NARROW,
+    Load { name: "wide", title: "the same with 10,000 partitions", partitions: 10_000, ..NARROW },
     BATCHES,
     Load {
         name: "fan-out",
@@ -462,6 +496,13 @@ pub const ALL: &[Load] = &[
         ..STEADY
     },
     RENTED,
+    KEEPING_UP,
+    Load {
+        name: "small-cache",
+        title: "the same with a journal cache of 48 MiB",
+        serve: UNCACHED,
+        ..KEEPING_UP
+    },
     REPLAY,
     DEADLINE,
     Load { name: "deadline-30s", title: "the same with 30 s", deadline: Some(30_000), ..DEADLINE },
@@ -499,6 +540,35 @@ pub const ALL: &[Load] = &[
         ..JOURNALS
     },
     THREE_NODES,
+    Load {
+        name: "three-acks-1",
+        title: "the same with `acks=1`",
+        options: "acks=1",
+        systems: TWO,
+        ..THREE_NODES
+    },
+    Load {
+        name: "three-single",
+        title: "as `single`, three nodes on one CPU",
+        nodes: 3,
+        has_one_cpu: true,
+        lead: 6.0,
+        round: 3.0,
+        systems: ALONE,
+        ..SINGLE
+    },
+    Load {
+        name: "three-rented",
+        title: "20,000 records/s, three nodes on one CPU, from second 40",
+        room: RESTART.room,
+        nodes: 3,
+        has_one_cpu: true,
+        serve: "--journal-bytes 512MiB",
+        rate: 20_000,
+        lead: 40.0,
+        systems: ALONE,
+        ..RENTED
+    },
     RESTART,
     TXN_ONE,
     Load {

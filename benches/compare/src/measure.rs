@@ -114,6 +114,10 @@ fn in_rounds(
     }
     let has_rested = broker.rest(times.scale)?;
     row.figures = figures(load, times, &report, &samples);
+    // A JVM's memory only shows its options, and Kafka's cache is the kernel's.
+    if let Some(memory) = broker.most_memory().filter(|_| system.is_hutong()) {
+        row.set(Figure::Memory, memory);
+    }
     let bytes = report.count(tag(load), 0..usize::MAX) as f64 * bytes_of_one(load);
     if let (Some(before), Some(after)) = (before, broker.disk.bytes()) {
         for (figure, at) in [(Figure::Read, 0), (Figure::Written, 1)] {
@@ -129,7 +133,8 @@ fn in_rounds(
     let first_round = report.start + lead;
     let all = |figure| row.figures.get(&figure).map_or(0.0, |it| it.all);
     row.missed_rate = all(Figure::Rate) < f64::from(load.rate) * HELD;
-    let is_early = system.is_hutong() && settles_from.is_none_or(|at| at > first_round);
+    let is_early =
+        system.is_hutong() && times.lead > 0 && settles_from.is_none_or(|at| at > first_round);
     let remarks = [
         (is_early, "the journal still grew when the rounds began"),
         (!has_rested, "background work went on after the bytes were counted"),

@@ -92,7 +92,7 @@ fn runs(results: &Results) -> String {
 
 fn aims(results: &Results) -> String {
     let mut text = head(&["load", "Hutong's figure", "aim", "measured", ""]);
-    for aim in &AIMS {
+    for aim in AIMS {
         let number = |value| aim.unit().map_or_else(|| number(value), |unit| shown(unit, value));
         let bound = match aim.bound {
             Bound::AtLeast(least) => format!("at least {}", number(least)),
@@ -286,6 +286,7 @@ fn shown(figure: Figure, value: f64) -> String {
         P50 | P99 | P999 | ConsumerP50 | ConsumerP99 | FirstP99 | BeforeP99 => duration(value),
         Figure::WorstP99 | Figure::DiskP50 | Figure::DiskP99 => duration(value),
         Figure::Back | Figure::NotBackAfter => format!("{value:.0} s"),
+        Figure::Memory => format!("{} MiB", number(value)),
         _ => number(value),
     }
 }

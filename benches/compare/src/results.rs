@@ -107,6 +107,8 @@ pub enum Figure {
     ReadBesideScrub,
     /// CPU seconds of all nodes for a GB of records.
     Cpu,
+    /// The most MiB of memory that a node of Hutong has had.
+    Memory,
     /// MB on the loopback in a second.
     Network,
     /// CPUs that the client kept busy.

@@ -222,10 +222,7 @@ impl Node {
 
     /// A field of one of its files in `/proc`.
     pub fn proc(&self, file: &str, field: &str) -> Result<f64> {
-        let text = fs::read_to_string(format!("/proc/{}/{file}", self.process.pid()))?;
-        let rest = text.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
-        rest.and_then(|it| it.split_whitespace().next()?.parse().ok())
-            .with_context(|| self.how_it_ended())
+        self.process.proc(file, field).with_context(|| self.how_it_ended())
     }
 
     /// Waits until something is so. It gives up if the node ends, or writes nothing for 20 s.
