@@ -24,6 +24,8 @@ pub struct GroupMetrics {
     pub record_bytes: u64,
     /// How many requests weren't done before their deadline.
     pub expired: u64,
+    /// In how many turns of its shard the group has taken part.
+    pub turns: u64,
     /// How long batches spent in each stage, in nanoseconds.
     pub stages: Stages,
     /// How many batches of the current entry have waited equally long in the queue, and aren't in

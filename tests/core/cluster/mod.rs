@@ -50,6 +50,7 @@ mod snapshots;
 mod stale_entries;
 mod strangers;
 mod timers;
+mod turns;
 mod undecodable;
 mod young_journals;
 

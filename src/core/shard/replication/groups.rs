@@ -1,4 +1,7 @@
 //! The groups of a shard. The node's groups are dealt out to its shards in turn.
+//!
+//! A turn usually has events for one or two groups, and skips the others. Whoever borrows a group
+//! for a change gives it a part in the turn, so no caller has to remember that.
 
 use crate::coordinator::Coordinator;
 use crate::shard::log::request_queue::Backlog;
@@ -9,6 +12,16 @@ use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId, ShardId, shard_of_
 /// not outlast a phase of the turn. A `RaftGroupId` does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct GroupIndex(usize);
+
+/// Whether a group needs its part of a turn.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Activity {
+    /// It may have changed since its last part.
+    Changed,
+    /// It has had its part in the latest turn. The other phases still have to look at the result.
+    Turned,
+    Idle,
+}
 
 /// The groups that run on this shard.
 pub struct RaftGroups {
@@ -73,7 +86,39 @@ impl RaftGroups {
 
     /// The group at an index, for a change.
     pub(crate) fn at_mut(&mut self, index: GroupIndex) -> &mut RaftGroup {
+        changed(&mut self.groups[index.0])
+    }
+
+    /// The group at an index, for a change that gives Raft, its queue and its journal nothing to do.
+    pub(crate) fn at_quietly(&mut self, index: GroupIndex) -> &mut RaftGroup {
         &mut self.groups[index.0]
+    }
+
+    /// Whether a group takes its part in this turn. If so, `end_turn` must follow.
+    pub(crate) fn begin_turn(&mut self, index: GroupIndex) -> bool {
+        let group = &mut self.groups[index.0];
+        if group.activity == Activity::Turned {
+            group.activity = if group.has_work_left() { Activity::Changed } else { Activity::Idle };
+        }
+        group.activity == Activity::Changed
+    }
+
+    /// Ends a group's part of a turn. If it `goes_on`, it takes part in the next turn, too.
+    pub(crate) fn end_turn(&mut self, index: GroupIndex, goes_on: bool) {
+        let group = &mut self.groups[index.0];
+        group.log.metrics.turns += 1;
+        group.activity = if goes_on { Activity::Changed } else { Activity::Turned };
+    }
+
+    /// Whether nothing has happened to a group since the turn before the latest one.
+    pub(crate) fn is_idle(&self, index: GroupIndex) -> bool {
+        self.groups[index.0].activity == Activity::Idle
+    }
+
+    /// The groups that aren't idle, for a phase that follows their changes. A group only takes part
+    /// in a turn because of that phase if the phase gives it something to append.
+    pub(crate) fn active(&mut self) -> impl Iterator<Item = &mut RaftGroup> {
+        self.groups.iter_mut().filter(|group| group.activity != Activity::Idle)
     }
 
     /// A group, if it runs here.
@@ -84,7 +129,7 @@ impl RaftGroups {
     /// A group for a change, if it runs here.
     pub fn get_mut(&mut self, group: RaftGroupId) -> Option<&mut RaftGroup> {
         let index = self.index(group)?;
-        self.groups.get_mut(index.0)
+        self.groups.get_mut(index.0).map(changed)
     }
 
     /// How many groups there are.
@@ -104,7 +149,7 @@ impl RaftGroups {
 
     /// All groups in the order of their ids, for a change.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut RaftGroup> {
-        self.groups.iter_mut()
+        self.groups.iter_mut().map(changed)
     }
 
     /// The groups whose consumer groups this shard coordinates, each with its coordinator.
@@ -139,4 +184,10 @@ impl RaftGroups {
     pub(crate) fn hears_controller(&self) -> bool {
         self.get(CATALOG_GROUP).is_none_or(RaftGroup::hears_leader)
     }
+}
+
+#[inline(always)]
+fn changed(group: &mut RaftGroup) -> &mut RaftGroup {
+    group.activity = Activity::Changed;
+    group
 }

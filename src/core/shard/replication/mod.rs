@@ -30,6 +30,7 @@ use crate::shard::replication::counting::Lag;
 use crate::shard::replication::fitness::Fitness;
 use crate::shard::replication::follow::Following;
 use crate::shard::replication::gains::Gains;
+use crate::shard::replication::groups::Activity;
 use crate::shard::replication::lineage::{Judge, Lineage};
 use crate::shard::replication::snapshot_transfer::fill::Filling;
 use crate::shard::replication::snapshot_transfer::transfers::Snapshots;
@@ -83,6 +84,7 @@ pub struct RaftGroup {
     pub filling: Option<Box<Filling>>,
     /// At how many checks in a row records were found to lie in segments that don't exist.
     pub lacked_segments: u8,
+    activity: Activity,
 }
 
 impl RaftGroup {
@@ -102,6 +104,7 @@ impl RaftGroup {
             readers: Readers::default(),
             filling: None,
             lacked_segments: 0,
+            activity: Activity::Changed,
         }
     }
 
@@ -165,6 +168,16 @@ impl RaftGroup {
     /// Whether all that was appended has been applied, and is on disk.
     pub fn is_drained(&self) -> bool {
         self.log.is_drained() && !self.following.is_blocked()
+    }
+
+    /// Whether work waits that the passing of time, or a change outside the group, may let go on.
+    fn has_work_left(&self) -> bool {
+        let log = &self.log;
+        !log.queue.is_empty()
+            || !log.control.is_empty()
+            || log.space_deadline().is_some()
+            || self.following.is_blocked()
+            || self.is_filling()
     }
 
     /// Whether this node leads, or has heard the leader lately.

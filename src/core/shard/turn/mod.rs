@@ -164,7 +164,13 @@ impl Shard {
         consumer_groups::append(&mut self.groups);
         for index in self.groups.indexes() {
             self.follow_erasures(index);
-            self.turn_group(index, now);
+            if self.groups.begin_turn(index) {
+                let before = self.groups.at(index).log.applied().index;
+                self.turn_group(index, now);
+                // Applied entries may have changed the group's members, or freed space.
+                let has_applied = self.groups.at(index).log.applied().index != before;
+                self.groups.end_turn(index, has_applied || self.again);
+            }
         }
     }
 

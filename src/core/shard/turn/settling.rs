@@ -29,7 +29,7 @@ impl Shard {
     /// Tells a group which of its partitions are compacted.
     #[inline(always)]
     pub(super) fn follow_erasures(&mut self, index: GroupIndex) {
-        let group = self.groups.at_mut(index);
+        let group = self.groups.at_quietly(index);
         if self.state != State::Starting {
             group.log.settled.erasures.trust = Trust::Current;
         }

@@ -38,7 +38,7 @@ impl Shard {
             }
         }
         for index in self.groups.indexes() {
-            let group = self.groups.at_mut(index);
+            let group = self.groups.at_quietly(index);
             let mut expired = Vec::new();
             group.log.pending.expire(now.time, |response| expired.push(response.answer));
             // Few batches expire in the queue, which moves in every turn unless the disk hangs.
@@ -165,8 +165,11 @@ impl Shard {
 
     pub(crate) fn take_checkpoint(&mut self, index: GroupIndex) {
         let stopping = self.state == State::Stopping;
+        if self.groups.is_idle(index) && self.state == State::Serving {
+            return;
+        }
         let is_unmarked = self.is_unmarked();
-        let group = self.groups.at_mut(index);
+        let group = self.groups.at_quietly(index);
         if group.is_filling() || group.log.is_stuck() || is_unmarked {
             return group.log.drop_checkpoint();
         }
