@@ -129,7 +129,7 @@ impl ConsumerGroups {
 /// Passes the coordinators' decisions to the journals. Returns whether there were any.
 pub(crate) fn append(groups: &mut RaftGroups) -> bool {
     let mut any = false;
-    for log in groups.iter_mut().map(|group| &mut group.log) {
+    for log in groups.active().map(|group| &mut group.log) {
         // Most turns have no decisions, so that is asked first.
         let is_drained =
             log.leaders.consumer_groups.leader.as_ref().is_none_or(|leader| leader.is_drained());
@@ -142,7 +142,7 @@ impl Coordination<'_> {
     /// Creates coordinators for groups that this shard leads now, and drops those of groups that it
     /// no longer leads.
     pub(crate) fn follow_leadership(&mut self) {
-        for log in self.groups.iter_mut().map(|group| &mut group.log) {
+        for log in self.groups.active().map(|group| &mut group.log) {
             let has_gone = log.lead(|log, _| {
                 // A new coordinator checks its offsets soon. Otherwise they would never expire if
                 // leaders kept changing between the checks.
