@@ -7,8 +7,8 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use serde::de::IgnoredAny;
 
+use super::ProduceArgs;
 use super::split::{Cut, Pieces};
-use super::{ProduceArgs, json};
 use crate::cli::complain;
 use crate::cli::limits::{CONSOLE_JSON_BYTES_MAX, CONSOLE_RECORD_BYTES_MAX};
 use crate::cli::output::human_bytes;
@@ -65,25 +65,43 @@ pub fn read(args: &ProduceArgs, mut each: impl FnMut(Entry)) -> Result<()> {
             open(args, path, &mut meter).with_context(|| format!("can't read {}", name(path)))?;
         let mut first_line = Vec::new();
         loop {
-            let piece = pieces.take();
+            let entry = match args.json {
+                true => pieces.take_object(),
+                false => take_plain(args, path, &mut pieces, &mut first_line),
+            };
             let origin = Origin { file, line: pieces.number };
             let place = || origin.describe(args);
-            let Some(piece) = piece.with_context(place)? else { break };
-            match origin.line {
-                1 if cut(args) == Cut::Lines => first_line.clone_from(&piece),
-                2 if goes_on_as_json(&first_line, &piece) => complain(&format!(
-                    "{} looks like one JSON document, but each of its lines becomes a record: give \
-                     --whole for one record, or pass it through jq -c '.[]' for one of each item",
-                    name(path)
-                )),
-                _ => {}
-            }
-            if !is_skipped(args, &piece) {
-                each(Entry { origin, ..entry(args, piece).with_context(place)? });
-            }
+            let Some(mut entry) = entry.with_context(place)? else { break };
+            entry.origin = origin;
+            complete(args, &mut entry).with_context(place)?;
+            each(entry);
         }
     }
     Ok(())
+}
+
+/// The next record of an input that isn't made of JSON objects.
+fn take_plain(
+    args: &ProduceArgs,
+    path: &Path,
+    pieces: &mut Pieces<'_>,
+    first_line: &mut Vec<u8>,
+) -> Result<Option<Entry>> {
+    while let Some(piece) = pieces.take()? {
+        match pieces.number {
+            1 if cut(args) == Cut::Lines => first_line.clone_from(&piece),
+            2 if goes_on_as_json(first_line, &piece) => complain(&format!(
+                "{} looks like one JSON document, but each of its lines becomes a record: give \
+                 --whole for one record, or pass it through jq -c '.[]' for one of each item",
+                name(path)
+            )),
+            _ => {}
+        }
+        if !is_skipped(args, &piece) {
+            return plain_entry(args, piece).map(Some);
+        }
+    }
+    Ok(None)
 }
 
 /// Whether a line begins a JSON document, and the next one continues it.
@@ -126,7 +144,6 @@ fn cut(args: &ProduceArgs) -> Cut<'_> {
     match &args.delimiter {
         Some(delimiter) => Cut::At(&delimiter.0),
         None if args.whole => Cut::Nowhere,
-        None if args.json => Cut::Objects,
         None => Cut::Lines,
     }
 }
@@ -144,12 +161,12 @@ fn open<'a>(
 
 fn is_skipped(args: &ProduceArgs, piece: &[u8]) -> bool {
     let wants_empty = args.keep_empty || args.whole || (args.tombstones && args.key.is_some());
-    let has_fields = args.json || args.key_separator.is_some();
+    let has_fields = args.key_separator.is_some();
     if has_fields { piece.trim_ascii().is_empty() } else { piece.is_empty() && !wants_empty }
 }
 
-fn entry(args: &ProduceArgs, piece: Vec<u8>) -> Result<Entry> {
-    let mut entry = if args.json { json::entry(&piece)? } else { plain_entry(args, piece)? };
+/// Gives a record what the options say of all records, and checks its size.
+fn complete(args: &ProduceArgs, entry: &mut Entry) -> Result<()> {
     entry.headers.extend_from_slice(&args.headers);
     entry.headers.extend(super::for_queues::headers(args));
     if !args.keep_partitions {
@@ -160,7 +177,7 @@ fn entry(args: &ProduceArgs, piece: Vec<u8>) -> Result<Entry> {
         "the record has more than {}: split it",
         human_bytes(CONSOLE_RECORD_BYTES_MAX as u64)
     );
-    Ok(entry)
+    Ok(())
 }
 
 fn plain_entry(args: &ProduceArgs, mut value: Vec<u8>) -> Result<Entry> {

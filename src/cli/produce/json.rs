@@ -99,7 +99,7 @@ pub fn entry(text: &[u8]) -> Result<Entry> {
 }
 
 /// Headers are an object, an array of objects, or kcat's array of names and values in turn.
-fn headers(text: &str) -> Result<Vec<NewHeader>> {
+pub fn headers(text: &str) -> Result<Vec<NewHeader>> {
     let named = |name: Option<Vec<u8>>| name.context("a header needs a key");
     if !text.starts_with('[') {
         let fields = serde_json::Deserializer::from_str(text).deserialize_map(Fields);
@@ -125,7 +125,7 @@ fn headers(text: &str) -> Result<Vec<NewHeader>> {
 
 /// Reads a record's timestamp. A number is always taken as milliseconds, however small it is, so
 /// that a copy of a topic is exact.
-fn timestamp(field: &RawValue) -> Result<Option<i64>> {
+pub fn timestamp(field: &RawValue) -> Result<Option<i64>> {
     let text = field.get().trim_matches('"');
     match text.parse().ok().or_else(|| calendar(text)) {
         // Kafka writes this for a record without a timestamp.
@@ -151,13 +151,13 @@ fn bytes(name: &str, field: Raw<'_>, base64: Option<String>) -> Result<Option<Ve
 }
 
 /// The JSON text without the white space outside its strings.
-fn without_spaces(json: &str) -> Vec<u8> {
-    let mut nesting = Nesting::default();
-    let is_kept = |byte: &u8| {
+pub fn without_spaces(json: &str) -> Vec<u8> {
+    let (mut nesting, mut bytes) = (Nesting::default(), json.as_bytes().to_vec());
+    bytes.retain(|byte| {
         nesting.step(*byte);
         nesting.is_in_string || !byte.is_ascii_whitespace()
-    };
-    json.bytes().filter(is_kept).collect()
+    });
+    bytes
 }
 
 fn unreadable(error: serde_json::Error) -> Error {

@@ -5,7 +5,10 @@ use std::io::BufRead;
 
 use anyhow::{Result, bail, ensure};
 
-use super::json::CURE;
+use super::input::Entry;
+use super::json::{self, CURE};
+use super::one_pass;
+use super::strings::Strings;
 use crate::cli::output::human_bytes;
 
 /// A reader of JSON objects, with its place in the input.
@@ -16,6 +19,7 @@ pub struct Objects {
     /// How many line feeds came before the last object.
     feeds_before: u64,
     is_in_array: bool,
+    strings: Strings,
 }
 
 /// Tells the brackets of a JSON text from those in its strings.
@@ -46,33 +50,56 @@ impl Objects {
         self.feeds_before + 1
     }
 
-    /// Reads the next JSON object. It returns at the object's last byte, without waiting for more
-    /// input.
-    pub fn take(&mut self, input: &mut impl BufRead, bytes_max: usize) -> Result<Option<Vec<u8>>> {
+    /// Reads the record of the next JSON object. It returns at the object's last byte, without
+    /// waiting for more input.
+    pub fn take(&mut self, input: &mut impl BufRead, bytes_max: usize) -> Result<Option<Entry>> {
+        loop {
+            let Some(&byte) = input.fill_buf()?.first() else {
+                ensure!(!self.is_in_array, "the array never ends: is the text cut off?");
+                return Ok(None);
+            };
+            if !self.passes(byte)? {
+                break;
+            }
+            input.consume(1);
+        }
+        if let Some(found) = one_pass::read(input.fill_buf()?, &mut self.strings) {
+            input.consume(found.bytes);
+            self.feeds += found.line_feeds;
+            return Ok(Some(found.entry));
+        }
+        // Most often the object just goes on behind the bytes that were read so far.
+        let object = self.whole_object(input, bytes_max)?;
+        match one_pass::read(&object, &mut self.strings) {
+            Some(found) => Ok(Some(found.entry)),
+            None => json::entry(&object).map(Some),
+        }
+    }
+
+    /// Reads from an opening brace to the bracket that closes it.
+    fn whole_object(&mut self, input: &mut impl BufRead, bytes_max: usize) -> Result<Vec<u8>> {
         let mut object = Vec::new();
         let mut nesting = Nesting::default();
         loop {
             let bytes = input.fill_buf()?;
-            if bytes.is_empty() {
-                ensure!(object.is_empty(), "the object never ends: is the text cut off?");
-                ensure!(!self.is_in_array, "the array never ends: is the text cut off?");
-                return Ok(None);
-            }
-            for (at, &byte) in bytes.iter().enumerate() {
-                if object.is_empty() && self.passes(byte)? {
-                    continue;
-                }
-                object.push(byte);
+            ensure!(!bytes.is_empty(), "the object never ends: is the text cut off?");
+            let mut count = 0;
+            for &byte in bytes {
+                count += 1;
                 nesting.step(byte);
-                self.feeds += u64::from(byte == b'\n');
-                ensure!(!(byte == b'\n' && nesting.is_in_string), "a quote isn't closed: {CURE}");
+                if byte == b'\n' {
+                    self.feeds += 1;
+                    ensure!(!nesting.is_in_string, "a quote isn't closed: {CURE}");
+                }
                 if nesting.depth == 0 {
-                    input.consume(at + 1);
-                    return Ok(Some(object));
+                    break;
                 }
             }
-            let read = bytes.len();
-            input.consume(read);
+            object.extend_from_slice(&bytes[..count]);
+            input.consume(count);
+            if nesting.depth == 0 {
+                return Ok(object);
+            }
             let most = || human_bytes(bytes_max as u64);
             ensure!(object.len() <= bytes_max, "it has more than {}: split it", most());
         }

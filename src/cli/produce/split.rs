@@ -4,11 +4,13 @@ use std::io::{self, BufRead, BufReader, Read};
 
 use anyhow::{Result, ensure};
 
+use super::input::Entry;
 use super::objects::Objects;
 use super::utf16;
 use crate::cli::output::human_bytes;
 
-const READ_BYTES: usize = 64 << 10;
+/// How much is read at once. A JSON object that lies in two such parts takes longer to read.
+const READ_BYTES: usize = 256 << 10;
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 /// Where the input of `hutong produce` is cut into pieces, each of which becomes a record.
@@ -16,8 +18,6 @@ const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 pub enum Cut<'a> {
     /// Each record ends at the end of a line, which is LF or CR LF.
     Lines,
-    /// Each JSON object of the input is a record. The objects may stand in arrays.
-    Objects,
     /// Each record ends at this delimiter.
     At(&'a [u8]),
     /// The whole stream is one piece, even if it is empty.
@@ -46,7 +46,7 @@ impl<'a> Pieces<'a> {
         cut: Cut<'a>,
         bytes_max: usize,
     ) -> io::Result<Pieces<'a>> {
-        let is_text = matches!(cut, Cut::Lines | Cut::Objects);
+        let is_text = cut == Cut::Lines;
         let input = if is_text { utf16::decoded_if_marked(input)? } else { input };
         let input = BufReader::with_capacity(READ_BYTES, input);
         Ok(Pieces {
@@ -67,16 +67,18 @@ impl<'a> Pieces<'a> {
         }
         self.number += 1;
         let piece = match self.cut {
-            Cut::Objects => {
-                let object = self.objects.take(&mut self.input, self.bytes_max);
-                self.number = self.objects.line();
-                return object;
-            }
             Cut::Lines => self.line()?,
             Cut::At(delimiter) => self.until(delimiter)?,
             Cut::Nowhere => return self.until(b"").map(Some),
         };
         Ok(Some(piece).filter(|piece| !(self.has_ended && piece.is_empty())))
+    }
+
+    /// The record of the next JSON object, for an input of such objects. They may stand in arrays.
+    pub fn take_object(&mut self) -> Result<Option<Entry>> {
+        let entry = self.objects.take(&mut self.input, self.bytes_max);
+        self.number = self.objects.line();
+        entry
     }
 
     fn line(&mut self) -> Result<Vec<u8>> {
