@@ -3,6 +3,8 @@
 use std::io::{self, ErrorKind, Write};
 use std::time::Duration;
 
+use serde::Serializer;
+
 /// The error that the reader of standard output has gone. That is no failure of the command: it
 /// happens in `hutong topic list | head -1`.
 #[derive(Debug, thiserror::Error)]
@@ -11,9 +13,13 @@ pub struct StdoutClosed;
 
 /// Writes `text` to standard output as it is.
 pub fn print(text: &str) -> anyhow::Result<()> {
+    print_bytes(text.as_bytes())
+}
+
+fn print_bytes(bytes: &[u8]) -> anyhow::Result<()> {
     super::progress::clear();
     let mut stdout = io::stdout().lock();
-    stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()).map_err(write_failure)
+    stdout.write_all(bytes).and_then(|()| stdout.flush()).map_err(write_failure)
 }
 
 /// The error for a write to standard output that has failed.
@@ -27,6 +33,15 @@ pub fn write_failure(error: io::Error) -> anyhow::Error {
 /// Writes a value as JSON, indented, with a newline at its end.
 pub fn print_json(value: &serde_json::Value) -> anyhow::Result<()> {
     print(&format!("{value:#}\n"))
+}
+
+/// Writes items as an array, like [`print_json`]. It keeps only their text, since a JSON value
+/// takes many times as much memory.
+pub fn print_json_array(items: impl Iterator<Item = serde_json::Value>) -> anyhow::Result<()> {
+    let mut text = Vec::new();
+    serde_json::Serializer::pretty(&mut text).collect_seq(items)?;
+    text.push(b'\n');
+    print_bytes(&text)
 }
 
 /// Prints a result as JSON for scripts, or as text for people.
@@ -45,16 +60,12 @@ pub fn print_each<T>(
     to_json: impl Fn(&T) -> serde_json::Value,
     to_text: impl Fn(&T) -> String,
 ) -> anyhow::Result<()> {
-    let mut told = Vec::new();
     let mut problem = None;
-    for result in described {
-        match result {
-            Ok(one) => told.push(one),
-            Err(error) => _ = problem.get_or_insert(error),
-        }
+    let told = described.filter_map(|one| one.map_err(|why| _ = problem.get_or_insert(why)).ok());
+    match as_json {
+        true => print_json_array(told.map(|one| to_json(&one)))?,
+        false => print(&Vec::from_iter(told.map(|one| to_text(&one))).join("\n"))?,
     }
-    let text = || told.iter().map(to_text).collect::<Vec<_>>().join("\n");
-    print_as(as_json, || told.iter().map(to_json).collect(), text)?;
     problem.map_or(Ok(()), Err)
 }
 
@@ -73,11 +84,18 @@ pub fn table(
         cells.map(|cell| cell.chars().count()).max().unwrap_or(0)
     };
     let widths: Vec<usize> = (0..columns).map(width).collect();
-    let lines = all.iter().map(|row| {
-        let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}  "));
-        (" ".repeat(indent) + &cells.collect::<String>()).trim_end().to_owned() + "\n"
-    });
-    lines.collect()
+    let mut text = String::new();
+    for row in &all {
+        let (start, mut spaces) = (text.len(), indent);
+        for (cell, width) in row.iter().zip(&widths) {
+            text.extend(std::iter::repeat_n(' ', spaces));
+            text.push_str(cell);
+            spaces = width + 2 - cell.chars().count();
+        }
+        text.truncate(start + text[start..].trim_end().len());
+        text.push('\n');
+    }
+    text
 }
 
 /// The heading of a column, and how an item's cell in it is made.

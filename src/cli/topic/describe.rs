@@ -20,9 +20,12 @@ use hutong_client::group::standing::{Standing, standings};
 use hutong_client::settings::{Described, is_set};
 use hutong_client::topic::metadata::{more_replicas, name, replicas};
 use hutong_client::topic::offsets::{Ends, Offsets, offsets};
-use hutong_client::topic::settings::{Settings, settings};
+use hutong_client::topic::settings::settings;
 use hutong_client::topic::sizes::{Size, Sizes};
 use hutong_protocol::model::text::printable;
+
+/// How many topics' settings are in memory at a time. Those of one topic take about 10 KiB.
+const TOPICS_AT_ONCE: usize = 1000;
 
 #[derive(Debug, Args)]
 #[command(
@@ -58,7 +61,6 @@ pub fn run(cluster: &mut Cluster, args: &DescribeArgs) -> anyhow::Result<()> {
         topic.partitions.sort_by_key(|partition| partition.partition_index);
     }
     let offsets = offsets(cluster, &topics);
-    let settings = settings(cluster, &Vec::from_iter(topics.iter().map(name)))?;
     let sizes = Sizes::ask(cluster, &topics, &offsets);
     let listed = groups_of_all(cluster, Filter::default());
     let listed = listed.inspect_err(|why| complain(&format!("consumers are left out: {why:#}")));
@@ -69,42 +71,53 @@ pub fn run(cluster: &mut Cluster, args: &DescribeArgs) -> anyhow::Result<()> {
             consumers.entry(topic).or_default().push(group);
         }
     }
-    let told = Told { offsets, sizes, settings, consumers, has_defaults: asked.is_some() };
+    let told = Told { offsets, sizes, consumers, has_defaults: asked.is_some() };
     if topics.is_empty() && !args.json {
         return print("there are no topics\n");
     }
+    let mut failure = None;
+    let parts = topics
+        .chunks(TOPICS_AT_ONCE)
+        .map_while(|some| with_settings(cluster, some).map_err(|why| failure = Some(why)).ok());
     print_each(
-        topics.iter().map(Ok),
+        parts.flatten().map(Ok),
         args.json,
-        |topic| to_json(topic, &told),
-        |topic| to_text(topic, &told),
+        |(topic, settings)| to_json(topic, settings.as_deref(), &told),
+        |(topic, settings)| to_text(topic, settings.as_deref(), &told),
     )?;
-    super::list::report_missing(&told.sizes)
+    failure.map_or_else(|| super::list::report_missing(&told.sizes), Err)
 }
 
-/// The answers about the topics, besides their metadata.
+/// A topic with its settings, those that are set first. `None` if the user may not see them.
+type WithSettings<'a> = (&'a MetadataResponseTopic, Option<Vec<Described>>);
+
+fn with_settings<'a>(
+    cluster: &mut Cluster,
+    topics: &'a [MetadataResponseTopic],
+) -> anyhow::Result<Vec<WithSettings<'a>>> {
+    let mut found = settings(cluster, &Vec::from_iter(topics.iter().map(name)))?;
+    for all in found.values_mut().flatten() {
+        all.sort_by_key(|setting| !is_set(setting));
+    }
+    let own = |topic| (topic, found.remove(&name(topic)).unwrap_or(Some(Vec::new())));
+    Ok(topics.iter().map(own).collect())
+}
+
+/// The settings that somebody has set, which come first among those of a topic.
+fn only_set(all: &[Described]) -> &[Described] {
+    &all[..all.partition_point(is_set)]
+}
+
+/// The answers about the topics, besides their metadata and their settings.
 struct Told<'a> {
     offsets: Offsets,
     sizes: Sizes,
-    settings: Settings,
     consumers: BTreeMap<&'a str, Vec<&'a Standing>>,
     /// Whether the text shows the settings that nobody has set.
     has_defaults: bool,
 }
 
 impl Told<'_> {
-    /// A topic's settings, those that are set first. `None` if the user may not see them.
-    fn settings(
-        &self,
-        topic: &MetadataResponseTopic,
-        has_defaults: bool,
-    ) -> Option<Vec<Described>> {
-        let mut all = self.settings.get(&name(topic)).cloned().unwrap_or(Some(Vec::new()))?;
-        all.retain(|setting| has_defaults || is_set(setting));
-        all.sort_by_key(|setting| !is_set(setting));
-        Some(all)
-    }
-
     /// The groups that read a topic, each with its lag there.
     fn consumers(&self, topic: &MetadataResponseTopic) -> Vec<(&Standing, Option<i64>)> {
         let name = name(topic);
@@ -113,7 +126,7 @@ impl Told<'_> {
     }
 }
 
-fn to_text(topic: &MetadataResponseTopic, told: &Told<'_>) -> String {
+fn to_text(topic: &MetadataResponseTopic, all: Option<&[Described]>, told: &Told<'_>) -> String {
     let Told { offsets, sizes, .. } = told;
     let mut text = format!("{}  id {}", name(topic), topic.topic_id);
     let partitions = plural(topic.partitions.len(), "partition");
@@ -150,8 +163,9 @@ fn to_text(topic: &MetadataResponseTopic, told: &Told<'_>) -> String {
     if !consumers.is_empty() {
         text += &table(2, &["GROUP", "STATE", "TYPE", "LAG"], rows);
     }
-    match told.settings(topic, told.has_defaults) {
-        Some(settings) => text + &settings::to_text(&settings),
+    match all {
+        Some(all) if told.has_defaults => text + &settings::to_text(all),
+        Some(all) => text + &settings::to_text(only_set(all)),
         None => text + "  its settings need the right DESCRIBE_CONFIGS\n",
     }
 }
@@ -203,7 +217,7 @@ fn ids(brokers: &[BrokerId]) -> String {
     brokers.iter().map(|id| id.to_string()).collect::<Vec<_>>().join(",")
 }
 
-fn to_json(topic: &MetadataResponseTopic, told: &Told<'_>) -> Value {
+fn to_json(topic: &MetadataResponseTopic, all: Option<&[Described]>, told: &Told<'_>) -> Value {
     let Told { offsets, sizes, .. } = told;
     let partitions = topic.partitions.iter().map(|partition| {
         let ends = ends(topic, partition, offsets);
@@ -230,7 +244,7 @@ fn to_json(topic: &MetadataResponseTopic, told: &Told<'_>) -> Value {
         .map(|(Standing { id, state, kind, .. }, lag)| {
 json!({ "group": id, "state": state, "type": kind, "lag": lag }) });
     let size = sizes.of_topic(topic);
-    json!({
+    let mut json = json!({
         "name": name(topic),
         "id": topic.topic_id.to_string(),
         "internal": topic.is_internal,
@@ -238,11 +252,13 @@ json!({ "group": id, "state": state, "type": kind, "lag": lag }) });
         "bytes": size.map(|size| size.bytes),
         "disk_bytes": size.map(|size| size.disk_bytes),
         "bucket_bytes": size.map(|size| size.bucket_bytes),
-        "partitions": partitions.collect::<Vec<_>>(),
-        "configs": told.settings(topic, false).as_deref().map(settings::to_json),
-        "configs_in_effect": told.settings(topic, true).as_deref().map(settings::to_json),
-        "consumers": consumers.collect::<Value>(),
-    })
+    });
+    // `json!` would copy these.
+    json["partitions"] = partitions.collect();
+    json["configs"] = all.map(only_set).map(settings::to_json).into();
+    json["configs_in_effect"] = all.map(settings::to_json).into();
+    json["consumers"] = consumers.collect();
+    json
 }
 
 fn numbers(brokers: &[BrokerId]) -> Vec<i32> {
