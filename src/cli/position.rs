@@ -6,8 +6,9 @@ use std::str::FromStr;
 use anyhow::{Context, Result};
 
 use super::moment::Moment;
-use hutong_client::cluster::{Cluster, topic};
+use hutong_client::cluster::{Cluster, Key, topic};
 use hutong_client::connection::check;
+use hutong_client::group::reset::topic_names;
 use hutong_client::records::leaders::Leaders;
 use hutong_client::topic::offsets::{EARLIEST, LATEST, list_offsets};
 
@@ -53,10 +54,27 @@ impl Position {
         partitions: &[i32],
         committed_only: bool,
     ) -> Result<BTreeMap<i32, i64>> {
-        let leaders = Leaders::ask(cluster, name, false)?;
+        let keys = Vec::from_iter(partitions.iter().map(|number| (topic(name), *number)));
+        let found = self.find_all(cluster, &keys, committed_only)?.into_iter();
+        Ok(found.map(|((_, number), offset)| (number, offset)).collect())
+    }
+
+    /// Like [`find`](Position::find), for partitions of any topics. Each leader is asked about all
+    /// of its partitions at once.
+    pub fn find_all(
+        self,
+        cluster: &mut Cluster,
+        partitions: &[Key],
+        committed_only: bool,
+    ) -> Result<BTreeMap<Key, i64>> {
+        let mut leaders = BTreeMap::new();
+        for told in cluster.metadata(Some(&topic_names(partitions.iter())))?.topics {
+            leaders.insert(told.name.clone().unwrap_or_default(), Leaders::new(told)?);
+        }
         let mut by_leader: BTreeMap<i32, Vec<_>> = BTreeMap::new();
-        for &partition in partitions {
-            by_leader.entry(leaders.of(partition)?).or_default().push((topic(name), partition));
+        for key @ (name, number) in partitions {
+            let leader = leaders.get(name).context("the answer leaves out a topic")?.of(*number)?;
+            by_leader.entry(leader).or_default().push(key.clone());
         }
         let mut found = BTreeMap::new();
         for (leader, keys) in by_leader {
@@ -70,7 +88,7 @@ impl Position {
             };
             let (firsts, ends) = (ask(EARLIEST)?, ask(LATEST)?);
             let timed = if let Position::Time(ms) = self { ask(ms)? } else { Vec::new() };
-            for (at, (_, partition)) in keys.iter().enumerate() {
+            for (at, key) in keys.into_iter().enumerate() {
                 let wanted = match self {
                     Position::Offset(offset) => offset,
                     Position::BeforeEnd(back) => ends[at].saturating_sub(back),
@@ -78,7 +96,7 @@ impl Position {
                     Position::Time(_) if timed[at] < 0 => ends[at],
                     Position::Time(_) => timed[at],
                 };
-                found.insert(*partition, wanted.min(ends[at]).max(firsts[at]));
+                found.insert(key, wanted.min(ends[at]).max(firsts[at]));
             }
         }
         Ok(found)

@@ -96,23 +96,15 @@ impl Session<'_> {
         all.filter(|(_, number)| named.is_empty() || named.contains(number)).collect()
     }
 
-    /// The offset that a value of `--from` or `--until` stands for in each of the partitions. The
-    /// partitions of a topic must be adjacent in the list.
+    /// The offset that a value of `--from` or `--until` stands for in each of the partitions.
     fn find(
         &mut self,
         position: Position,
         partitions: &[Key],
         committed_only: bool,
     ) -> Result<Offsets> {
-        let mut all = Offsets::new();
-        for own in partitions.chunk_by(|(topic, _), (next_topic, _)| topic == next_topic) {
-            let (topic, _) = &own[0];
-            let numbers = Vec::from_iter(own.iter().map(|(_, number)| *number));
-            let find = || position.find(&mut self.cluster, topic, &numbers, committed_only);
-            let found = self.retry_timeout.retry(find)?.into_iter();
-            all.extend(found.map(|(number, offset)| ((topic.clone(), number), offset)));
-        }
-        Ok(all)
+        self.retry_timeout
+            .retry(|| position.find_all(&mut self.cluster, partitions, committed_only))
     }
 
     fn name(&self, (topic, number): &Key) -> String {
