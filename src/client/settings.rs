@@ -1,6 +1,6 @@
 //! Reads and changes the settings of a topic, a group or the cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, ensure};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -12,6 +12,7 @@ use kafka_protocol::messages::{
     DescribeConfigsRequest, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
     ListConfigResourcesRequest,
 };
+use kafka_protocol::protocol::StrBytes;
 
 use crate::cluster::{Cluster, text};
 use crate::connection::check;
@@ -31,8 +32,7 @@ pub(crate) const SOURCE_GROUP: i8 = 8;
 /// How Hutong's documentation of a setting begins if the setting does nothing.
 const WITHOUT_EFFECT: &str = "Accepted for compatibility";
 
-/// The number of topics or groups in one request. Each gets dozens of settings with their
-/// documentation.
+/// The number of topics or groups in one request. Each gets dozens of settings.
 pub(crate) const RESOURCES_PER_REQUEST: usize = 100;
 
 /// A setting with the value that is in effect.
@@ -123,7 +123,8 @@ pub(crate) fn send_changes(
 }
 
 /// Reads the settings of each resource, and returns them or an error with the resource's name.
-/// Settings that have no effect in Hutong are only included if somebody has set them.
+/// Settings that have no effect in Hutong are only included if somebody has set them. All
+/// resources must be of one kind.
 pub fn describe(
     cluster: &mut Cluster,
     all: &[Of<'_>],
@@ -198,12 +199,16 @@ fn ask(
 ) -> Result<Vec<(String, Result<Vec<Described>>)>> {
     let keys = names.map(|names| Vec::from_iter(names.iter().map(|name| text(name))));
     let mut found = Vec::new();
+    // The documentation says which settings have no effect. It is most of a response, and the same
+    // for all resources of a kind, so it is only requested until one has been described.
+    let (mut idle, mut needs_documentation) = (BTreeSet::new(), documented);
     for some in all.chunks(RESOURCES_PER_REQUEST) {
         let resources = some.iter().map(|of| of.resource()).map(|(kind, name)| {
             let resource = DescribeConfigsResource::default().with_configuration_keys(keys.clone());
             resource.with_resource_type(kind).with_resource_name(text(name))
         });
-        let request = DescribeConfigsRequest::default().with_include_documentation(documented);
+        let request =
+            DescribeConfigsRequest::default().with_include_documentation(needs_documentation);
         // Kafka's brokers only describe themselves.
         let connection = match some[0] {
             Of::Broker(id) => cluster.broker(id.parse()?)?,
@@ -211,9 +216,13 @@ fn ask(
         };
         for told in connection.send(&request.with_resources(resources.collect()))?.results {
             let settings = check(told.error_code, told.error_message.as_ref());
+            if settings.is_ok() && std::mem::take(&mut needs_documentation) {
+                let without_effect = told.configs.iter().filter(|setting| is_idle(setting));
+                idle.extend(without_effect.map(|setting| text(&setting.name)));
+            }
             found.push((
                 told.resource_name.to_string(),
-                settings.map(|()| with_effect(told.configs)),
+                settings.map(|()| with_effect(told.configs, &idle)),
             ));
         }
     }
@@ -260,7 +269,7 @@ fn is_idle(setting: &Described) -> bool {
     setting.documentation.as_ref().is_some_and(|text| text.starts_with(WITHOUT_EFFECT))
 }
 
-fn with_effect(all: Vec<Described>) -> Vec<Described> {
+fn with_effect(all: Vec<Described>, idle: &BTreeSet<StrBytes>) -> Vec<Described> {
     // The strings are copied, because slices of the response would keep all of it in memory.
     let copy = |setting: Described| {
         let copy = Described::default()
@@ -270,7 +279,9 @@ fn with_effect(all: Vec<Described>) -> Vec<Described> {
         copy.with_value(setting.value.as_deref().map(text))
     };
     let mut kept = Vec::from_iter(
-        all.into_iter().filter(|setting| is_set(setting) || !is_idle(setting)).map(copy),
+        all.into_iter()
+            .filter(|setting| is_set(setting) || !idle.contains(&setting.name))
+            .map(copy),
     );
     kept.sort_by(|left, right| left.name.cmp(&right.name));
     kept

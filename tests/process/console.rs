@@ -4,6 +4,7 @@ mod daily;
 mod faults;
 mod forms;
 mod groups;
+mod many;
 pub mod queues;
 mod unruly_endpoint;
 pub mod web_workers;
