@@ -59,33 +59,53 @@ pub fn run(cluster: &mut Cluster, args: &DescribeArgs) -> Result<()> {
     if let Some(topic) = &args.topic {
         return show_topic(cluster, topic, args);
     }
-    let told = args
-        .ids
-        .iter()
-        .map(|id| tell(cluster, id).with_context(|| format!("can't describe transaction {id}")));
-    print_each(told, args.json, to_json, to_text)
+    let mut told =
+        Vec::from_iter(args.ids.iter().map(|id| {
+            tell(cluster, id).with_context(|| format!("can't describe transaction {id}"))
+        }));
+    add_starts(cluster, &mut Vec::from_iter(told.iter_mut().flatten()));
+    print_each(told.into_iter(), args.json, to_json, to_text)
 }
 
 fn tell(cluster: &mut Cluster, id: &str) -> Result<Told> {
     let found = ids::describe(cluster, id)?;
+    let partitions = found.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|number| ((topic.topic.to_string(), *number), None))
+    });
+    let starts = partitions.collect();
+    Ok(Told { coordinator: Subject::Transaction(id).coordinator(cluster)?, found, starts })
+}
+
+/// Finds the transactions' start offsets. Each partition is asked about once, since its leader
+/// always lists all its producers.
+fn add_starts(cluster: &mut Cluster, all: &mut [&mut Told]) {
+    let mut topics = BTreeMap::<_, BTreeSet<_>>::new();
+    for (name, number) in all.iter().flat_map(|told| told.starts.keys()) {
+        topics.entry(name.clone()).or_default().insert(*number);
+    }
     let mut starts = BTreeMap::new();
-    for topic in &found.topics {
-        let name = topic.topic.as_str();
-        starts.extend(topic.partitions.iter().map(|number| ((name.to_owned(), *number), None)));
-        // The transaction is still shown if a partition has no leader, or the user may not read the
+    for (name, numbers) in &topics {
+        // A transaction is still shown if a partition has no leader, or the user may not read the
         // topic.
-        let open = open_in(cluster, name, &topic.partitions).unwrap_or_else(|error| {
-            complain(&format!("the start offsets in topic {name} are left out: {error:#}"));
-            Vec::new()
-        });
-        for transaction in
-            open.iter().filter(|transaction| transaction.producer.producer_id == found.producer_id)
-        {
-            let start = transaction.producer.current_txn_start_offset;
-            starts.insert((name.to_owned(), transaction.partition), Some(start));
+        match open_in(cluster, name, &Vec::from_iter(numbers.iter().copied())) {
+            Ok(open) => {
+                starts.extend(open.into_iter().map(|Open { partition, producer, .. }| {
+                    (
+                        (name.as_str(), partition, producer.producer_id),
+                        producer.current_txn_start_offset,
+                    )
+                }))
+            }
+            Err(why) => {
+                complain(&format!("the start offsets in topic {name} are left out: {why:#}"))
+            }
         }
     }
-    Ok(Told { coordinator: Subject::Transaction(id).coordinator(cluster)?, found, starts })
+    for told in all {
+        for ((name, number), start) in &mut told.starts {
+            *start = starts.get(&(name.as_str(), *number, told.found.producer_id)).copied();
+        }
+    }
 }
 
 fn to_text(Told { coordinator, found, starts }: &Told) -> String {
