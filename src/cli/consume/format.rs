@@ -147,7 +147,9 @@ impl Style {
         match encoding {
             Encoding::Plain if self.is_terminal => put_harmless(out, bytes),
             Encoding::Plain => out.extend_from_slice(bytes),
-            Encoding::Hex => bytes.iter().try_for_each(|byte| write!(out, "{byte:02x}"))?,
+            Encoding::Hex => out.extend(bytes.iter().flat_map(|byte| {
+                [byte >> 4, byte & 0xf].map(|digit| b"0123456789abcdef"[usize::from(digit)])
+            })),
             Encoding::Base64 => out.extend_from_slice(STANDARD.encode(bytes).as_bytes()),
         }
         Ok(())

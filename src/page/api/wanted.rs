@@ -2,7 +2,8 @@
 
 use std::borrow::Cow;
 
-use regex::bytes::{Regex, RegexBuilder};
+use memchr::memchr;
+use memchr::memmem::Finder;
 
 use super::seen::Seen;
 use super::{Form, Problem, Result};
@@ -13,18 +14,21 @@ use crate::page::schemas::Part;
 /// which escapes its escapes.
 const ESCAPED_TIMES_MAX: usize = 3;
 
+/// Finds some bytes in linear time, whatever the records are.
+type Pattern = Finder<'static>;
+
 /// The conditions of a search. A record matches if it meets all that are given.
 pub struct Wanted {
     /// The record's timestamp must be at least this, in milliseconds since 1970.
     time: Option<i64>,
     /// The record's timestamp must be less than this, in milliseconds since 1970.
     until: Option<i64>,
-    key: Option<Regex>,
+    key: Option<Pattern>,
     /// The key is this number: in 2, 4 or 8 bytes as Java writes them, or as text.
     number: Option<i64>,
-    value: Option<Regex>,
+    value: Option<Pattern>,
     /// This pattern must occur in the text `NAME=VALUE` of one of the record's headers.
-    header: Option<Regex>,
+    header: Option<Pattern>,
 }
 
 impl Wanted {
@@ -41,11 +45,11 @@ impl Wanted {
     /// in the JSON that a schema decodes it to.
     pub fn is_in(&self, seen: &Seen<'_>) -> bool {
         let record = seen.record;
-        let has = |pattern: &Regex, part| {
+        let has = |pattern: &Pattern, part| {
             let is_in = |field| has_text(field, pattern);
             seen.bytes(part).is_some_and(is_in) || seen.json(part).is_some_and(is_in)
         };
-        let has_header = |pattern: &Regex| {
+        let has_header = |pattern: &Pattern| {
             let mut headers = record.headers;
             headers.any(|(name, value)| {
                 has_text(&[name, b"=", value.unwrap_or(b"")].concat(), pattern)
@@ -61,24 +65,24 @@ impl Wanted {
 }
 
 /// Whether a field has the text as it is, or with the escapes of JSON.
-fn has_text(field: &[u8], pattern: &Regex) -> bool {
+fn has_text(field: &[u8], pattern: &Pattern) -> bool {
     let mut field = Cow::from(field);
     for _ in 0..ESCAPED_TIMES_MAX {
-        if !field.contains(&b'\\') {
-            break;
-        }
-        if pattern.is_match(&field) {
+        if pattern.find(&field).is_some() {
             return true;
+        }
+        if memchr(b'\\', &field).is_none() {
+            return false;
         }
         field = unescaped(&field).into();
     }
-    pattern.is_match(&field)
+    pattern.find(&field).is_some()
 }
 
 /// Replaces each escape by its character. The field needn't be JSON as a whole.
 fn unescaped(mut rest: &[u8]) -> Vec<u8> {
     let mut plain = Vec::with_capacity(rest.len());
-    while let Some(at) = rest.iter().position(|byte| *byte == b'\\') {
+    while let Some(at) = memchr(b'\\', rest) {
         let (letter, size) = escape(&rest[at..]).unwrap_or(('\\', 1));
         plain.extend_from_slice(&rest[..at]);
         plain.extend_from_slice(letter.encode_utf8(&mut [0; 4]).as_bytes());
@@ -109,16 +113,14 @@ fn is_number(key: &[u8], number: i64) -> bool {
     binary == Some(number) || str::from_utf8(key).is_ok_and(|text| text.parse() == Ok(number))
 }
 
-/// Finds the bytes that `hex` spells. A regex does that in linear time, whatever the records are.
-fn pattern(hex: &str) -> Result<Option<Regex>> {
+/// The pattern for the bytes that `hex` spells.
+fn pattern(hex: &str) -> Result<Option<Pattern>> {
     let bad =
         || Problem::Bad(format!("a text to look for has up to {PAGE_PATTERN_BYTES_MAX} bytes"));
-    if hex.len() > 2 * PAGE_PATTERN_BYTES_MAX || !hex.bytes().all(|digit| digit.is_ascii_hexdigit())
-    {
-        return Err(bad());
-    }
-    let bytes = hex.as_bytes().chunks(2).flat_map(|pair| b"\\x".iter().chain(pair));
-    let pattern: String = bytes.copied().map(char::from).collect();
-    let build = || RegexBuilder::new(&pattern).unicode(false).build().map_err(|_| bad());
-    (!hex.is_empty()).then(build).transpose()
+    let (pairs, []) = hex.as_bytes().as_chunks() else { return Err(bad()) };
+    let digit = |digit: u8| char::from(digit).to_digit(16);
+    let bytes = pairs.iter().map(|&[high, low]| Some((digit(high)? << 4 | digit(low)?) as u8));
+    let bytes = bytes.collect::<Option<Vec<u8>>>();
+    let bytes = bytes.filter(|bytes| bytes.len() <= PAGE_PATTERN_BYTES_MAX).ok_or_else(bad)?;
+    Ok((!bytes.is_empty()).then(|| Finder::new(&bytes).into_owned()))
 }
