@@ -1,7 +1,10 @@
 //! Compares the pages that have tables and drawings of the code's behaviour with the code itself.
 //! It reads the numbers, names and offsets from the pages. `docs/dev/journal-format.md` shows the
 //! files on disk. `reference` generates the lists of commands, settings, metrics, APIs and limits.
+//! `interfaces` looks for each command and route in the bench of that name.
 
+#[path = "pages/interfaces.rs"]
+mod interfaces;
 #[path = "pages/reference.rs"]
 mod reference;
 

@@ -92,7 +92,7 @@ fn leaves(command: &Command, words: &str) -> Vec<(String, Command)> {
     }
 }
 
-fn all_commands() -> Vec<(String, Command)> {
+pub fn all_commands() -> Vec<(String, Command)> {
     let mut program = hutong::cli::command().disable_help_subcommand(true);
     // This gives each command the options of the commands above it.
     program.build();
