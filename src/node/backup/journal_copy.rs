@@ -199,6 +199,10 @@ impl JournalCopy {
             }
             let before = self.end;
             let walked = self.walk(&segments, until, &vote, pace)?;
+            if matches!(walked, Walked::Failed(_)) && !self.has(until) {
+                // A read also fails when the time has run out, and that is no fault of the node.
+                pace.check_time()?;
+            }
             if !self.has_next(&self.segments()?) {
                 // The node may have reused the segment's file during the scan, so the end that the
                 // scan has found means nothing.
