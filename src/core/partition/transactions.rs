@@ -151,6 +151,12 @@ impl Partition {
             || self.open_transactions().next().is_some()
     }
 
+    /// The largest timestamp of all records. `None` if it may be that of a marker, which the broker
+    /// has dated.
+    pub(crate) fn largest_timestamp_of_producers(&self) -> Option<i64> {
+        self.largest_timestamp.filter(|_| self.transactions.is_none()).map(|(largest, _)| largest)
+    }
+
     /// Whether a checkpoint needs [`Partition::encode_transactions`].
     pub(crate) fn has_transactions_to_encode(&self) -> bool {
         self.has_transactions() || self.records_end() < self.high_watermark

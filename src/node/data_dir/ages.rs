@@ -19,6 +19,7 @@ struct StoredNotes {
     as_of_ms: Option<i64>,
     jumps: Vec<StoredJump>,
     spared: Option<StoredSpared>,
+    arrival_times_age_ms: Option<i64>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -40,7 +41,7 @@ struct StoredSpared {
 pub(crate) fn read(data_dir: &Path) -> Result<AgeNotes> {
     let file = data_dir.join(NAME);
     let Some(bytes) = read_if_there(&file)? else { return Ok(AgeNotes::default()) };
-    let StoredNotes { as_of_ms, jumps, spared } =
+    let StoredNotes { as_of_ms, jumps, spared, arrival_times_age_ms } =
         serde_json::from_slice(&bytes).with_context(|| {
             format!("{} is damaged: check the clock, and remove it", file.display())
         })?;
@@ -52,17 +53,20 @@ pub(crate) fn read(data_dir: &Path) -> Result<AgeNotes> {
             last_key: FirstKey(last_key),
             left_ms,
         }),
+        arrival_times_age_ms,
     })
 }
 
 /// The content of the file.
-pub(crate) fn encode(AgeNotes { as_of, jumps, spared }: &AgeNotes) -> std::io::Result<Vec<u8>> {
+pub(crate) fn encode(notes: &AgeNotes) -> std::io::Result<Vec<u8>> {
+    let AgeNotes { as_of, jumps, spared, arrival_times_age_ms } = notes;
     let jump = |&Jump { by_ms, age_ms }| StoredJump { by_ms, age_ms };
     Ok(serde_json::to_vec_pretty(&StoredNotes {
         as_of_ms: as_of.map(|time| time.0),
         jumps: jumps.iter().map(jump).collect(),
         spared: spared
             .map(|Spared { last_key, left_ms }| StoredSpared { last_key: last_key.0, left_ms }),
+        arrival_times_age_ms: *arrival_times_age_ms,
     })?)
 }
 

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use crate::moves::relocate;
 use hutong_core::shard::ShardConfig;
 use hutong_core::shard::boundary::ages::AgeNotes;
-use hutong_core::shard::peers::visit::Change;
+use hutong_core::shard::peers::visit::{Change, Visit};
 use hutong_protocol::kafka::fetch::{ARRIVAL_TAG, UNDELAYED_TAG};
 use hutong_protocol::kafka::mirror::{Excerpt, MIRROR_ACKS};
 use hutong_protocol::kafka::record_batch::{self, Producer, build_batch};
@@ -86,6 +86,34 @@ fn a_jump_of_all_clocks_ages_nothing_even_after_a_restart() {
         assert_eq!(start_after(cluster, T, 4), 0);
         assert_eq!(start_after(cluster, T, 1), 3, "a jump that is undone delays nothing");
     }
+}
+
+#[test]
+fn a_clock_that_stays_ahead_ages_no_new_record_even_if_the_level_is_raised_then() {
+    for (nodes, level) in [(1, LEVELS[0]), (1, LEVELS[1]), (3, LEVELS[0])] {
+        let cluster = &mut start(nodes, level);
+        assert_eq!(start_after(cluster, T, 0), 0);
+        set_all_ahead(cluster, 30);
+        assert_eq!([0, 8].map(|days| start_after(cluster, T, days)), [0, 0]);
+        put(cluster, T, 3, 0);
+        assert_eq!(start_after(cluster, T, 1), 0);
+        let to = FeatureLevel::NEWEST;
+        cluster.visit(cluster.leader(), &Visit::Raise { to }).expect("it rises");
+        assert_eq!(start_after(cluster, T, 0), 0);
+        crash_all(cluster);
+        assert_eq!([5, 1].map(|days| start_after(cluster, T, days)), [0, 3]);
+    }
+}
+
+#[test]
+fn a_long_stop_does_not_make_a_busy_partition_keep_more_for_good() {
+    let cluster = &mut start(1, LEVELS[0]);
+    assert_eq!(start_after(cluster, T, 0), 0);
+    set_all_ahead(cluster, 30);
+    put(cluster, T, 3, -30);
+    assert_eq!(start_after(cluster, T, 8), 0, "nothing shows yet that the clock is right");
+    put(cluster, T, 1, -30);
+    assert_eq!(start_after(cluster, T, 0), 3);
 }
 
 #[test]

@@ -17,6 +17,8 @@ pub struct AgeNotes {
     pub jumps: Vec<Jump>,
     /// It stays when its time is over, so that no other node can bring it back.
     pub spared: Option<Spared>,
+    /// How long the node has run at a level with arrival times, if it has ever run without them.
+    pub arrival_times_age_ms: Option<i64>,
 }
 
 /// A change of the time of day that the steady clock didn't share. A long stop counts as one,

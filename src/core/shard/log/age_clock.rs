@@ -4,11 +4,15 @@
 //! jump. Something is a week old only if it is dated before all that the clock can have shown in
 //! the last week of running time. So a jump ages nothing, and it stops counting once the week is
 //! over. It delays a deletion by its own length at most, and by the retention at most.
+//!
+//! A clock that stays wrong makes each new record of a producer look old. Arrival times protect
+//! such records. The levels below 6 have none, so older jumps count there, too.
 
 use std::time::Duration;
 
 use crate::shard::boundary::ages::{AgeNotes, Jump, Spared};
 use hutong_protocol::limits::CLOCKS_APART_MS_MAX;
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::{Now, Time};
 
 /// A smaller change of the time of day is no jump.
@@ -73,10 +77,14 @@ impl AgeClock {
     }
 
     /// Takes a reading. Returns a line for the log if the clock has jumped.
-    pub fn read(&mut self, now: Now) -> Option<String> {
+    pub fn read(&mut self, now: Now, level: FeatureLevel) -> Option<String> {
         let Change { passed_ms, jump_ms } = self.change(now);
         let is_first = self.read_at.replace(now.time).is_none();
-        let AgeNotes { as_of, jumps, spared } = &mut self.notes;
+        let AgeNotes { as_of, jumps, spared, arrival_times_age_ms } = &mut self.notes;
+        *arrival_times_age_ms = match level < FeatureLevel::SAFE_DEFAULTS {
+            true => Some(0),
+            false => arrival_times_age_ms.map(|age_ms| age_ms.saturating_add(passed_ms)),
+        };
         *as_of = Some(now.wallclock);
         jumps.iter_mut().for_each(|jump| jump.age_ms = jump.age_ms.saturating_add(passed_ms));
         if let Some(spared) = spared {
@@ -109,9 +117,27 @@ impl AgeClock {
 
     /// The timestamp before which something is at least `ms` milliseconds old.
     pub fn ago(&self, now: Now, ms: i64) -> i64 {
+        self.ago_despite_jumps(now, ms, ms)
+    }
+
+    /// The same for records that producers have dated. `newest` is the largest timestamp in their
+    /// partition, if a producer has set it.
+    pub fn ago_for_records(&self, now: Now, ms: i64, newest: Option<i64>) -> i64 {
+        let by_clock = self.ago(now, ms);
+        if self.notes.arrival_times_age_ms.is_none_or(|age_ms| age_ms >= ms) {
+            return by_clock;
+        }
+        // Any jump may have left the clock wrong. The newest record shows how much time has surely
+        // passed, so a busy partition doesn't grow by the length of each stop.
+        let by_newest = newest.map_or(i64::MIN, |newest| newest.saturating_sub(ms));
+        by_clock.min(by_newest.max(self.ago_despite_jumps(now, ms, i64::MAX)))
+    }
+
+    /// The timestamp of `ms` milliseconds ago, without the jumps of the last `within_ms`.
+    fn ago_despite_jumps(&self, now: Now, ms: i64, within_ms: i64) -> i64 {
         let Change { passed_ms, jump_ms } = self.change(now);
         let earlier = self.notes.jumps.iter().rev();
-        let within = earlier.take_while(|jump| jump.age_ms.saturating_add(passed_ms) < ms);
+        let within = earlier.take_while(|jump| jump.age_ms.saturating_add(passed_ms) < within_ms);
         // The clock was furthest behind its present time just before one of the jumps.
         let (mut behind_ms, mut furthest_ms) = (jump_ms, jump_ms.max(0));
         for jump in within {
@@ -175,7 +201,9 @@ mod tests {
 
     fn having_read(readings: &[(i64, i64)]) -> AgeClock {
         let mut clock = AgeClock::new(AgeNotes::default(), true, Time(0));
-        readings.iter().for_each(|(hours, ahead)| drop(clock.read(at(*hours, *ahead))));
+        for (hours, ahead) in readings {
+            clock.read(at(*hours, *ahead), FeatureLevel::NEWEST);
+        }
         clock
     }
 

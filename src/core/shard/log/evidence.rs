@@ -203,7 +203,9 @@ impl Evidence<'_> {
             let then = self.noted(log, partition)?.bytes_appended;
             Some(bytes.saturating_add(partition.index.bytes_appended().saturating_sub(then)))
         };
-        Retention { timestamp: self.ago(ms), bytes: bytes.and_then(with_newer) }
+        let newest = || partition.largest_timestamp_of_producers();
+        let ago = |(now, ms)| self.clock.ago_for_records(now, ms, newest());
+        Retention { timestamp: self.agreed.zip(ms).map(ago), bytes: bytes.and_then(with_newer) }
     }
 
     /// The timestamp before which something was `ms` milliseconds old at the moment of this

@@ -75,7 +75,7 @@ impl Shard {
     /// jump, and stores the notes for the next start.
     #[cold]
     pub(super) fn read_clock(&mut self, confirmed: Now) {
-        let jump = self.gate.clock.read(confirmed);
+        let jump = self.gate.clock.read(confirmed, self.control.catalog.level());
         if self.config.shard == CATALOG_SHARD {
             self.outputs.extend(jump.map(|line| Output::Log { level: LogLevel::Info, line }));
             let notes = self.gate.clock.take_due_notes(confirmed.time);
