@@ -146,6 +146,8 @@ impl Shard {
             message => {
                 let (cluster, groups) = (&self.cluster, &mut self.groups);
                 self.control.on_message(from, message, cluster, groups, &mut self.outputs);
+                // The requests of this turn may already name a partition in a new group.
+                self.follow_layout(now);
             }
         }
     }

@@ -83,6 +83,8 @@ impl Shard {
         let is_current = self.groups.get(CATALOG_GROUP).is_some_and(RaftGroup::is_current);
         if is_current && !self.control.has_catalog() && !self.is_below_floor() {
             self.control.publish(&self.cluster, &mut self.groups, &mut self.outputs);
+            // Clients may be served in the next turn, before that turn follows the layout.
+            self.follow_layout(now);
             self.hurry_news();
             // The next turn creates the user of `--bootstrap-user`, and no event may be coming to
             // cause that turn.
