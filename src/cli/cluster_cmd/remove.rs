@@ -14,7 +14,7 @@ use crate::cli::output::print;
 use crate::cli::progress::Progress;
 use crate::cli::topic::delete::delete_for_good;
 use hutong_client::connection::Endpoint;
-use hutong_core::metadata::layout::{BEING_REMOVED, NodeState, STILL_NEEDED};
+use hutong_core::metadata::layout::{BEING_REMOVED, NodeState, OVERTAKEN, STILL_NEEDED};
 use hutong_core::shard::peers::visit::{self, Change, REMOVALS_FROM, Visit};
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::text::printable;
@@ -150,8 +150,9 @@ impl Cluster<'_> {
         if let Some(group) = found.leaderless().first().filter(|_| !is_checked) {
             return Ok(Some(format!("group {group} has no leader, and may still need the node")));
         }
+        let passes = |why: String| why.contains(STILL_NEEDED) || why.contains(OVERTAKEN);
         match self.change(Change::Forget { node }) {
-            Err(error) if error.to_string().contains(STILL_NEEDED) => Ok(Some(error.to_string())),
+            Err(error) if passes(error.to_string()) => Ok(Some(error.to_string())),
             forgotten => forgotten.map(|()| None),
         }
     }

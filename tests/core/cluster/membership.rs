@@ -1,14 +1,17 @@
 //! Tests the removal of nodes that have the only replica of some records.
 
+use kafka_protocol::messages::BrokerId;
 use kafka_protocol::messages::create_topics_request::CreatableReplicaAssignment;
 
+use hutong_core::metadata::Command;
 use hutong_core::metadata::layout::room::DiskUse;
-use hutong_core::shard::input::DiskSpace;
+use hutong_core::shard::input::{DiskSpace, Input};
+use hutong_core::shard::message::ShardMessage;
 use hutong_core::shard::output::Output;
 use hutong_core::shard::peers::visit::Change;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};
-use hutong_testkit::requests::create_topic;
+use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId, ShardId};
+use hutong_testkit::requests::{create_topic, metadata};
 use hutong_testkit::{Cluster, Outcome};
 
 /// Creates a topic with a single replica.
@@ -113,6 +116,39 @@ fn the_node_with_the_only_copy_serves_and_is_not_forgotten_until_another_has_it(
     cluster.kill(LEAVER);
     let taker = cluster.catalog().layout().holders(group)[0].0 as usize;
     assert_eq!(cluster.fetch(taker, "t", 0), Outcome::At(4));
+}
+
+/// Group 0 may take a node in again just after another node has seen it without that member.
+#[test]
+fn the_leader_of_the_catalog_refuses_a_layout_that_forgets_one_of_its_members() {
+    let (mut cluster, _) = with_only_copy();
+    begin_removal(&mut cluster);
+    assert_eq!(cluster.members().0, [0, 1, 2, 3]);
+    for node in 0..3 {
+        let version = cluster.catalog().version;
+        let layout = Box::new(cluster.catalog().layout().forgetting(NODE).expect("it leaves"));
+        let message = ShardMessage::Propose { request: 0, command: Command::SetLayout { layout } };
+        cluster.tell(node, Input::FromShard { from: ShardId(1), message });
+        cluster.hang(node, |output| {
+            matches!(output, Output::CreateGroup { .. } | Output::SendShard { .. })
+        });
+        cluster.run_ms(1000);
+        assert!(cluster.catalog().version > version);
+        assert!(cluster.catalog().layout().forgotten.is_empty());
+    }
+}
+
+#[test]
+fn the_first_answer_after_a_start_lists_the_replicas_of_groups_that_were_added() {
+    let (mut cluster, _) = with_only_copy();
+    for restarted in 0..3 {
+        cluster.kill(restarted);
+        cluster.restart(restarted);
+        let call = cluster.send(restarted, 12, &metadata(&["t"]));
+        let answer = call.within(&mut cluster, 1000).expect("it serves within a second");
+        assert_eq!(answer.topics[0].partitions[0].replica_nodes, [BrokerId(3000)]);
+        cluster.run_ms(3000);
+    }
 }
 
 /// That is how release 0.5.0 leaves a node that has restarted during its removal.

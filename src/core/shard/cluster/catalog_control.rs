@@ -21,6 +21,7 @@ use crate::shard::boundary::request_ids::{CommandId, ReplyTo};
 use crate::shard::cluster::Cluster;
 use crate::shard::cluster::catalog_partitions::{add_partition, adopt, follow};
 use crate::shard::cluster::changes::Changes;
+use crate::shard::cluster::members::keep_members;
 use crate::shard::cluster::repeats::{PROBE, Repeats, Resolution};
 use crate::shard::log::entry::ControlItem;
 use crate::shard::replication::RaftGroup;
@@ -279,7 +280,7 @@ impl CatalogControl {
         outputs: &mut VecDeque<Output>,
     ) {
         if group.log.replica.is_leader() {
-            group.log.control.push(ControlItem::Command { command, request_id: Some(request_id) });
+            self.append(command, request_id, group);
         } else if self.proposals.len() < PROPOSALS_MAX {
             let number = self.next_proposal;
             self.next_proposal += 1;
@@ -287,6 +288,14 @@ impl CatalogControl {
         } else {
             self.tell(request_id, Err(CatalogError::NoLeader), ShardId(0), outputs);
         }
+    }
+
+    /// On the leader of group 0: puts a command into the next entry.
+    fn append(&self, mut command: Command, request_id: CommandId, group: &mut RaftGroup) {
+        if let Command::SetLayout { layout } = &mut command {
+            keep_members(layout, self.catalog.layout(), &group.log);
+        }
+        group.log.control.push(ControlItem::Command { command, request_id: Some(request_id) });
     }
 
     /// On shard 0: another node has sent a command. It is appended if this node leads group 0.
@@ -297,10 +306,7 @@ impl CatalogControl {
             (_, Ok(Command::RaiseLevel { to, .. })) if to > FeatureLevel::NEWEST => {
                 self.answers.push(ProposalAnswer { to: reply, version: None });
             }
-            (Some(group), Ok(command)) => {
-                let request_id = Some(CommandId::Peer(reply));
-                group.log.control.push(ControlItem::Command { command, request_id });
-            }
+            (Some(group), Ok(command)) => self.append(command, CommandId::Peer(reply), group),
             _ => self.answers.push(ProposalAnswer { to: reply, version: None }),
         }
     }
@@ -322,8 +328,8 @@ impl CatalogControl {
 
     /// This node now leads group 0, so it appends the commands that wait to be sent.
     pub(crate) fn append_proposals(&mut self, group: &mut RaftGroup) {
-        for Proposal { command, request_id, .. } in self.proposals.drain(..) {
-            group.log.control.push(ControlItem::Command { command, request_id: Some(request_id) });
+        for Proposal { command, request_id, .. } in std::mem::take(&mut self.proposals) {
+            self.append(command, request_id, group);
         }
     }
 

@@ -12,6 +12,7 @@ use crate::metadata::layout::Layout;
 use crate::replica::Members;
 use crate::shard::boundary::news::MembersTold;
 use crate::shard::cluster::Cluster;
+use crate::shard::log::Log;
 use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId};
 use hutong_protocol::model::position::Term;
 
@@ -23,6 +24,18 @@ impl MembersTold {
 
     pub(crate) fn is_from_leader(&self) -> bool {
         self.term > Term(0)
+    }
+}
+
+/// On the leader of group 0: makes sure that a new layout is refused if it forgets a member of that
+/// group. The node that has planned the layout may not know that a node was taken in again.
+///
+/// The layout gets an epoch that has passed. So each node refuses it as overtaken, and the planner
+/// learns of that in the usual way.
+pub(super) fn keep_members(next: &mut Layout, present: &Layout, log: &Log) {
+    let mut forgotten = present.nodes.keys().filter(|node| next.forgotten.contains(node));
+    if forgotten.any(|node| log.may_have_member(*node)) {
+        next.epoch = present.epoch;
     }
 }
 
@@ -49,7 +62,7 @@ impl Cluster {
     }
 
     /// The members of a group, if its latest leader has told them while it followed the present
-    /// layout. That leader adds no node which the layout doesn't name.
+    /// layout. That leader adds no node which the layout doesn't name, except in group 0.
     pub(crate) fn current_members(&self, group: RaftGroupId) -> Option<&Members> {
         let told = self.told_by_leader(group)?;
         let is_current = told.epoch >= self.epoch && Some(told.term) >= self.last_term(group);

@@ -57,7 +57,7 @@ use hutong_protocol::limits::{
     JOURNAL_ENTRIES_IN_FLIGHT_MAX, JOURNAL_WRITE_BYTES_ENOUGH, JOURNAL_WRITES_IN_FLIGHT_MAX,
     MemorySizes,
 };
-use hutong_protocol::model::ids::{PartitionKey, RaftGroupId, WriteId};
+use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId, WriteId};
 use hutong_protocol::model::position::{Chain, LogIndex, Offset, Position, Term};
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::{Now, Time, Wallclock};
@@ -229,6 +229,21 @@ impl Log {
         self.unapplied_items()
             .chain(&self.control)
             .any(|item| matches!(item, ControlItem::Members(_)))
+    }
+
+    /// Whether a node is a member, or becomes one by a change that isn't applied yet.
+    pub(crate) fn may_have_member(&self, node: NodeId) -> bool {
+        let adds =
+            |item: &ControlItem| matches!(item, ControlItem::Members(next) if next.has(node));
+        self.replica.group_members().has(node)
+            || self.unapplied_items().chain(&self.control).any(adds)
+    }
+
+    /// Whether a change of the layout was begun and isn't applied yet.
+    pub(crate) fn changes_layout(&self) -> bool {
+        self.unapplied_items().chain(&self.control).any(|item| {
+            matches!(item, ControlItem::Command { command: Command::SetLayout { .. }, .. })
+        })
     }
 
     /// The latest level that the cluster is raised to by an entry that isn't applied yet.

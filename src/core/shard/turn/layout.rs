@@ -304,7 +304,8 @@ impl Holding<'_> {
                 CATALOG_GROUP => &self.cluster.catalog_voters(layout, members),
                 id => layout.holders(id),
             };
-            if wanted.is_empty() || group.log.changes_members() {
+            // The next layout may forget a node that group 0 would take in again.
+            if wanted.is_empty() || group.log.changes_members() || group.log.changes_layout() {
                 continue;
             }
             let has_all = |node| peers.reaches(node) && group.log.replica.has_all(node);
