@@ -8,6 +8,7 @@ use crate::shard::replication::catch_up::CatchUpWork;
 use crate::shard::replication::gains::{Gain, Help, Sample};
 use hutong_protocol::kafka::replica_lag::ReplicaLag;
 use hutong_protocol::model::ids::NodeId;
+use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::Time;
 
 /// A member that is being brought up to date is asked anew now and then, and gets nothing
@@ -19,6 +20,11 @@ impl RaftGroup {
     pub fn replica_lag(&self, node: NodeId) -> Option<ReplicaLag> {
         let gain = self.gains.members.get(&node).filter(|_| self.log.replica.is_leader())?;
         Some(ReplicaLag { bytes: gain.lag_bytes?, gain_per_second: gain.bytes_per_second })
+    }
+
+    /// Where a member's journal was last known to end, if this node leads and has heard that.
+    pub(crate) fn member_end(&self, node: NodeId) -> Option<Position> {
+        self.gains.members.get(&node)?.end
     }
 
     /// Samples the lag of each member, with each tick. Returns lines for the log.

@@ -35,9 +35,8 @@ impl Shard {
             self.drive_raft(index, now);
         }
         let group = self.groups.at_mut(index);
-        let keeps_older = self.cache.limit.bytes > 0;
-        if group.log.evict_recent(keeps_older, now.time) && keeps_older {
-            self.cache.check_now();
+        if group.log.evict_recent(self.cache.limit.bytes > 0, now.time) {
+            self.cache.on_evicted();
         }
         self.transactions.is_used |= !group.log.stores.transactions.is_empty();
         self.moves.is_used |= !group.log.stores.moves.seals().is_empty();

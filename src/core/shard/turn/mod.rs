@@ -13,6 +13,7 @@
 //! - `stepping_back`: sends clients away while this node's catalog is out of date
 //! - `groups`: one group's part of the turn: append, commit, answer
 //! - `cache`: keeps the journal cache within its memory
+//! - `cache_needs`: finds out which entries of the journal cache somebody still needs
 //! - `applied`: what changes in the shard when entries are applied
 //! - `repairs`, `snapshots`, `settling`, `shares`, `transactions`, `moves`: the parts of these that
 //!   need the whole shard
@@ -45,6 +46,7 @@ mod applied;
 pub mod balancer;
 mod bucket;
 pub mod cache;
+mod cache_needs;
 mod changes;
 mod dispatch;
 mod evidence;
@@ -121,7 +123,7 @@ impl Shard {
         self.load_pack_lists(now);
         // The oldest entries leave the journal cache.
         if self.cache.due.is_some_and(|due| due <= now.time) {
-            self.tend_cache(now.time);
+            self.tend_cache(now);
         }
         // Sessions follow changed users and ACLs, and logins that take too long end.
         self.tend_access(now);

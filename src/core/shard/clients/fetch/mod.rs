@@ -27,6 +27,7 @@
 //! - `list_offsets`, `lookups`: ListOffsets and OffsetForLeaderEpoch
 //! - `for_broker`: reads for share groups and for moves, which answer by themselves
 //! - `disk_readers`: counts which clients get records from the disk
+//! - `known_readers`: remembers where each reader is, so that the cache keeps what it still needs
 
 use std::collections::BTreeSet;
 
@@ -69,6 +70,7 @@ mod for_broker;
 mod ids;
 mod incremental;
 mod job;
+mod known_readers;
 mod letters;
 pub mod list_offsets;
 mod long_poll;
@@ -88,7 +90,8 @@ mod source;
 mod sweeps;
 
 pub(crate) use context::{FetchContext, place};
-pub(crate) use for_broker::{Found, Read, ReadFor};
+pub(crate) use for_broker::{Found, Read, ReadFor, Worker};
+pub(crate) use known_readers::KnownReaders;
 pub(crate) use pack_cache::PackReadFailure;
 pub(crate) use progress::readable_end;
 pub(crate) use reader::Piece;
@@ -122,6 +125,7 @@ pub(crate) struct Fetches {
     session_cache: SessionCache,
     metrics: FetchMetrics,
     disk_readers: DiskReaders,
+    pub known_readers: KnownReaders,
     /// How many reads of journals and dense files are done.
     reads_done: u64,
 }
@@ -147,6 +151,7 @@ impl Fetches {
             session_cache: SessionCache::new(memory.fetch_session_partitions, seed),
             metrics: FetchMetrics::default(),
             disk_readers: DiskReaders::default(),
+            known_readers: KnownReaders::default(),
         }
     }
 }
@@ -381,6 +386,7 @@ impl Fetches {
             }
         }
         let mut job = self.jobs.remove(id);
+        self.known_readers.note(&job, now);
         let kept = self.keep_news(id, &mut job, context);
         match job.purpose {
             Purpose::Fetch(ref fetch) => {
