@@ -4,13 +4,15 @@
 //! Each thread has its own pool of *regions*. A buffer takes units of 4 KiB from the first region
 //! that has room, so the last regions drain when less memory is needed. When all memory is in use,
 //! another region is added. One small buffer can keep a region, so its idle pages go back to the
-//! system one by one.
+//! system one by one. It still keeps a huge page. So when the journal cache shrinks, the regions
+//! that are used least *drain*: they get no new buffers, and the cache copies its entries out.
 //!
 //! Huge pages matter, because the kernel finds and holds each page of a buffer for each write. They
 //! gain more than buffers that are registered with io_uring, and don't count as locked memory
 //! (`kernel-notes/004-locked-memory.md`).
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
+use std::cmp::Reverse;
 use std::rc::Rc;
 
 use crate::aligned::{AlignedMemory, HUGE_PAGE_BYTES};
@@ -32,6 +34,8 @@ const RELEASED_PAGES_MAX: usize = 8;
 /// How many huge pages one call of [`release_surplus`] gives back, at most. That takes some
 /// milliseconds.
 const SURPLUS_PAGES_MAX: usize = 128;
+/// The gaps between buffers take about this part of their memory at most.
+const GAPS_DIVISOR: usize = 8;
 
 thread_local! {
     static POOL: RefCell<Pool> = const { RefCell::new(Pool { regions: Vec::new(), reserved: 0 }) };
@@ -51,9 +55,22 @@ impl Pool {
         if self.reserved == 0 { 0 } else { self.reserved + 2 }
     }
 
-    /// Removes the last unused region, unless it is the only unused one or the pool expects to need
-    /// it. Returns whether one was removed.
+    /// How many huge pages take memory.
+    fn resident_pages(&self) -> usize {
+        let resident = |region: &Rc<Region>| {
+            region.state.borrow().looks_left.iter().filter(|looks| **looks > 0).count()
+        };
+        self.regions.iter().map(resident).sum()
+    }
+
+    /// Removes a region that has drained. Otherwise removes the last unused region, unless it is
+    /// the only unused one or the pool expects to need it. Returns whether one was removed.
     fn remove_unused(&mut self) -> bool {
+        let is_drained = |region: &Rc<Region>| region.is_draining.get() && region.is_unused();
+        if let Some(at) = self.regions.iter().position(is_drained) {
+            self.regions.remove(at);
+            return true;
+        }
         if self.regions.len() <= self.regions_kept() {
             return false;
         }
@@ -68,6 +85,7 @@ impl Pool {
 struct Region {
     memory: AlignedMemory,
     state: RefCell<RegionState>,
+    is_draining: Cell<bool>,
 }
 
 struct RegionState {
@@ -88,7 +106,7 @@ impl Region {
     fn new(memory: AlignedMemory, looks_left: u8) -> Rc<Region> {
         let units = Units::new(REGION_BYTES / UNIT_BYTES);
         let state = RefCell::new(RegionState { units, looks_left: [looks_left; PAGES] });
-        Rc::new(Region { memory, state })
+        Rc::new(Region { memory, state, is_draining: Cell::new(false) })
     }
 
     fn is_unused(&self) -> bool {
@@ -146,6 +164,21 @@ pub fn reserve_regions(count: usize) {
     POOL.with_borrow_mut(|pool| pool.reserved = count);
 }
 
+/// Lets the regions drain that neither the [reserved](reserve_regions) memory nor the buffers in
+/// use need. The owner of a lasting buffer then replaces it if it [drains](DiskBuffer::is_draining).
+pub fn drain_surplus_regions() {
+    POOL.with_borrow(|pool| {
+        let in_use = |region: &Rc<Region>| region.state.borrow().units.in_use();
+        let bytes = pool.regions.iter().map(in_use).sum::<usize>() * UNIT_BYTES;
+        let kept = (bytes + bytes / GAPS_DIVISOR).div_ceil(REGION_BYTES).max(pool.regions_kept());
+        let mut regions = Vec::from_iter(&pool.regions);
+        regions.sort_by_key(|region| Reverse(in_use(region)));
+        for (rank, region) in regions.into_iter().enumerate() {
+            region.is_draining.set(rank >= kept.max(1));
+        }
+    });
+}
+
 /// Gives some of the free memory beyond the [reserved](reserve_regions) regions back to the system,
 /// without a wait. Returns whether more may be left.
 pub fn release_surplus() -> bool {
@@ -154,12 +187,11 @@ pub fn release_surplus() -> bool {
         while released < SURPLUS_PAGES_MAX && pool.remove_unused() {
             released += PAGES;
         }
-        let resident = |region: &Rc<Region>| {
-            region.state.borrow().looks_left.iter().filter(|looks| **looks > 0).count()
-        };
-        let mut pages: usize = pool.regions.iter().map(resident).sum();
+        let mut pages = pool.resident_pages();
         let pages_kept = (pool.reserved + 2) * PAGES;
-        for region in pool.regions.iter().rev() {
+        let (draining, others): (Vec<_>, Vec<_>) =
+            pool.regions.iter().rev().partition(|region| region.is_draining.get());
+        for region in draining.into_iter().chain(others) {
             let state = &mut *region.state.borrow_mut();
             for page in 0..PAGES {
                 if pages > pages_kept && released < SURPLUS_PAGES_MAX && region.release(state, page)
@@ -177,13 +209,16 @@ pub fn release_surplus() -> bool {
 pub fn release_idle_memory() {
     let mut released = 0;
     POOL.with_borrow(|pool| {
+        // The spare pages of a busy cache stay ready for the moment when a reader falls behind.
+        let pages_kept = if pool.reserved > 1 { pool.regions_kept() * PAGES } else { 0 };
+        let released_max = RELEASED_PAGES_MAX.min(pool.resident_pages().saturating_sub(pages_kept));
         for region in &pool.regions {
             let state = &mut *region.state.borrow_mut();
             for page in 0..PAGES {
                 match state.looks_left[page] {
                     0 => {}
                     _ if !state.is_free(page) => state.looks_left[page] = IDLE_LOOKS,
-                    1 if released == RELEASED_PAGES_MAX => {}
+                    1 if released == released_max => {}
                     1 => released += usize::from(region.release(state, page)),
                     _ => state.looks_left[page] -= 1,
                 }
@@ -217,7 +252,17 @@ impl DiskBuffer {
         }
         let units = bytes.div_ceil(UNIT_BYTES).max(1);
         POOL.with_borrow_mut(|Pool { regions, .. }| {
-            if let Some(buffer) = regions.iter().find_map(|region| region.take(units, bytes)) {
+            let take_from = |is_draining: bool| {
+                let mut chosen =
+                    regions.iter().filter(|region| region.is_draining.get() == is_draining);
+                chosen.find_map(|region| region.take(units, bytes))
+            };
+            if let Some(buffer) = take_from(false) {
+                return buffer;
+            }
+            // The region is needed after all.
+            if let Some(buffer) = take_from(true) {
+                buffer.region.is_draining.set(false);
                 return buffer;
             }
             let region = Region::new(AlignedMemory::huge(REGION_BYTES), 0);
@@ -251,6 +296,11 @@ impl DiskBuffer {
     pub fn bytes_mut(&mut self) -> &mut [u8] {
         // SAFETY: as in `bytes`, and it is borrowed for as long.
         unsafe { std::slice::from_raw_parts_mut(self.start(), self.len) }
+    }
+
+    /// Whether the buffer keeps a region that should go back to the system.
+    pub fn is_draining(&self) -> bool {
+        self.region.is_draining.get()
     }
 
     /// Keeps the first `len` bytes.
@@ -287,11 +337,7 @@ mod tests {
 
     /// How many bytes of the pool take memory.
     fn resident_bytes() -> usize {
-        let pages = POOL.with_borrow(|pool| {
-            let looks = pool.regions.iter().flat_map(|region| region.state.borrow().looks_left);
-            looks.filter(|looks| *looks > 0).count()
-        });
-        pages * HUGE_PAGE_BYTES
+        POOL.with_borrow(Pool::resident_pages) * HUGE_PAGE_BYTES
     }
 
     #[test]
@@ -319,6 +365,34 @@ mod tests {
                 assert!(resident_bytes() < CACHE_BYTES / 2, "{}", resident_bytes());
             });
         }
+    }
+
+    #[test]
+    fn small_buffers_that_are_replaced_when_their_regions_drain_keep_no_pages() {
+        own_thread(|| {
+            let pairs = (0..500).map(|_| (DiskBuffer::take(4096), DiskBuffer::take(1 << 20)));
+            let (mut small, large): (Vec<_>, Vec<_>) = pairs.unzip();
+            drop(large);
+            while release_surplus() {}
+            assert!(resident_bytes() > 500 << 19, "{}", resident_bytes());
+            drain_surplus_regions();
+            for buffer in small.iter_mut().filter(|buffer| buffer.is_draining()) {
+                *buffer = DiskBuffer::take(4096);
+            }
+            assert_eq!(regions(), 1);
+        });
+    }
+
+    #[test]
+    fn a_draining_region_is_used_again_before_a_new_one_is_made() {
+        own_thread(|| {
+            let pairs = [(); 2].map(|()| [4096, REGION_BYTES - 4096].map(DiskBuffer::take));
+            let small = pairs.map(|[small, _]| small);
+            drain_surplus_regions();
+            assert_eq!(small.each_ref().map(DiskBuffer::is_draining), [false, true]);
+            let _large = [(); 2].map(|()| DiskBuffer::take(REGION_BYTES - 4096));
+            assert_eq!((regions(), small[1].is_draining()), (2, false));
+        });
     }
 
     #[test]

@@ -31,6 +31,11 @@ impl Units {
         self.in_use == 0
     }
 
+    /// How many units are in use.
+    pub fn in_use(&self) -> usize {
+        self.in_use
+    }
+
     /// Whether none of these units is in use. Both ends must be multiples of 64.
     pub fn are_free(&self, units: Range<usize>) -> bool {
         self.words[units.start / WORD_BITS..units.end / WORD_BITS].iter().all(|word| *word == 0)
