@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::free_memory;
-use crate::config::{ByteSize, Config};
+use crate::config::{ByteSize, Config, cgroups};
 use crate::os::disk_memory::REGION_BYTES;
 use hutong_protocol::limits::{JOURNAL_CACHE_AGE, JOURNAL_CACHE_BYTES_DEFAULT};
 
@@ -16,17 +16,17 @@ const HOST_DIVISOR: usize = 4;
 pub struct CacheBounds {
     pub node_bytes: usize,
     pub shard_bytes: usize,
-    /// Entries are evicted at this age, if there is one.
+    /// With an age, entries only stay while somebody needs them, and no longer than this.
     pub age: Option<Duration>,
 }
 
 impl CacheBounds {
     /// The bounds of a node on this machine. The settings must have been fitted to the container.
     pub fn of(config: &Config) -> CacheBounds {
-        CacheBounds::within(config, free_memory::total_bytes())
+        CacheBounds::within(config, free_memory::total_bytes(), cgroups::own_memory_limit())
     }
 
-    fn within(config: &Config, host_bytes: usize) -> CacheBounds {
+    fn within(config: &Config, host_bytes: usize, own_limit: Option<u64>) -> CacheBounds {
         let shards = usize::from(config.shards);
         if config.is_journal_cache_given() {
             let shard_bytes = config.journal_cache_bytes - config.recent_cache_bytes();
@@ -39,6 +39,8 @@ impl CacheBounds {
         let is_binding = config.limits.memory.is_some_and(|limit| limit <= host_bytes as u64);
         let spare = config.spare_memory.filter(|_| is_binding);
         let bytes = spare.map_or(of_host, |spare| spare / 4 * 3);
+        // Other programs share the limit of a parent group, so it can only make the cache smaller.
+        let bytes = if own_limit == config.limits.memory { bytes } else { bytes.min(of_host) };
         let node_bytes = bytes - bytes % REGION_BYTES;
         CacheBounds { node_bytes, shard_bytes: node_bytes, age: Some(JOURNAL_CACHE_AGE) }
     }
@@ -58,8 +60,8 @@ impl CacheBounds {
             (self.age?.as_secs() / 60, ByteSize((self.node_bytes + recent) as u64));
         (self.node_bytes > 0).then(|| {
             format!(
-                "the journal cache holds the last {minutes} minutes, in up to {size}, and gives \
-                 memory back when it is short"
+                "the journal cache holds the last {minutes} minutes as far as somebody still needs \
+                 them, in up to {size}, and gives memory back when it is short"
             )
         })
     }
@@ -72,10 +74,14 @@ mod tests {
 
     /// The bounds in MiB of the node and of a shard, on a machine with 24 GiB.
     fn bounds(text: &str, limit_mib: Option<u64>) -> (usize, usize, bool) {
+        shared_bounds(text, limit_mib, limit_mib)
+    }
+
+    fn shared_bounds(text: &str, limit_mib: Option<u64>, own: Option<u64>) -> (usize, usize, bool) {
         let mut config = Config::new(RawConfig::from_text(text).unwrap(), &[0, 1]).unwrap();
         config.limits = ContainerLimits { memory: limit_mib.map(|mib| mib << 20), cpus: None };
         config.fit_memory(config.shards.into(), true).unwrap();
-        let bounds = CacheBounds::within(&config, 24 << 30);
+        let bounds = CacheBounds::within(&config, 24 << 30, own.map(|mib| mib << 20));
         (bounds.node_bytes >> 20, bounds.shard_bytes >> 20, bounds.age.is_some())
     }
 
@@ -86,6 +92,14 @@ mod tests {
         let (node, shard, _) = bounds("shards = 1", Some(8192));
         assert!(node == shard && (4096..6144).contains(&node), "{node}");
         assert_eq!(bounds("", Some(1 << 20)), bounds("", None));
+    }
+
+    #[test]
+    fn the_limit_of_a_shared_parent_never_makes_the_cache_larger() {
+        assert!(bounds("", Some(20 << 10)).0 > 12 << 10);
+        assert_eq!(shared_bounds("", Some(20 << 10), None), bounds("", None));
+        assert_eq!(shared_bounds("", Some(20 << 10), Some(22 << 10)), bounds("", None));
+        assert_eq!(shared_bounds("", Some(4096), None), bounds("", Some(4096)));
     }
 
     #[test]

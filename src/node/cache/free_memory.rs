@@ -1,4 +1,5 @@
-//! Finds out how much memory the host and the process's cgroups have left.
+//! Finds out how much memory the host and the process's cgroups have left, and how much the limits
+//! of `ulimit -v` and `ulimit -d` leave.
 //!
 //! Each of them must keep a *reserve* free. It gives the cache the time to shrink when another
 //! program, or the node itself, suddenly needs memory.
@@ -7,7 +8,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use nix::sys::resource::{Resource, getrlimit};
+use nix::sys::resource::{RLIM_INFINITY, Resource, getrlimit};
 
 use super::shares::Supply;
 use crate::config::cgroups;
@@ -17,6 +18,12 @@ const RESERVE_DIVISOR: u64 = 8;
 /// The cache only grows while the reserve and this part of it are free. Otherwise it would grow and
 /// shrink in turn.
 const MARGIN_DIVISOR: u64 = 4;
+/// The reserve of address space has at least this size. A thread or an arena of the allocator takes
+/// much of it at once, and an allocation that fails ends the process.
+const ADDRESS_RESERVE_MIN: u64 = 512 << 20;
+/// The limits of the process, and the lines of its status that count against them.
+const PROCESS_LIMITS: [(Resource, &str); 2] =
+    [(Resource::RLIMIT_AS, "VmSize:"), (Resource::RLIMIT_DATA, "VmData:")];
 /// How often the cgroups are searched for new limits.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -74,7 +81,11 @@ impl FreeMemory {
         let meminfo = text("/proc/meminfo");
         let of_host = host(&meminfo).unwrap_or(Meter { total: 0, available: 0 });
         let committed = commit_limit(&meminfo).filter(|_| self.is_overcommit_off);
-        let others = self.limited.iter().filter_map(|folder| cgroup(folder)).chain(committed);
+        let of_process = process_limits().filter_map(|(limit, line)| {
+            Some(address_space(limit, number(&text("/proc/self/status"), line)? << 10))
+        });
+        let of_cgroups = self.limited.iter().filter_map(|folder| cgroup(folder));
+        let others = of_cgroups.chain(committed).chain(of_process);
         let first = FreeBytes { supply: of_host.supply(), available: of_host.available };
         others.fold(first, |least, meter| FreeBytes {
             supply: least.supply.scarcer(meter.supply()),
@@ -86,9 +97,20 @@ impl FreeMemory {
 /// The machine's memory, or the address space that the process may use if that is less. 0 if it
 /// can't be read.
 pub(super) fn total_bytes() -> usize {
-    let limits = [Resource::RLIMIT_AS, Resource::RLIMIT_DATA].map(getrlimit);
     let total = host(&text("/proc/meminfo")).map_or(0, |host| host.total);
-    limits.into_iter().flatten().map(|(soft, _)| soft).fold(total, u64::min) as usize
+    process_limits().map(|(limit, _)| limit).fold(total, u64::min) as usize
+}
+
+/// The limits that the process has, each with its line in the process's status.
+fn process_limits() -> impl Iterator<Item = (u64, &'static str)> {
+    let limit = |(resource, line)| Some((getrlimit(resource).ok()?.0, line));
+    PROCESS_LIMITS.into_iter().filter_map(limit).filter(|(limit, _)| *limit != RLIM_INFINITY)
+}
+
+/// Mappings count against such a limit with their whole size, even if they take no memory.
+fn address_space(limit: u64, mapped: u64) -> Meter {
+    let more_reserve = ADDRESS_RESERVE_MIN.saturating_sub(limit / RESERVE_DIVISOR);
+    Meter { total: limit, available: limit.saturating_sub(mapped + more_reserve) }
 }
 
 fn host(meminfo: &str) -> Option<Meter> {
@@ -144,6 +166,14 @@ mod tests {
         assert_eq!(host("MemTotal: 1 kB"), None);
         let strict = commit_limit("CommitLimit: 10 kB\nCommitted_AS: 11 kB");
         assert_eq!(strict, Some(Meter { total: 10 << 10, available: 0 }));
+    }
+
+    #[test]
+    fn a_limit_of_the_address_space_keeps_a_large_reserve_free() {
+        let supply = |limit_mib: u64, mib: u64| address_space(limit_mib << 20, mib << 20).supply();
+        assert_eq!(supply(2048, 1400), Supply::Enough { spare: 72 << 20 });
+        assert_eq!(supply(2048, 1600), Supply::Short { by: 64 << 20 });
+        assert_eq!(supply(8192, 7200), Supply::Short { by: 32 << 20 });
     }
 
     #[test]

@@ -41,8 +41,24 @@ pub(crate) fn with_memory_limit() -> Vec<PathBuf> {
     folders
 }
 
+/// The memory limit of the process's own control group. Those of the groups above it are shared
+/// with other programs.
+pub(crate) fn own_memory_limit() -> Option<u64> {
+    own_memory_below(Path::new("/"))
+}
+
+fn own_memory_below(root: &Path) -> Option<u64> {
+    let own = hierarchies(root).into_iter().filter_map(|folders| folders.into_iter().next());
+    own.filter_map(|folder| own_memory(&folder)).min()
+}
+
 /// The folders of the process's control groups, and of all above them that are visible.
 fn folders(root: &Path) -> Vec<PathBuf> {
+    hierarchies(root).concat()
+}
+
+/// The same for each hierarchy, beginning with the process's own group.
+fn hierarchies(root: &Path) -> Vec<Vec<PathBuf>> {
     let (groups, mounts) = (read(root, "proc/self/cgroup"), read(root, "proc/self/mountinfo"));
     let mounts: Vec<Mount<'_>> = mounts.lines().filter_map(Mount::parse).collect();
     let mut folders = Vec::new();
@@ -57,7 +73,7 @@ fn folders(root: &Path) -> Vec<PathBuf> {
             continue;
         };
         let top = root.join(mount.at.trim_start_matches('/'));
-        folders.extend(path.ancestors().map(|path| top.join(path)));
+        folders.push(path.ancestors().map(|path| top.join(path)).collect());
     }
     folders
 }
@@ -102,12 +118,19 @@ impl<'a> Mount<'a> {
 
 /// The memory limit of the control group in this folder.
 pub(crate) fn memory(folder: &Path) -> Option<u64> {
-    let own = ["memory.max", "memory.high", "memory.limit_in_bytes"].map(|name| read(folder, name));
     // In cgroups version 1, `memory.stat` also has the limit of parent groups that aren't visible.
     let stat = read(folder, "memory.stat");
     let above = stat.lines().find_map(|line| line.strip_prefix("hierarchical_memory_limit "));
-    let limits = own.iter().map(String::as_str).chain(above);
-    limits.filter_map(|text| text.trim().parse().ok()).filter(|bytes| *bytes < UNLIMITED_FROM).min()
+    own_memory(folder).into_iter().chain(above.and_then(memory_bytes)).min()
+}
+
+fn own_memory(folder: &Path) -> Option<u64> {
+    let names = ["memory.max", "memory.high", "memory.limit_in_bytes"];
+    names.into_iter().filter_map(|name| memory_bytes(&read(folder, name))).min()
+}
+
+fn memory_bytes(text: &str) -> Option<u64> {
+    text.trim().parse().ok().filter(|bytes| *bytes < UNLIMITED_FROM)
 }
 
 /// Both versions have a quota and a period in microseconds. No quota is `max` or -1.
@@ -136,8 +159,8 @@ mod tests {
         34 25 0:30 / /cg/memory rw - cgroup cgroup rw,memory";
     const HUGE: &str = "9223372036854771712";
 
-    /// The limits in a tree with these files below `/cg`.
-    fn limits(groups: &str, mounts: &str, files: &[(&str, &str)]) -> (Option<u64>, Option<f64>) {
+    /// A tree with these files below `/cg`.
+    fn tree(groups: &str, mounts: &str, files: &[(&str, &str)]) -> TempDir {
         let root = TempDir::default();
         let write = |path: PathBuf, text: &str| {
             fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -146,8 +169,22 @@ mod tests {
         write(root.join("proc/self/cgroup"), groups);
         write(root.join("proc/self/mountinfo"), mounts);
         files.iter().for_each(|(path, text)| write(root.join("cg").join(path), text));
-        let limits = ContainerLimits::below(&root);
+        root
+    }
+
+    fn limits(groups: &str, mounts: &str, files: &[(&str, &str)]) -> (Option<u64>, Option<f64>) {
+        let limits = ContainerLimits::below(&tree(groups, mounts, files));
         (limits.memory, limits.cpus)
+    }
+
+    #[test]
+    fn the_limit_of_a_parent_is_not_the_own_one() {
+        let files = [("a/memory.max", "3000"), ("a/b/memory.max", "max")];
+        assert_eq!(own_memory_below(&tree("0::/a", V2, &files)), Some(3000));
+        assert_eq!(own_memory_below(&tree("0::/a/b", V2, &files)), None);
+        let stat = ("memory/m/memory.stat", "hierarchical_memory_limit 8192");
+        let files = [("memory/m/memory.limit_in_bytes", HUGE), stat];
+        assert_eq!(own_memory_below(&tree("4:memory:/m", HYBRID, &files)), None);
     }
 
     #[test]
