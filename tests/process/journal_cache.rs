@@ -1,8 +1,12 @@
-//! Tests that the journal cache grows by itself, serves a consumer that is behind, and gives way.
+//! Tests that the journal cache grows for a consumer that is behind, and gives its memory back.
+
+use std::time::Duration;
+
+use nix::libc;
 
 use crate::broker::Broker;
 use crate::cgroup::Cgroup;
-use crate::raw::{FETCH, fetch, frame_of};
+use crate::raw::{FETCH, fetch, frame_of, one_record};
 use crate::scrape::{METRICS, Scrape};
 use crate::waiting::{LONG_PATIENCE, PATIENCE, wait_for, wait_until};
 use hutong_testkit::or_skip;
@@ -15,31 +19,92 @@ fn cache_bytes(node: &Broker) -> u64 {
 }
 
 /// Produces to "t" from offset `next` on, until the cache has this size. Returns the log's end.
-fn fill_cache(node: &Broker, mut next: i64, bytes: u64) -> i64 {
+fn fill_cache(node: &Broker, next: i64, bytes: u64) -> i64 {
+    fill_cache_and(node, next, bytes, |_| ())
+}
+
+/// The same, with other work after every ten records. That is told the log's end.
+fn fill_cache_and(node: &Broker, mut next: i64, bytes: u64, mut work: impl FnMut(i64)) -> i64 {
     let mut client = node.client();
     wait_until("the cache has grown", LONG_PATIENCE, || {
         client.append("t", next..next + 10, VALUE_BYTES);
         next += 10;
+        work(next);
         cache_bytes(node) >= bytes
     });
     next
 }
 
-/// Fetches from an offset, and returns how many bytes consumers have read from the disk so far.
-fn disk_bytes_after_fetch(node: &Broker, offset: i64) -> f64 {
-    let mut client = node.client();
+/// Fetches from an offset, and returns how many bytes of the answer came from the disk.
+fn disk_bytes_of_fetch(node: &Broker, offset: i64) -> f64 {
+    let uncached = || Scrape::of(node).sum("hutong_uncached_read_bytes_total", &[]);
+    let (mut client, before) = (node.client(), uncached());
     client.send(&frame_of(FETCH, 1, &fetch("t", 0, offset, 4 << 20, 30_000)));
     assert!(!client.fetched(1).is_empty());
-    Scrape::of(node).sum("hutong_disk_bytes_total", &[("user", "readers")])
+    uncached() - before
 }
 
 #[test]
-fn by_default_the_cache_grows_and_serves_records_that_have_left_the_journal() {
+fn by_default_the_process_grows_only_while_a_consumer_is_behind() {
     let node = Broker::small(1, &[&METRICS[..], &["--journal-bytes", "32MiB"]].concat());
     assert!(node.said().contains("the journal cache holds the last 5 minutes"), "{}", node.said());
-    node.with_topic("t", 1, &[]);
-    let end = fill_cache(&node, 0, 200 * MIB);
-    assert_eq!(disk_bytes_after_fetch(&node, end - 400), 0.0);
+    let (mut producer, mut consumer) = (node.with_topic("t", 1, &[]), node.client());
+    let mut read = |offset| {
+        consumer.send(&frame_of(FETCH, 1, &fetch("t", 0, offset, 4 << 20, 30_000)));
+        assert!(!consumer.fetched(1).is_empty());
+    };
+    // At most 50 MB a second, of which the cache keeps less than three seconds.
+    let first = 700;
+    for offset in 0..first {
+        producer.append("t", offset..offset + 1, VALUE_BYTES);
+        read(offset);
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    assert!(node.rss_of_data() < 300 * MIB, "{}", node.rss_of_data());
+
+    let end = fill_cache_and(&node, first, 320 * MIB, |end| read(first + (end - first) / 10));
+    assert_eq!(disk_bytes_of_fetch(&node, end - 600), 0.0);
+    read(end - 1);
+    wait_until("the memory is given back", LONG_PATIENCE, || node.rss_of_data() < 200 * MIB);
+}
+
+#[test]
+fn deleted_records_free_their_memory_although_quiet_journals_have_entries_between_them() {
+    let node =
+        Broker::small(1, &[&METRICS[..], &["--groups", "3", "--journal-cache", "1GiB"]].concat());
+    let mut client = node.with_topic("t", 3, &[]);
+    let mut end = 0;
+    wait_until("the cache has grown", LONG_PATIENCE, || {
+        for partition in [1, 2].repeat(5) {
+            client.append("t", end..end + 2, VALUE_BYTES);
+            end += 2;
+            assert_eq!(client.produce("t", partition, one_record(10)).0, 0);
+        }
+        cache_bytes(&node) >= 320 * MIB
+    });
+    assert_eq!(client.delete_records(2, "t", end), (0, end));
+    wait_until("the memory is given back", LONG_PATIENCE, || node.rss_of_data() < 160 * MIB);
+    assert!(!client.fetch("t", 1, 0).3.is_empty());
+}
+
+#[test]
+fn the_cache_gives_way_when_the_address_space_runs_short() {
+    let mut node = Broker::small(1, &[&METRICS[..], &["--journal-cache", "2GiB"]].concat());
+    let mut client = node.with_topic("t", 1, &[]);
+    let end = fill_cache(&node, 0, 160 * MIB);
+    let statm = std::fs::read_to_string(format!("/proc/{}/statm", node.pid())).unwrap();
+    let pages: u64 = statm.split(' ').next().unwrap().parse().unwrap();
+    // SAFETY: `sysconf` takes no memory, and `prlimit` only reads the limit.
+    let result = unsafe {
+        let bytes = pages * libc::sysconf(libc::_SC_PAGESIZE) as u64 + 256 * MIB;
+        let limit = libc::rlimit { rlim_cur: bytes, rlim_max: bytes };
+        libc::prlimit(node.pid() as i32, libc::RLIMIT_AS, &raw const limit, std::ptr::null_mut())
+    };
+    assert_eq!(result, 0);
+    node.wait_for_line("memory is short", PATIENCE);
+    client.append("t", end..end + 200, VALUE_BYTES);
+    assert!(cache_bytes(&node) < 160 * MIB);
+    assert_eq!(node.ended(), None);
 }
 
 #[test]
@@ -59,7 +124,7 @@ fn the_cache_gives_its_memory_back_when_its_cgroup_runs_short_and_grows_again() 
         wait_until("memory is given back", PATIENCE, || cgroup.used_bytes() + 8 * MIB < used);
     }
     node.wait_for_line("memory is short", PATIENCE);
-    assert!(disk_bytes_after_fetch(&node, end - 400) > 0.0);
+    assert!(disk_bytes_of_fetch(&node, end - 400) > 0.0);
     cgroup.limit(1024 * MIB).unwrap();
     fill_cache(&node, end, 160 * MIB);
     assert_eq!(node.ended(), None);

@@ -5,6 +5,7 @@
 //! must see what the disk has.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use hutong_memory::loan::{Lender, lend};
 
@@ -19,6 +20,37 @@ use hutong_protocol::model::time::Time;
 
 /// A job borrows at most this many entries, since the shard lists them in one turn.
 const LENT_ENTRIES_MAX: usize = 1 << 16;
+
+/// The entries of a journal that should stay in the cache. `None` means that nobody wants any, not
+/// even the next ones.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Wanted {
+    /// Somebody is known to need the entries from this position on.
+    pub needed_from: Option<Position>,
+    /// The entries from this position on are worth spare memory.
+    pub spare_from: Option<Position>,
+}
+
+impl Default for Wanted {
+    fn default() -> Wanted {
+        Wanted { needed_from: None, spare_from: Some(Position(0)) }
+    }
+}
+
+impl Wanted {
+    #[inline]
+    pub fn is_any(self) -> bool {
+        self.needed_from.is_some() || self.spare_from.is_some()
+    }
+}
+
+/// How much an entry is wanted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Claim {
+    None,
+    Spare,
+    Needed,
+}
 
 /// Entries that a job has borrowed, from this position on.
 #[derive(Debug)]
@@ -76,22 +108,26 @@ impl<'a> CacheCursor<'a> {
 
 impl Journal {
     /// Moves entries out of the recent ones until these are within their limit. Entries that end
-    /// after `keep_from` stay. They become older entries if the journal `keeps_older`, and leave
-    /// the cache otherwise. Returns the number of their runs, or `None` if no entry has moved.
+    /// after `keep_from` stay. They become older entries if these are wanted and the shard
+    /// `has_memory` for them, and leave the cache otherwise. Returns the number of their runs, or
+    /// `None` if no entry has moved.
     #[inline]
     pub fn evict_recent(
         &mut self,
         keep_from: Position,
-        keeps_older: bool,
+        has_memory: bool,
         now: Time,
     ) -> Option<usize> {
         self.recent.date(now);
+        let (added, is_wanted) =
+            (std::mem::take(&mut self.recent.added_bytes), self.wanted().is_any());
+        self.older.wanted_bytes += if is_wanted { added } else { 0 };
         let mut runs = None;
         self.recent.evict(keep_from.min(self.flush.flushed()), |entry| {
             let count = Entry::of_page(entry.page.bytes(), entry.position).header.run_count;
             *runs.get_or_insert(0) += count as usize;
             // The cache must have no gap, even while its last older entries are being evicted.
-            match keeps_older || self.older.first().is_some() {
+            match (has_memory && is_wanted) || self.older.first().is_some() {
                 true => self.older.push(entry),
                 false => self.cached_since = Some(entry.time),
             }
@@ -125,14 +161,65 @@ impl Journal {
         self.recent.bytes()
     }
 
-    /// The size of all entries that have come into the cache.
-    pub(crate) fn appended_bytes(&self) -> u64 {
-        self.recent.added_bytes
+    /// The size of all entries that have come into the cache while older entries were wanted.
+    pub(crate) fn wanted_bytes(&self) -> u64 {
+        self.older.wanted_bytes
     }
 
-    /// When the oldest of the older entries came into the cache, if there is one.
-    pub(crate) fn oldest_time(&self) -> Option<Time> {
-        self.older.first().map(|entry| entry.time)
+    /// The entries that should stay in the cache.
+    #[inline]
+    pub(crate) fn wanted(&self) -> Wanted {
+        self.older.wanted
+    }
+
+    /// Says which entries should stay in the cache.
+    pub(crate) fn want(&mut self, wanted: Wanted) {
+        self.older.wanted = wanted;
+    }
+
+    /// How much the oldest of the older entries is wanted, and when it came into the cache.
+    pub(crate) fn oldest(&self) -> Option<(Claim, Time)> {
+        let (entry, Wanted { needed_from, spare_from }) = (self.older.first()?, self.wanted());
+        let reaches = |from: Option<Position>| from.is_some_and(|from| from < entry.end());
+        let claim = match (reaches(needed_from), reaches(spare_from)) {
+            (true, _) => Claim::Needed,
+            (false, true) => Claim::Spare,
+            (false, false) => Claim::None,
+        };
+        Some((claim, entry.time))
+    }
+
+    /// About how much memory the needed older entries take, and when the first of them came into
+    /// the cache. `None` if there are none.
+    pub(crate) fn needed_older(&self) -> Option<(usize, Time)> {
+        let first = self.older.ending_behind(self.wanted().needed_from?).next()?;
+        let length = |from: Position| u128::from(self.recent_start().0.saturating_sub(from.0));
+        let all = length(self.older_start()?).max(1);
+        Some(((self.older.bytes() as u128 * length(first.position) / all) as usize, first.time))
+    }
+
+    /// When the first cached entry that ends behind `position` came into the cache.
+    pub(crate) fn time_at(&self, position: Position) -> Option<Time> {
+        let older = self.older.ending_behind(position).next().map(|entry| entry.time);
+        older.or_else(|| self.recent.ending_behind(position).next().map(|entry| entry.time))
+    }
+
+    /// The position from which the cache has the entries that came within `span` before `time`, or
+    /// later. It doesn't lie behind the first recent entry.
+    pub(crate) fn position_before(&self, time: Time, span: Duration) -> Position {
+        let since = Time(time.0.saturating_sub(span.as_nanos() as u64));
+        self.older.first_since(since).map_or(self.recent_start(), |entry| entry.position)
+    }
+
+    /// The time in which the recent entries were written.
+    pub(crate) fn recent_time(&self, now: Time) -> Duration {
+        self.recent.first().map_or(Duration::ZERO, |entry| now.since(entry.time))
+    }
+
+    /// Moves the entries that end behind `from` out of the regions of memory that drain. Returns
+    /// where to go on, if they have more bytes than the `budget`.
+    pub(crate) fn leave_draining(&mut self, from: Position, budget: usize) -> Option<Position> {
+        self.older.leave_draining(from, budget).or_else(|| self.recent.leave_draining(from, budget))
     }
 
     /// The cache has all entries that came after this time. `None` if none has left it yet.

@@ -1,12 +1,13 @@
 //! The *older* entries of the journal cache: those that have left the recent ones, and stay in
-//! memory while the node has some to spare. They are all committed and on disk, and stay even when
-//! their segment is removed.
+//! memory while somebody wants them and the node has memory to spare. They are all committed and on
+//! disk, and stay even when their segment is removed.
 //!
 //! An entry takes at least 4 KiB, however little it holds. So entries with much padding are packed:
 //! several of them are copied into one page, without their padding.
 
 use std::collections::VecDeque;
 
+use crate::journal::cache::Wanted;
 use crate::journal::format::Entry;
 use crate::journal::page::{Page, align_up};
 use crate::journal::recent::RecentEntry;
@@ -69,6 +70,9 @@ pub(super) struct OlderEntries {
     unpacked: usize,
     /// The size of those among them that have much padding.
     bytes_to_pack: usize,
+    pub wanted: Wanted,
+    /// The size of all entries that the journal has appended while older ones were wanted.
+    pub wanted_bytes: u64,
 }
 
 impl OlderEntries {
@@ -133,6 +137,36 @@ impl OlderEntries {
             self.entries.shrink_to(2 * self.entries.len());
         }
         Some(entry)
+    }
+
+    /// Moves the entries that end behind `from` out of draining regions. Returns where to go on, if
+    /// they have more bytes than the `budget`.
+    pub fn leave_draining(&mut self, from: Position, mut budget: usize) -> Option<Position> {
+        // Entries that share a page go on sharing its copy, so no step ends among them.
+        let (mut is_within_pack, mut packed) = (false, None::<Page>);
+        let first = self.find(from, 0);
+        for entry in self.entries.range_mut(first..) {
+            if budget == 0 && !is_within_pack {
+                return Some(entry.position);
+            }
+            budget = budget.saturating_sub(align_up(entry.bytes as usize));
+            let is_packed = entry.at > 0 || entry.page_bytes == 0;
+            if entry.page.is_draining() {
+                let copy = || Page::copy_of(entry.page.bytes());
+                entry.page =
+                    if is_packed { packed.get_or_insert_with(copy).clone() } else { copy() };
+            }
+            if is_packed {
+                is_within_pack = entry.page_bytes == 0;
+                packed.take_if(|_| !is_within_pack);
+            }
+        }
+        None
+    }
+
+    /// The first entry that came into the cache at `time` or later.
+    pub fn first_since(&self, time: Time) -> Option<&OlderEntry> {
+        self.entries.get(self.entries.partition_point(|entry| entry.time < time))
     }
 
     /// The index of the first entry that ends behind `position`. It is `from` or later, and the

@@ -39,6 +39,11 @@ impl Page {
         Rc::get_mut(&mut self.0).expect("the page has no other handle").bytes_mut()
     }
 
+    /// Whether the page keeps memory that should go back to the system. A copy of it doesn't.
+    pub(super) fn is_draining(&self) -> bool {
+        self.0.is_draining()
+    }
+
     /// The page's memory, for a write to the disk.
     pub fn into_buffer(self) -> Rc<DiskBuffer> {
         self.0

@@ -32,7 +32,7 @@ pub struct RecentEntries {
     bytes_max: usize,
     /// How many of the newest entries have no time yet.
     undated: usize,
-    /// The size of all entries that were ever added.
+    /// The size of the entries that were added since it was last taken.
     pub added_bytes: u64,
 }
 
@@ -96,6 +96,22 @@ impl RecentEntries {
             self.bytes -= entry.page.bytes().len();
             self.undated = self.undated.saturating_sub(1);
         }
+    }
+
+    /// Moves the entries that end behind `from` out of draining regions. Returns where to go on, if
+    /// they have more bytes than the `budget`.
+    pub fn leave_draining(&mut self, from: Position, mut budget: usize) -> Option<Position> {
+        let first = self.entries.partition_point(|entry| entry.end <= from);
+        for entry in self.entries.range_mut(first..) {
+            if budget == 0 {
+                return Some(entry.position);
+            }
+            budget = budget.saturating_sub(entry.page.bytes().len());
+            if entry.page.is_draining() {
+                entry.page = Page::copy_of(entry.page.bytes());
+            }
+        }
+        None
     }
 
     /// The oldest entry.

@@ -260,6 +260,26 @@ impl Index {
         Some(self.older.from(offset).chain(recent.map(RunPlace::cached)))
     }
 
+    /// Whether the run with this offset is in the cache, which begins at `cache_start`.
+    pub(crate) fn is_cached(&self, offset: Offset, cache_start: Position) -> bool {
+        let first = self.cached_runs(offset).and_then(|mut runs| runs.next());
+        first.is_some_and(|run| run.position >= cache_start)
+    }
+
+    /// The position of the first run in the cache that has records from this offset on.
+    pub(crate) fn first_cached(&self, offset: Offset, cache_start: Position) -> Option<Position> {
+        let is_before = |run: &CachedRun| run.last_offset < offset || run.position < cache_start;
+        let recent =
+            || self.recent.get(self.recent.partition_point(|run| is_before(&run.cached())));
+        let first = self.older.first_behind(is_before).or_else(|| recent().map(RunPlace::cached));
+        first.map(|run| run.position)
+    }
+
+    /// The number of the recent runs, and their size.
+    pub(crate) fn recent_runs(&self) -> (usize, u64) {
+        (self.recent.len(), self.recent_bytes)
+    }
+
     /// The recent runs from index `at` on.
     pub(crate) fn recent_from(&self, at: usize) -> impl Iterator<Item = &RunPlace> {
         self.recent.range(at.min(self.recent.len())..)

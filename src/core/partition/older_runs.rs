@@ -54,6 +54,12 @@ impl OlderRuns {
         (!self.runs.is_empty()).then_some(self.first)
     }
 
+    /// The first run for which `is_before` is false. It must be true for all runs before that.
+    pub fn first_behind(&self, is_before: impl Fn(&CachedRun) -> bool) -> Option<CachedRun> {
+        let first = self.runs.front().filter(|run| !is_before(run));
+        first.or_else(|| self.runs.get(self.runs.partition_point(is_before))).copied()
+    }
+
     /// The runs with records from this offset on.
     pub fn from(&self, offset: Offset) -> impl Iterator<Item = CachedRun> {
         self.runs.range(self.runs.partition_point(|run| run.last_offset < offset)..).copied()

@@ -6,7 +6,7 @@
 //! atomics for this, and is told its limit by mail.
 //!
 //! - `bounds`: the most memory that the cache may take
-//! - `free_memory`: how much memory the host and the cgroups have left
+//! - `free_memory`: how much memory the host, the cgroups and the limits of the process leave
 //! - `shares`: decides which shard gets memory, and which gives some back
 //! - `shard_side`: what a shard reports, and how it gives memory back
 
@@ -72,6 +72,8 @@ pub(crate) fn start(bounds: CacheBounds, mailboxes: &[Mailbox]) -> io::Result<Ve
         ordered_for: None,
         noted: None,
     };
+    // A shard learns the age from this, and with it that it must watch its readers.
+    (0..mailboxes.len()).for_each(|shard| watch.grant(shard, None));
     let thread = std::thread::Builder::new().name("cache-watch".to_string());
     thread.spawn(move || watch.run(&deliveries))?;
     Ok(sides)

@@ -3,18 +3,32 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::time::Duration;
+use std::time::{Duration, Instant};
+
+use nix::time::{ClockId, clock_gettime};
 
 use super::Grant;
 use super::shares::Need;
 use crate::os::disk_memory::{REGION_BYTES, release_surplus, reserve_regions};
-use hutong_core::shard::boundary::cache::{CacheLimit, CacheUse};
+use hutong_core::shard::boundary::cache::{CacheLimit, CacheUse, Growth};
 
 /// A shard asks for the memory that it will need in this many ticks, at the rate of the last one.
+/// It looks less far ahead if the tick before had less, since a burst may be over already.
 const TICKS_AHEAD: usize = 5;
+const BURST_TICKS_AHEAD: usize = 2;
 /// After its limit was lowered, a shard looks for free memory in this many ticks. Responses and
 /// jobs may still hold some of the evicted entries.
 const SHRINKING_TICKS: u8 = 20;
+/// New memory costs CPU time, so a *busy* shard gets none for entries that nobody is known to need.
+/// It is busy for some ticks after it has used this part of a CPU, or has answered this many
+/// produce requests a second. The part of the CPU alone wouldn't do, since it falls as soon as the
+/// cache grows.
+const BUSY_SHARE: f64 = 0.9;
+const BUSY_REQUESTS_PER_SECOND: f64 = 100_000.0;
+const BUSY_TICKS: u8 = 2;
+/// A shard whose cache has entries that nobody is known to need reports this time. So it is the
+/// first to give memory to another shard.
+const COVERS_PLENTY: Duration = Duration::from_secs(24 * 3600);
 
 /// A shard's last report, for the thread that divides the memory.
 #[derive(Debug, Default)]
@@ -30,15 +44,43 @@ impl Demand {
     }
 }
 
+/// The work that a shard has done until some moment.
+#[derive(Clone, Copy, Debug)]
+struct Work {
+    at: Instant,
+    cpu_time: Duration,
+    requests: u64,
+}
+
+impl Work {
+    fn now(requests: u64) -> Option<Work> {
+        let cpu_time = clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).ok()?.into();
+        Some(Work { at: Instant::now(), cpu_time, requests })
+    }
+
+    fn is_busy_since(self, before: Work) -> bool {
+        let time = self.at - before.at;
+        self.cpu_time.saturating_sub(before.cpu_time) > time.mul_f64(BUSY_SHARE)
+            || self.requests.saturating_sub(before.requests) as f64
+                > time.as_secs_f64() * BUSY_REQUESTS_PER_SECOND
+    }
+}
+
 /// The state that a shard's driver keeps for the journal cache.
 #[derive(Debug, Default)]
 pub struct ShardCache {
     demand: Arc<Demand>,
     /// Whether a tick has passed since the last report.
     is_report_due: bool,
-    appended_bytes: u64,
+    wanted_bytes: u64,
+    /// The size of the wanted entries in the tick before the last one.
+    appended_before: usize,
     limit_bytes: usize,
     shrinking_ticks: u8,
+    /// The shard's work until the last report, if wanted entries were appended then.
+    work: Option<Work>,
+    /// For how many more ticks the shard counts as busy.
+    busy_ticks: u8,
 }
 
 impl ShardCache {
@@ -76,11 +118,63 @@ impl ShardCache {
         if !std::mem::take(&mut self.is_report_due) {
             return;
         }
-        let CacheUse { older_bytes, recent_room, appended_bytes, covers, .. } = cache_use();
-        let appended = appended_bytes.saturating_sub(self.appended_bytes);
-        self.appended_bytes = appended_bytes;
-        let coming = (TICKS_AHEAD * appended as usize).saturating_sub(recent_room);
-        self.demand.bytes.store(older_bytes + coming, Relaxed);
+        let used = cache_use();
+        let before = std::mem::replace(&mut self.wanted_bytes, used.wanted_bytes);
+        let appended = used.wanted_bytes.saturating_sub(before) as usize;
+        let work = if appended > 0 { Work::now(used.produced) } else { None };
+        self.busy_ticks = match (std::mem::replace(&mut self.work, work), work) {
+            (Some(before), Some(work)) if work.is_busy_since(before) => BUSY_TICKS,
+            _ => self.busy_ticks.saturating_sub(1),
+        };
+        let Need { bytes, covers } = self.need(used, appended);
+        self.appended_before = appended;
+        self.demand.bytes.store(bytes, Relaxed);
         self.demand.covers_ms.store(covers.as_millis() as u64, Relaxed);
+    }
+
+    /// The memory that the shard asks for, after it has `appended` this much in the last tick.
+    fn need(&self, used: CacheUse, appended: usize) -> Need {
+        let lasting = TICKS_AHEAD * appended.min(self.appended_before);
+        let coming = lasting.max(BURST_TICKS_AHEAD * appended).saturating_sub(used.recent_room);
+        let all = used.older_bytes + coming;
+        let needed = used.needed_bytes + if used.growth == Growth::Needed { coming } else { 0 };
+        let has_spare = used.older_bytes > used.needed_bytes + REGION_BYTES;
+        Need {
+            bytes: if self.busy_ticks > 0 { needed.max(all.min(self.limit_bytes)) } else { all },
+            covers: if has_spare { COVERS_PLENTY } else { used.needed_for },
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shard_is_busy_by_its_cpu_time_or_by_its_requests() {
+        let before = Work { at: Instant::now(), cpu_time: Duration::ZERO, requests: 0 };
+        let is_busy = |cpu_ms, requests| {
+            let at = before.at + Duration::from_millis(100);
+            Work { at, cpu_time: Duration::from_millis(cpu_ms), requests }.is_busy_since(before)
+        };
+        assert_eq!([is_busy(60, 300), is_busy(95, 300), is_busy(40, 200_000)], [false, true, true]);
+    }
+
+    #[test]
+    fn a_busy_shard_keeps_its_memory_and_asks_for_more_only_if_somebody_needs_the_entries() {
+        const MIB: usize = 1 << 20;
+        let asks = |busy_ticks, growth, needed_mib: usize| {
+            let (limit_bytes, appended_before) = (128 * MIB, 10 * MIB);
+            let cache =
+                ShardCache { busy_ticks, limit_bytes, appended_before, ..ShardCache::default() };
+            let (older_bytes, needed_bytes) = (100 * MIB, needed_mib * MIB);
+            let used = CacheUse { older_bytes, needed_bytes, growth, ..CacheUse::default() };
+            let Need { bytes, covers } = cache.need(used, 10 * MIB);
+            (bytes / MIB, covers == COVERS_PLENTY)
+        };
+        assert_eq!(asks(0, Growth::Spare, 0), (150, true));
+        assert_eq!(asks(1, Growth::Spare, 0), (128, true));
+        assert_eq!(asks(1, Growth::Needed, 10), (128, true));
+        assert_eq!(asks(1, Growth::Needed, 100), (150, false));
     }
 }

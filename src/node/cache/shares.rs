@@ -49,7 +49,7 @@ impl Supply {
 pub(super) struct Need {
     /// The size of the shard's older entries, with those that will soon be added.
     pub bytes: usize,
-    /// The time that the shard's cache covers.
+    /// The time for which the shard's cache has the entries that are needed.
     pub covers: Duration,
 }
 
@@ -61,6 +61,8 @@ struct Share {
     covers: Duration,
     /// For how many checks in a row the shard has had more regions than it needs.
     surplus_checks: u32,
+    /// The most regions that the shard has needed in these checks.
+    most_wanted: usize,
 }
 
 /// The regions of all shards.
@@ -110,8 +112,10 @@ impl Shares {
             // One spare region stays, so that a light load doesn't get a new one for each entry.
             let has_surplus = share.regions > share.wanted + 1;
             share.surplus_checks = if has_surplus { share.surplus_checks + 1 } else { 0 };
+            share.most_wanted = if has_surplus { share.most_wanted.max(share.wanted) } else { 0 };
             if share.surplus_checks >= SURPLUS_CHECKS {
-                share.regions = share.wanted + 1;
+                share.regions = share.regions.min(share.most_wanted + 1);
+                (share.surplus_checks, share.most_wanted) = (0, 0);
             }
         }
         match supply {

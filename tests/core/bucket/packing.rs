@@ -216,3 +216,18 @@ fn uploads_and_consumers_take_their_records_from_the_journal_cache() {
     cluster.limit_caches(0, None);
     assert_has(cluster, T, 0..200);
 }
+
+#[test]
+fn records_stay_in_the_journal_cache_until_they_are_uploaded() {
+    let cluster = &mut tiered(1, &[]);
+    cluster.limit_caches(1 << 30, Some(std::time::Duration::from_secs(300)));
+    cluster.set(None, "hutong.bucket.pack.ms", "60000").expect("it is set");
+    // Each record waits for its segment and its pack much longer than for a first consumer.
+    for offset in 0..100 {
+        fill(cluster, T, offset..offset + 1);
+        cluster.pass_until(2000, |_| false);
+    }
+    assert!(local_start(cluster) > 30);
+    assert_eq!(cluster.take_job_bytes(0).0, 0);
+    assert!(cluster.cache_use(0).older_bytes < 70 * 4096);
+}

@@ -1,4 +1,5 @@
-//! Tests that the older entries of the journal cache stand in for the disk, and give way.
+//! Tests that the older entries of the journal cache stand in for the disk, stay while somebody
+//! needs them, and give way.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -7,10 +8,14 @@ use crate::cluster::kept::{self, read};
 use crate::cluster::settled::{offsets, put};
 use crate::cluster::with_roles;
 use hutong_core::dense::jobs::Task;
+use hutong_core::shard::boundary::cache::Growth;
 use hutong_core::shard::output::Output;
+use hutong_protocol::model::ids::ConnectionId;
+use hutong_testkit::requests::fetch_from;
 use hutong_testkit::{Cluster, Outcome};
 
 const PLENTY: usize = 1 << 30;
+const AGE: Duration = Duration::from_secs(300);
 /// Segments with records of the first size are kept, and those with the second are copied.
 const LARGE: usize = 16_000;
 const SMALL: usize = 1000;
@@ -77,18 +82,27 @@ fn a_copy_whose_entries_are_recalled_reads_the_disk() {
 }
 
 #[test]
-fn small_entries_take_little_memory_and_leave_at_their_age() {
-    let (mut cluster, age) = (cluster(1), Duration::from_secs(300));
-    cluster.limit_caches(PLENTY, Some(age));
+fn small_entries_take_little_memory_and_stay_at_any_age_in_a_cache_of_a_given_size() {
+    let mut cluster = cluster(1);
     fill(&mut cluster, 0..1000, 10);
+    cluster.pass_until(400_000, |_| false);
     let older_bytes = cluster.cache_use(0).older_bytes;
     assert!((1..2000 * 4096 / 6).contains(&older_bytes), "{older_bytes}");
     assert_eq!(read(&mut cluster, TOPICS, 1000), 0);
-    cluster.pass_until(280_000, |_| false);
-    assert_eq!(cluster.cache_use(0).older_bytes, older_bytes);
-    assert!(cluster.cache_use(0).covers >= Duration::from_secs(280));
-    cluster.pass_until(22_000, |_| false);
-    assert_eq!(cluster.cache_use(0).older_bytes, 0);
+    assert!(cluster.cache_use(0).covers >= Duration::from_secs(400));
+}
+
+#[test]
+fn deleted_records_leave_a_cache_of_a_given_size() {
+    let (mut cluster, count) = (cluster(1), count_of(LARGE));
+    fill(&mut cluster, 0..count, LARGE);
+    let all = cluster.cache_use(0).older_bytes;
+    cluster.delete_records(0, "a", count as i64 / 2);
+    cluster.pass_until(12_000, |_| false);
+    assert!(cluster.cache_use(0).older_bytes > all / 10 * 9, "the other topic has these entries");
+    cluster.delete_topic(0, "b");
+    cluster.pass_until(12_000, |_| false);
+    assert!((all / 3..all / 2).contains(&cluster.cache_use(0).older_bytes));
 }
 
 #[test]
@@ -196,4 +210,228 @@ fn only_records_from_the_disk_count_as_misses_and_name_their_reader() {
         assert!(readers.iter().all(|reader| reader.client_id == "late"));
         assert_eq!(readers.iter().map(|reader| reader.bytes).sum::<u64>(), uncached.fetch.bytes);
     }
+}
+
+/// A cluster whose caches go by their readers, with a producer of "a".
+struct Load {
+    cluster: Cluster,
+    end: i64,
+    value_bytes: usize,
+    /// The producer writes a record this often.
+    pause_ms: u64,
+}
+
+/// A consumer of "a" at the leader.
+struct Consumer {
+    connection: ConnectionId,
+    next: i64,
+}
+
+impl Load {
+    fn new(nodes: usize) -> Load {
+        Load::on(kept::cluster(nodes))
+    }
+
+    fn on(mut cluster: Cluster) -> Load {
+        cluster.limit_caches(PLENTY, Some(AGE));
+        Load { cluster, end: 0, value_bytes: LARGE, pause_ms: 100 }
+    }
+
+    fn consumer(&mut self, next: i64) -> Consumer {
+        Consumer { connection: self.cluster.new_connection(self.cluster.leader()), next }
+    }
+
+    fn poll(&mut self, consumer: &mut Consumer) {
+        let request = fetch_from("a", &[(0, consumer.next)]).with_max_wait_ms(0);
+        let call = self.cluster.send_on(consumer.connection, 12, &request);
+        self.cluster.run_ms(2);
+        let Some(Outcome::At(next)) = self.cluster.fetched(&call, consumer.next) else {
+            panic!("no records from offset {}", consumer.next)
+        };
+        consumer.next = next;
+    }
+
+    /// Produces for this long, while these consumers keep up.
+    fn run(&mut self, seconds: u64, consumers: &mut [&mut Consumer]) {
+        let until = self.cluster.now_ms() + 1000 * seconds;
+        while self.cluster.now_ms() < until {
+            let next_ms = self.cluster.now_ms() + self.pause_ms;
+            let (leader, value) = (self.cluster.leader(), vec![self.end as u8; self.value_bytes]);
+            assert_eq!(self.cluster.produce_value(leader, "a", -1, &value), Outcome::At(self.end));
+            self.end += 1;
+            consumers.iter_mut().for_each(|consumer| self.poll(consumer));
+            self.cluster.pass_until(next_ms.saturating_sub(self.cluster.now_ms()), |_| false);
+        }
+    }
+
+    /// Lets a consumer read to the end. Returns the bytes that the disk has read for it.
+    fn catch_up(&mut self, consumer: &mut Consumer) -> u64 {
+        let before = self.cluster.read_bytes(self.cluster.leader());
+        while consumer.next < self.end {
+            self.poll(consumer);
+        }
+        self.cluster.read_bytes(self.cluster.leader()) - before
+    }
+
+    /// How many seconds of the load the older entries of a node have.
+    fn seconds_at(&self, node: usize) -> u64 {
+        let records = self.cluster.cache_use(node).older_bytes / LARGE.next_multiple_of(4096);
+        records as u64 * self.pause_ms / 1000
+    }
+
+    fn seconds(&self) -> u64 {
+        self.seconds_at(self.cluster.leader())
+    }
+}
+
+#[test]
+fn the_cache_grows_only_while_a_consumer_is_behind() {
+    let mut load = Load::new(1);
+    let (mut steady, mut pausing) = (load.consumer(0), load.consumer(0));
+    load.run(20, &mut [&mut steady, &mut pausing]);
+    assert!(load.seconds() <= 1);
+    load.run(100, &mut [&mut steady]);
+    assert!((95..=102).contains(&load.seconds()), "{}", load.seconds());
+    assert_eq!(load.catch_up(&mut pausing), 0);
+    load.run(4, &mut [&mut steady, &mut pausing]);
+    assert!(load.seconds() <= 1);
+}
+
+#[test]
+fn a_consumer_that_never_returns_is_forgotten_at_the_age_of_the_cache() {
+    let mut load = Load::new(1);
+    let (mut steady, mut gone) = (load.consumer(0), load.consumer(0));
+    load.pause_ms = 500;
+    load.run(40, &mut [&mut steady, &mut gone]);
+    load.cluster.hang_up(gone.connection);
+    load.run(290, &mut [&mut steady]);
+    assert!(load.seconds() >= 270, "{}", load.seconds());
+    load.run(15, &mut [&mut steady]);
+    assert_eq!(load.seconds(), 0);
+}
+
+#[test]
+fn a_look_at_some_records_is_soon_forgotten() {
+    let mut load = Load::new(1);
+    let mut steady = load.consumer(0);
+    load.run(10, &mut [&mut steady]);
+    let mut once = load.consumer(load.end - 1);
+    load.poll(&mut once);
+    load.cluster.hang_up(once.connection);
+    load.run(7, &mut [&mut steady]);
+    assert!(load.seconds() <= 1, "{}", load.seconds());
+}
+
+#[test]
+fn a_consumer_that_returns_on_a_new_connection_takes_the_place_of_one_stopped_reader() {
+    for is_closed in [true, false] {
+        let mut load = Load::new(1);
+        let (mut first, mut second) = (load.consumer(0), load.consumer(0));
+        load.run(20, &mut [&mut first, &mut second]);
+        for consumer in [&first, &second].into_iter().filter(|_| is_closed) {
+            load.cluster.hang_up(consumer.connection);
+        }
+        load.run(20, &mut []);
+        // Both begin again at a committed offset, a second before they have stopped.
+        let mut first = load.consumer(first.next - 10);
+        assert_eq!(load.catch_up(&mut first), 0);
+        load.run(10, &mut [&mut first]);
+        let mut second = load.consumer(second.next - 10);
+        assert_eq!(load.catch_up(&mut second), 0);
+        load.run(4, &mut [&mut first, &mut second]);
+        assert!(load.seconds() <= 1, "{}", load.seconds());
+    }
+}
+
+#[test]
+fn a_replay_does_not_take_the_place_of_a_consumer_that_pauses() {
+    let mut load = Load::new(1);
+    let mut pausing = load.consumer(0);
+    load.run(3, &mut [&mut pausing]);
+    load.run(5, &mut []);
+    let mut replay = load.consumer(0);
+    load.catch_up(&mut replay);
+    load.run(20, &mut [&mut replay]);
+    assert_eq!(load.catch_up(&mut pausing), 0);
+}
+
+#[test]
+fn a_reader_at_the_end_of_an_idle_partition_holds_nothing_until_records_come() {
+    let mut load = Load::new(1);
+    let mut waiting = load.consumer(0);
+    load.poll(&mut waiting);
+    let other = load.cluster.new_connection(0);
+    for offset in 0..200 {
+        load.cluster.produce_value(0, "b", -1, &[0; LARGE]);
+        let call = load.cluster.send_on(other, 12, &fetch_from("b", &[(0, offset)]));
+        call.answer(&mut load.cluster);
+        load.cluster.pass_until(100, |_| false);
+    }
+    assert!(load.seconds() <= 1, "{}", load.seconds());
+    load.run(30, &mut []);
+    assert_eq!(load.catch_up(&mut waiting), 0);
+}
+
+#[test]
+fn records_without_a_reader_wait_for_a_first_one_but_not_for_ever() {
+    let mut load = Load::new(1);
+    load.run(12, &mut []);
+    let mut first = load.consumer(0);
+    assert_eq!(load.catch_up(&mut first), 0);
+
+    let mut load = Load::new(1);
+    load.run(30, &mut []);
+    assert!((12..=15).contains(&load.seconds()), "{}", load.seconds());
+    assert_eq!(load.cluster.cache_use(0).needed_bytes, 0);
+    load.run(20, &mut []);
+    let used = load.cluster.cache_use(0);
+    assert_eq!((used.older_bytes, used.growth), (0, Growth::None));
+    // After a rest, the next burst waits again.
+    load.cluster.pass_until(30_000, |_| false);
+    let from = load.end;
+    load.run(12, &mut []);
+    let mut first = load.consumer(from);
+    assert_eq!(load.catch_up(&mut first), 0);
+}
+
+#[test]
+fn a_leader_keeps_what_an_absent_member_lacks_and_followers_keep_nothing() {
+    let (cluster, leader, [away, other]) = with_roles(kept::cluster(3));
+    let mut load = Load::on(cluster);
+    let mut steady = load.consumer(0);
+    load.run(10, &mut [&mut steady]);
+    assert!(load.seconds() <= 1);
+    load.cluster.kill(away);
+    load.run(40, &mut [&mut steady]);
+    assert!(load.seconds() >= 35 && load.cluster.cache_use(other).older_bytes == 0);
+    load.cluster.restart(away);
+    load.run(10, &mut [&mut steady]);
+    assert!(!load.cluster.log_of(leader).iter().any(|line| line.contains("snapshot")));
+    assert_eq!((load.cluster.read_bytes(leader), load.seconds() <= 1), (0, true));
+}
+
+#[test]
+fn a_leader_that_is_deposed_forgets_its_consumers() {
+    let (cluster, old, _) = with_roles(kept::cluster(3));
+    let mut load = Load::on(cluster);
+    let mut steady = load.consumer(0);
+    load.run(10, &mut [&mut steady]);
+    load.cluster.cut_off(old, true);
+    load.cluster.run_ms(3000);
+    load.cluster.cut_off(old, false);
+    load.cluster.run_ms(500);
+    assert_ne!(load.cluster.leader(), old);
+    let mut steady = load.consumer(steady.next);
+    load.run(8, &mut [&mut steady]);
+    assert!(load.seconds_at(old) <= 1, "{}", load.seconds_at(old));
+}
+
+#[test]
+fn small_runs_wait_for_their_copy() {
+    let mut load = Load::new(1);
+    (load.value_bytes, load.pause_ms) = (SMALL, 140);
+    let mut steady = load.consumer(0);
+    load.run(150, &mut [&mut steady]);
+    let (jobs_read, copied) = load.cluster.take_job_bytes(0);
+    assert!(jobs_read == 0 && copied > 0, "{jobs_read} {copied}");
 }

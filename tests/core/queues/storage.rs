@@ -51,6 +51,26 @@ fn records_on_disk_come_a_few_at_a_time_again_and_as_letters() {
 }
 
 #[test]
+fn the_journal_cache_keeps_what_a_queue_lacks_whichever_worker_has_read_last() {
+    let cluster = &mut small(false, &[]);
+    cluster.limit_caches(1 << 30, Some(std::time::Duration::from_secs(300)));
+    let put_for = |cluster: &mut Cluster, seconds: usize| {
+        for _ in 0..seconds {
+            try_put(cluster, HERE, &[(vec![0; 20_000], Vec::new())], 0).unwrap();
+            cluster.pass_until(1000, |_| false);
+        }
+    };
+    let mut first = worker(cluster);
+    put_for(cluster, 1);
+    assert_eq!(first.drain(cluster).len(), 1);
+    put_for(cluster, 30);
+    assert_eq!(worker(cluster).drain(cluster).len(), 30);
+    assert_eq!(cluster.read_bytes(0), 0);
+    cluster.pass_until(4000, |_| false);
+    assert_eq!(cluster.cache_use(0).older_bytes, 0);
+}
+
+#[test]
 fn the_holes_of_compaction_are_finished_without_a_consumer() {
     let cluster = &mut small(true, &[]);
     let compacted =

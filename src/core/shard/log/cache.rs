@@ -9,9 +9,9 @@ use hutong_protocol::model::time::Time;
 
 impl Log {
     /// Keeps the recent entries within their limit. Those that leave stay in the cache if the shard
-    /// `keeps_older` entries. Returns whether any have left.
-    pub fn evict_recent(&mut self, keeps_older: bool, now: Time) -> bool {
-        let runs = self.journal.evict_recent(self.applied.end, keeps_older, now);
+    /// `has_memory` for them, and somebody may want them. Returns whether any have left.
+    pub fn evict_recent(&mut self, has_memory: bool, now: Time) -> bool {
+        let runs = self.journal.evict_recent(self.applied.end, has_memory, now);
         if let Some(runs) = runs {
             self.on_evicted(runs);
         }

@@ -1,11 +1,14 @@
-//! Lends a job those of its records that the journal cache still has.
+//! Lends a job those of its records that the journal cache still has, and says which records
+//! wait there for their upload.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use crate::dense::cached::{BlockName, CachedBlocks};
 use crate::dense::{Block, Job};
 use crate::partition::older_runs::CachedRun;
 use crate::shard::log::Log;
+use crate::shard::settle::context::Context;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Position;
 
@@ -14,6 +17,22 @@ const RUNS_MAX: usize = 1 << 19;
 /// For the same reason, the shard looks up only as many blocks as so many steps of upkeep have
 /// items. A merge of 100,000 partitions has enough blocks to hold the shard up for an election.
 const STEPS_MAX: usize = 8;
+
+impl Context<'_> {
+    /// The position of the first cached record that belongs in the bucket and isn't there yet,
+    /// among the partitions in these slots. `None` if none of them uploads its next records.
+    pub(crate) fn first_to_upload(&self, slots: Range<usize>) -> Option<Position> {
+        self.bucket_owner()?;
+        let log = &self.group.log;
+        let firsts = log.partitions.within(slots).filter_map(|partition| {
+            let from = log.stores.packs.end(partition.key).max(partition.log_start());
+            let first = || partition.index.first_cached(from, log.journal.cache_start());
+            (self.upload_end(partition.key) > partition.log_end())
+                .then(|| first().unwrap_or(log.applied().end))
+        });
+        firsts.min()
+    }
+}
 
 /// Lets a job that is about to start read from the journal cache.
 pub(super) fn lend_cache(log: &mut Log, job: &mut Job, step_items: usize) {

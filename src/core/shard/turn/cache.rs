@@ -1,13 +1,20 @@
 //! Keeps the older entries of a shard's journals within the memory that the node gives the shard.
 //!
-//! The journals share that memory, and the oldest entry of them all goes first. So each journal
-//! covers about the same time, and a busy one may have most of the memory.
+//! Entries that nobody wants leave at once (`cache_needs`). The journals share the memory. If it is
+//! short, entries go first that nobody is known to need, and then the oldest entry of all journals.
 
 use std::time::Duration;
 
+use hutong_memory::disk_memory::drain_surplus_regions;
+
+use crate::journal::Journal;
+use crate::journal::cache::Claim;
 use crate::shard::Shard;
-use crate::shard::boundary::cache::{CacheLimit, CacheUse};
-use hutong_protocol::model::time::Time;
+use crate::shard::boundary::cache::{CacheLimit, CacheUse, Growth};
+use crate::shard::turn::cache_needs::Needs;
+use hutong_protocol::model::ids::RaftGroupId;
+use hutong_protocol::model::position::Position;
+use hutong_protocol::model::time::{Now, Time};
 
 /// One turn evicts about this much memory at most. Each entry counts with at least
 /// `ENTRY_STEP_BYTES`.
@@ -15,16 +22,26 @@ const STEP_BYTES: usize = 64 << 20;
 const ENTRY_STEP_BYTES: usize = 16 << 10;
 /// A journal evicts up to this many entries before the ages of all journals are compared again.
 const ENTRIES_IN_A_ROW: usize = 16;
-/// How often the cache is checked for entries that are too old, and for the end of loans to jobs.
+/// One turn looks at this many bytes of entries at most, to move them out of draining regions.
+const MOVED_BYTES_MAX: usize = 16 << 20;
+/// How often the cache is checked for the end of loans to jobs.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// On a quiet shard, entries that are too old are evicted at most this often.
-const QUIET_INTERVAL: Duration = Duration::from_secs(1);
+/// Responses and jobs may still hold evicted entries when the limit is lowered. So the surplus
+/// regions are drained once more after this time.
+const DRAIN_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// The limit of a shard's older entries, and when they are next compared with it.
 #[derive(Debug)]
 pub(crate) struct CacheUpkeep {
     pub limit: CacheLimit,
     pub due: Option<Time>,
+    pub(super) needs: Needs,
+    /// The limit at the last check.
+    checked_bytes: usize,
+    /// When the surplus regions are drained, the latest time first.
+    drains: Vec<Time>,
+    /// The journals whose entries must still be moved out of draining regions, and from where.
+    unmoved: Vec<(RaftGroupId, Position)>,
     /// When the shard was opened, with an empty cache.
     began: Time,
 }
@@ -32,39 +49,77 @@ pub(crate) struct CacheUpkeep {
 impl CacheUpkeep {
     /// A shard keeps no older entries until the node gives it memory for them.
     pub fn new(now: Time) -> CacheUpkeep {
-        CacheUpkeep { limit: CacheLimit::default(), due: None, began: now }
+        CacheUpkeep {
+            limit: CacheLimit::default(),
+            due: None,
+            needs: Needs::default(),
+            checked_bytes: 0,
+            drains: Vec::new(),
+            unmoved: Vec::new(),
+            began: now,
+        }
     }
 
     /// The limit, or what is in the cache, has changed.
     pub fn check_now(&mut self) {
         self.due = Some(Time(0));
     }
+
+    /// Entries have left the recent ones of a journal.
+    #[inline]
+    pub fn on_evicted(&mut self) {
+        if self.limit.bytes > 0 {
+            self.check_now();
+        } else if let Some(due) = &mut self.due
+            && self.limit.age.is_some()
+        {
+            *due = self.needs.not_before.min(*due);
+        }
+    }
 }
 
 impl Shard {
-    /// Evicts the older entries that exceed the limit, or are too old.
-    pub(crate) fn tend_cache(&mut self, now: Time) {
+    /// Evicts the older entries that nobody wants or that exceed the limit, and frees their memory.
+    pub(crate) fn tend_cache(&mut self, now: Now) {
+        let CacheLimit { bytes, age } = self.cache.limit;
+        self.fetches.known_readers.age = age;
+        if bytes < std::mem::replace(&mut self.cache.checked_bytes, bytes) {
+            self.cache.drains = vec![now.time + DRAIN_AGAIN_AFTER, now.time];
+        }
+        let (review, now) = (self.review_cache(now), now.time);
+        let is_within_limit = self.evict_older(now);
+        let mut has_loans = false;
+        for group in self.groups.iter_mut() {
+            has_loans |= group.log.journal.tend_lendings();
+        }
+        let next_step = if is_within_limit { self.drain_regions(now) } else { Some(now) };
+        let loans = has_loans.then(|| now + CHECK_INTERVAL);
+        self.cache.due = [review, next_step, loans].into_iter().flatten().min();
+    }
+
+    /// Returns false if more must be evicted in the next turn.
+    fn evict_older(&mut self, now: Time) -> bool {
         let CacheLimit { bytes: bytes_max, age } = self.cache.limit;
-        let is_too_old = |time: Time| age.is_some_and(|age| now.since(time) >= age);
+        let oldest = |journal: &Journal| {
+            let (claim, time) = journal.oldest()?;
+            let is_too_old = age.is_some_and(|age| now.since(time) >= age);
+            Some((if is_too_old { Claim::None } else { claim }, time))
+        };
+        let must_go = |claim: Claim, bytes: usize| claim == Claim::None || bytes > bytes_max;
         let mut bytes: usize =
             self.groups.iter().map(|group| group.log.journal.older_bytes()).sum();
         let mut step_bytes = 0;
-        let due = loop {
+        while step_bytes < STEP_BYTES {
             let logs = self.groups.iter_mut().map(|group| &mut group.log);
-            let dated = logs.filter_map(|log| Some((log.journal.oldest_time()?, log)));
-            let Some((oldest, log)) = dated.min_by_key(|(time, _)| *time) else { break None };
-            if bytes <= bytes_max && !is_too_old(oldest) {
-                break age.map(|age| (oldest + age).max(now + QUIET_INTERVAL));
-            }
-            if step_bytes >= STEP_BYTES {
-                break Some(now);
-            }
+            let ranked = logs.filter_map(|log| Some((oldest(&log.journal)?, log)));
+            let first = ranked.min_by_key(|(rank, _)| *rank);
+            let Some(((claim, _), log)) = first.filter(|((claim, _), _)| must_go(*claim, bytes))
+            else {
+                return true;
+            };
             for _ in 0..ENTRIES_IN_A_ROW {
-                if !log
-                    .journal
-                    .oldest_time()
-                    .is_some_and(|time| bytes > bytes_max || is_too_old(time))
-                {
+                let next = oldest(&log.journal);
+                if !next.is_some_and(|(next, _)| next == claim && must_go(claim, bytes)) {
                     break;
                 }
                 let before = log.journal.older_bytes();
@@ -73,26 +128,48 @@ impl Shard {
                 bytes -= freed;
                 step_bytes += freed.max(ENTRY_STEP_BYTES);
             }
-        };
-        let mut has_loans = false;
-        for group in self.groups.iter_mut() {
-            has_loans |= group.log.journal.tend_lendings();
         }
-        self.cache.due = due.into_iter().chain(has_loans.then(|| now + CHECK_INTERVAL)).min();
+        false
+    }
+
+    /// Moves the entries out of the regions that go back to the system. The entries of a quiet
+    /// journal outlive their neighbours, and each would keep a huge page. Returns when to go on.
+    fn drain_regions(&mut self, now: Time) -> Option<Time> {
+        let CacheUpkeep { drains, unmoved, .. } = &mut self.cache;
+        if unmoved.is_empty() && drains.pop_if(|due| *due <= now).is_some() {
+            drain_surplus_regions();
+            unmoved.extend(self.groups.iter().map(|group| (group.log.id, Position(0))));
+        }
+        let Some((id, from)) = unmoved.pop() else { return drains.last().copied() };
+        let journal = self.groups.get_mut(id).map(|group| &mut group.log.journal);
+        let rest = journal.and_then(|journal| journal.leave_draining(from, MOVED_BYTES_MAX));
+        unmoved.extend(rest.map(|from| (id, from)));
+        Some(now)
     }
 
     /// How much of the journals is in memory.
     pub fn cache_use(&self, now: Time) -> CacheUse {
         let journals = || self.groups.iter().map(|group| &group.log.journal);
-        let room = journals()
+        let wanted = || journals().filter(|journal| journal.wanted().is_any());
+        let room = wanted()
             .map(|journal| journal.recent_bytes_max().saturating_sub(journal.recent_bytes()));
+        let growth = wanted().map(|journal| match journal.wanted().needed_from {
+            None if self.cache.limit.age.is_some() => Growth::Spare,
+            _ => Growth::Needed,
+        });
+        let needed = || journals().filter_map(|journal| journal.needed_older());
+        let needed_since = needed().map(|(_, time)| time).min();
         let since = journals().filter_map(|journal| journal.cached_since()).max();
         CacheUse {
             recent_bytes: journals().map(|journal| journal.recent_bytes()).sum(),
             recent_room: room.min().unwrap_or(usize::MAX),
             older_bytes: journals().map(|journal| journal.older_bytes()).sum(),
+            needed_bytes: needed().map(|(bytes, _)| bytes).sum(),
+            needed_for: now.since(needed_since.unwrap_or(now)),
+            growth: growth.max().unwrap_or_default(),
             older_bytes_max: self.cache.limit.bytes,
-            appended_bytes: journals().map(|journal| journal.appended_bytes()).sum(),
+            wanted_bytes: journals().map(|journal| journal.wanted_bytes()).sum(),
+            produced: self.released(),
             covers: now.since(since.unwrap_or(self.cache.began)),
         }
     }

@@ -2,7 +2,10 @@
 //! the caches, the disk reads and the repairs of fetches. It never waits for records, and answers
 //! no client.
 
+use std::hash::BuildHasher;
 use std::ops::Range;
+
+use rustc_hash::FxBuildHasher;
 
 use crate::metadata::PartitionPlacement;
 use crate::queues::QueueId;
@@ -22,7 +25,7 @@ use hutong_protocol::model::time::Time;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReadFor {
     /// A ShareFetch request, and its client.
-    Call(Caller, ConnectionId),
+    Call(Caller, Worker),
     /// The dead letters of a queue.
     Letters(RaftGroupId, QueueId),
     /// The records are read to count them and to find their ages, for the metrics.
@@ -31,11 +34,25 @@ pub(crate) enum ReadFor {
     Move(PartitionKey),
 }
 
+/// A client that takes records from a queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Worker {
+    pub connection: ConnectionId,
+    /// A hash of the share group's name.
+    pub group_hash: u64,
+}
+
+impl Worker {
+    pub(crate) fn new(connection: ConnectionId, share_group: &str) -> Worker {
+        Worker { connection, group_hash: FxBuildHasher.hash_one(share_group) }
+    }
+}
+
 impl ReadFor {
     /// The client that gets the records. `None` if the broker reads them for itself.
     pub(super) fn connection(self) -> Option<ConnectionId> {
         match self {
-            ReadFor::Call(_, connection) => Some(connection),
+            ReadFor::Call(_, worker) => Some(worker.connection),
             ReadFor::Letters(..) | ReadFor::Survey | ReadFor::Move(_) => None,
         }
     }

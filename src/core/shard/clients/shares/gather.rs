@@ -12,7 +12,7 @@ use super::spot::{Named, Spot, Start};
 use super::taken::{Batch, Delivery};
 use crate::queues::{Env, Kind, Live, Step, Want};
 use crate::replicated::Caller;
-use crate::shard::clients::fetch::{Found, Read, ReadFor};
+use crate::shard::clients::fetch::{Found, Read, ReadFor, Worker};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::BatchHeader;
 use hutong_protocol::kafka::slice::OpenBatch;
@@ -62,7 +62,8 @@ impl Sharing<'_> {
                     Some((step, batches)) => self.take_opened(call, step, &batches),
                     None => {
                         let now = self.now.time;
-                        let purpose = ReadFor::Call(caller, call.ticket.connection());
+                        let worker = Worker::new(call.ticket.connection(), &call.group);
+                        let purpose = ReadFor::Call(caller, worker);
                         let (fetches, mut context) = self.fetching();
                         match fetches.read_for_broker(now, purpose, read, &mut context) {
                             Some(found) => self.take_found(call, reading, found),

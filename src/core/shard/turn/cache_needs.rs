@@ -1,0 +1,302 @@
+//! Finds out which entries of the journal cache somebody still needs.
+//!
+//! A *round* goes through the partitions of all groups, in steps. Its result for each journal is a
+//! position, so nothing is noted for single entries or records. A wrong result only costs memory,
+//! or a read from the disk.
+//!
+//! | who | needs the entries from |
+//! |---|---|
+//! | a consumer, a mirror, a queue or a move | a little before its next record |
+//! | a member of the group | the end of its journal |
+//! | the bucket | the first record that isn't uploaded |
+//! | a first consumer that may come | some seconds ago, in spare memory |
+//! | the copies of small runs | the journal's start, in spare memory |
+//!
+//! A cache whose size an option has set keeps all records that aren't deleted.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use crate::journal::Journal;
+use crate::journal::cache::Wanted;
+use crate::shard::Shard;
+use crate::shard::replication::RaftGroup;
+use hutong_protocol::limits::{JOURNAL_CACHE_AGE, SMALL_RUN_BYTES};
+use hutong_protocol::model::ids::{NodeId, RaftGroupId};
+use hutong_protocol::model::position::Position;
+use hutong_protocol::model::time::{Now, Time};
+
+/// The pauses between two steps of a round, and at least between two rounds.
+const STEP_PAUSE: Duration = Duration::from_millis(20);
+const ROUND_PAUSE: Duration = Duration::from_millis(250);
+/// While nothing is written, a round begins this often: if older entries wait for their readers,
+/// and otherwise.
+const WAITING_INTERVAL: Duration = Duration::from_secs(1);
+const IDLE_INTERVAL: Duration = Duration::from_secs(5);
+/// Entries stay this far before the last reader, in time and at most in bytes. A consumer that
+/// restarts goes back to its committed offset.
+const REPEAT_TIME: Duration = Duration::from_secs(2);
+const REPEAT_BYTES_MAX: u64 = 96 << 20;
+/// Records without a reader stay this long, if they are at least this part of the recent records.
+const UNREAD_TIME: Duration = Duration::from_secs(15);
+const UNREAD_DIVISOR: u64 = 4;
+/// No first consumer is expected any more once such records have been written for this long.
+const UNREAD_PATIENCE: Duration = Duration::from_secs(45);
+/// A journal that is written anew in less time leaves its disk little time for copies. Most of its
+/// segments are kept as they are, so its entries don't wait for a copy.
+const COPIED_JOURNAL_TIME_MIN: Duration = Duration::from_secs(25);
+/// Small runs are usually copied if records fill less of the journal than this.
+const COPIED_BELOW_PERCENT: u64 = 88;
+/// Entries go on waiting for their copy for this long after the load has changed.
+const COPY_PATIENCE: Duration = Duration::from_secs(1);
+/// A cache of a given size frees deleted records once its journal has been quiet for the first
+/// time. While the journal is written, they stay for the second, since new entries would take
+/// their memory again at once.
+const QUIET_TIME: Duration = Duration::from_secs(5);
+const DELETED_TIME: Duration = Duration::from_secs(60);
+/// A position behind all entries.
+const NOWHERE: Position = Position(u64::MAX);
+
+/// The rounds of a shard.
+#[derive(Debug, Default)]
+pub(super) struct Needs {
+    /// The next step isn't taken before this time.
+    pub not_before: Time,
+    /// The group that the running round has come to.
+    visit: Option<Visit>,
+    histories: BTreeMap<RaftGroupId, History>,
+}
+
+/// What a round has found in a group's partitions so far.
+#[derive(Debug)]
+struct Visit {
+    group: RaftGroupId,
+    /// The next partition.
+    slot: usize,
+    /// Whether this node has lost the lead since the last round.
+    is_deposed: bool,
+    has_readers: bool,
+    /// The end of the applied entries when the visit began. It can't judge later ones.
+    end: Position,
+    /// The first cached record that isn't deleted, that a reader needs, and that waits for its
+    /// upload.
+    first_live: Position,
+    first_to_read: Position,
+    first_to_upload: Option<Position>,
+    /// The size of the recent records: all, those without a reader, and those in small runs.
+    recent_bytes: u64,
+    unread_bytes: u64,
+    small_bytes: u64,
+}
+
+/// What earlier rounds have found in a group.
+#[derive(Debug, Default)]
+struct History {
+    leads: bool,
+    /// When each of the other members was last heard.
+    heard: BTreeMap<NodeId, Time>,
+    /// Since when records without a reader have been written.
+    unread_since: Option<Time>,
+    /// Until when the entries wait for their copy.
+    copied_until: Time,
+}
+
+impl Needs {
+    /// Begins to visit the next group in the order of their ids, if there is one.
+    fn visit_next<'a>(&mut self, groups: impl Iterator<Item = &'a RaftGroup>) {
+        let last = self.visit.take().map(|visit| visit.group);
+        let later = groups.filter(|group| Some(group.log.id) > last);
+        let Some(RaftGroup { log, .. }) = later.min_by_key(|group| group.log.id) else { return };
+        let (history, leads) = (self.histories.entry(log.id).or_default(), log.replica.is_leader());
+        let end = log.applied().end;
+        self.visit = Some(Visit {
+            group: log.id,
+            slot: 0,
+            is_deposed: std::mem::replace(&mut history.leads, leads) && !leads,
+            has_readers: false,
+            end,
+            first_live: end,
+            first_to_read: end,
+            first_to_upload: None,
+            recent_bytes: 0,
+            unread_bytes: 0,
+            small_bytes: 0,
+        });
+    }
+}
+
+impl Shard {
+    /// Takes the next step of a round, if it may begin. Returns when one is due at the latest.
+    pub(super) fn review_cache(&mut self, now: Now) -> Option<Time> {
+        let has_age = self.cache.limit.age.is_some();
+        let has_older = self.groups.iter().any(|group| group.log.journal.older_start().is_some());
+        if !has_age && !has_older {
+            self.cache.needs.visit = None;
+            return None;
+        }
+        if self.cache.needs.not_before <= now.time {
+            self.take_review_step(now);
+        }
+        let interval = if has_age && has_older { WAITING_INTERVAL } else { IDLE_INTERVAL };
+        let Needs { not_before, visit, .. } = &self.cache.needs;
+        Some(if visit.is_some() { *not_before } else { *not_before + interval })
+    }
+
+    fn take_review_step(&mut self, now: Now) {
+        if self.cache.needs.visit.is_none() {
+            self.cache.needs.visit_next(self.groups.iter());
+        }
+        let mut budget = self.config.step_items;
+        while let Some(mut visit) = self.cache.needs.visit.take() {
+            if let Some(group) = self.groups.get(visit.group) {
+                let count = group.log.partitions.slot_count();
+                let first = visit.slot.min(count);
+                visit.slot = count.min(first.saturating_add(budget));
+                budget -= visit.slot - first;
+                let slots = first..visit.slot;
+                self.review_partitions(&mut visit, slots, now);
+                if visit.slot < count {
+                    self.cache.needs.visit = Some(visit);
+                    self.cache.needs.not_before = now.time + STEP_PAUSE;
+                    return;
+                }
+                self.end_visit(&visit, now);
+            }
+            self.cache.needs.visit = Some(visit);
+            self.cache.needs.visit_next(self.groups.iter());
+        }
+        self.cache.needs.not_before = now.time + ROUND_PAUSE;
+        self.cache.needs.histories.retain(|id, _| self.groups.get(*id).is_some());
+        self.fetches.known_readers.end_round(&self.connections);
+    }
+
+    fn review_partitions(&mut self, visit: &mut Visit, slots: Range<usize>, now: Now) {
+        let Some(RaftGroup { log, .. }) = self.groups.get(visit.group) else { return };
+        let (start, readers) = (log.journal.cache_start(), &mut self.fetches.known_readers);
+        for partition in log.partitions.within(slots.clone()) {
+            if visit.is_deposed {
+                readers.forget(partition.key);
+            }
+            let first_live = partition.index.first_cached(partition.log_start(), start);
+            visit.first_live = visit.first_live.min(first_live.unwrap_or(NOWHERE));
+            let (runs, bytes) = partition.index.recent_runs();
+            visit.recent_bytes += bytes;
+            visit.small_bytes += if bytes < (runs * SMALL_RUN_BYTES) as u64 { bytes } else { 0 };
+            match readers.review(partition, start, &self.connections, now.time) {
+                Some(first) => {
+                    visit.has_readers = true;
+                    visit.first_to_read = visit.first_to_read.min(first.unwrap_or(NOWHERE));
+                }
+                None => visit.unread_bytes += bytes,
+            }
+        }
+        if log.replica.is_leader() {
+            let first = self.settle(visit.group, now, |_, context| context.first_to_upload(slots));
+            visit.first_to_upload = visit.first_to_upload.into_iter().chain(first.flatten()).min();
+        }
+    }
+
+    /// Tells a journal which of its entries are wanted.
+    fn end_visit(&mut self, visit: &Visit, now: Now) {
+        let size = self.settle(visit.group, now, |_, context| context.journal_size());
+        let (Some(size), Some(group)) = (size, self.groups.get_mut(visit.group)) else { return };
+        let history = self.cache.needs.histories.entry(visit.group).or_default();
+        let (journal, age, now) = (&group.log.journal, self.cache.limit.age, now.time);
+        let for_members = history.first_for_members(group, age.unwrap_or(JOURNAL_CACHE_AGE), now);
+        let (for_records, spare_from) = match age {
+            None => (Some(visit.first_undeleted(journal, now)), None),
+            Some(age) => {
+                let unread = history.first_unread(visit, journal, now);
+                let to_copy = history.first_to_copy(visit, journal, size, age, now);
+                let spare = unread.into_iter().chain(to_copy).min();
+                (visit.first_for_readers(journal, now), spare.map(|at| at.max(visit.first_live)))
+            }
+        };
+        let needed_from = for_records.into_iter().chain(for_members).chain(visit.first_to_upload);
+        let wanted = Wanted { needed_from: needed_from.min(), spare_from };
+        group.log.journal.want(wanted);
+    }
+}
+
+impl Visit {
+    fn first_for_readers(&self, journal: &Journal, now: Time) -> Option<Position> {
+        let first = self.has_readers.then_some(self.first_to_read)?;
+        let time = journal.time_at(first).unwrap_or(now);
+        let by_bytes = Position(first.0.saturating_sub(REPEAT_BYTES_MAX));
+        Some(journal.position_before(time, REPEAT_TIME).max(by_bytes).max(self.first_live))
+    }
+
+    fn first_undeleted(&self, journal: &Journal, now: Time) -> Position {
+        let last = journal.time_at(Position(self.end.0.saturating_sub(1)));
+        match last.is_some_and(|time| now.since(time) < QUIET_TIME) {
+            true => self.first_live.min(journal.position_before(now, DELETED_TIME)),
+            false => self.first_live,
+        }
+    }
+}
+
+impl History {
+    /// The first entry that another member lacks. A member that this leader has never heard of may
+    /// lack all. One that has been away for the cache's `age` doesn't count.
+    fn first_for_members(
+        &mut self,
+        group: &RaftGroup,
+        age: Duration,
+        now: Time,
+    ) -> Option<Position> {
+        let replica = &group.log.replica;
+        let members = replica.group_members();
+        self.heard.retain(|node, _| self.leads && members.has(*node));
+        let all = members.voters.iter().chain(&members.learners).copied();
+        let others = all.filter(|node| self.leads && *node != replica.node());
+        let ends = others.filter_map(|node| {
+            let heard = self.heard.entry(node).or_insert(now);
+            if replica.hears(node) {
+                *heard = now;
+            }
+            (now.since(*heard) < age).then(|| group.member_end(node).unwrap_or_default())
+        });
+        ends.min()
+    }
+
+    /// The first entry that waits for a consumer which hasn't come yet. `None` if none is expected,
+    /// even for the entries to come.
+    fn first_unread(&mut self, visit: &Visit, journal: &Journal, now: Time) -> Option<Position> {
+        let is_unread = visit.unread_bytes * UNREAD_DIVISOR >= visit.recent_bytes;
+        let is_brisk = journal.recent_time(now) < UNREAD_TIME;
+        let since = self.unread_since.unwrap_or(now);
+        self.unread_since = (self.leads && is_unread && is_brisk).then_some(since);
+        match self.unread_since {
+            Some(since) if now.since(since) >= UNREAD_PATIENCE => None,
+            _ if !self.leads => None,
+            _ if is_unread => Some(journal.position_before(now, UNREAD_TIME)),
+            _ => Some(visit.end),
+        }
+    }
+
+    /// The first entry that waits for its copy into a dense file. A pass takes a segment when the
+    /// journal has grown to `size` behind it, and copies it if its runs are small and much of it is
+    /// padding.
+    fn first_to_copy(
+        &mut self,
+        visit: &Visit,
+        journal: &Journal,
+        size: u64,
+        age: Duration,
+        now: Time,
+    ) -> Option<Position> {
+        let ms = journal.recent_time(now).as_millis() * u128::from(size);
+        let until_copy_ms = ms / journal.recent_bytes().max(1) as u128;
+        let length = journal.bytes_between(journal.start(), visit.end.max(journal.start()));
+        if 2 * visit.small_bytes > visit.recent_bytes
+            && 100 * visit.recent_bytes < COPIED_BELOW_PERCENT * journal.recent_bytes() as u64
+            && (COPIED_JOURNAL_TIME_MIN.as_millis()..age.as_millis()).contains(&until_copy_ms)
+            // Otherwise the copies have fallen far behind.
+            && length / 2 <= size + journal.segment_bytes()
+        {
+            self.copied_until = now + COPY_PATIENCE;
+        }
+        (self.leads && now < self.copied_until).then(|| journal.start())
+    }
+}
