@@ -17,6 +17,8 @@ use hutong_protocol::model::position::Offset;
 
 /// The size of the checksum behind a block's batches.
 pub const SEAL_BYTES: usize = 4;
+/// A segment that is full of small runs is only kept if they have this size on average.
+pub(crate) const TINY_RUN_BYTES: usize = 2 << 10;
 /// The low bits of [`Block::at`] that count bytes. They are enough for a file of 16 TiB.
 const BYTE_BITS: u32 = 44;
 
@@ -73,6 +75,12 @@ impl Block {
     /// a load near that size would have every second block of its kept segments copied.
     pub(crate) fn has_small_runs(&self) -> bool {
         (self.bytes as usize) < self.runs() as usize * SMALL_RUN_BYTES / 2
+    }
+
+    /// Whether the block's runs are too small even for a segment that is kept for being full of
+    /// small ones. Again the limit is half of that for keeping.
+    pub(crate) fn has_tiny_runs(&self) -> bool {
+        (self.bytes as usize) < self.runs() as usize * TINY_RUN_BYTES / 2
     }
 
     /// The aligned part of the file that has the block or its list: its first byte and its length.

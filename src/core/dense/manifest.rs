@@ -55,6 +55,8 @@ pub struct File {
     pub live_blocks: u64,
     /// The part of `live_bytes` that is scattered in small runs.
     pub small_run_bytes: u64,
+    /// The part of `small_run_bytes` that is in tiny runs.
+    pub tiny_run_bytes: u64,
     /// Whether a part of the file is damaged, such as a copy of its directory, so that the file
     /// should be written anew.
     pub is_frail: bool,
@@ -142,6 +144,7 @@ impl Manifest {
             live_bytes: 0,
             live_blocks: 0,
             small_run_bytes: 0,
+            tiny_run_bytes: 0,
             is_frail,
             unerased: remains.map(|remains| remains.segment),
             deleted: BTreeSet::new(),
@@ -476,6 +479,7 @@ impl Row {
             file.live_blocks += 1;
             file.live_bytes += u64::from(block.bytes);
             file.small_run_bytes += if block.has_small_runs() { block.bytes.into() } else { 0 };
+            file.tiny_run_bytes += if block.has_tiny_runs() { block.bytes.into() } else { 0 };
             self.bytes += u64::from(block.bytes);
         }
         // A vector that doubles would waste up to half of the memory for settled records.
@@ -490,6 +494,7 @@ impl Row {
             file.live_blocks -= 1;
             file.live_bytes -= u64::from(block.bytes);
             file.small_run_bytes -= if block.has_small_runs() { block.bytes.into() } else { 0 };
+            file.tiny_run_bytes -= if block.has_tiny_runs() { block.bytes.into() } else { 0 };
             self.bytes -= u64::from(block.bytes);
             if file.flaws.contains_key(&block.at)
                 && self.blocks.iter().all(|live| live.place() != block.place())

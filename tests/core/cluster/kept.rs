@@ -7,9 +7,9 @@ use hutong_core::dense::{Job, Lane};
 use hutong_core::shard::input::{Input, IoFailure};
 use hutong_core::shard::output::Output;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::record_batch;
+use hutong_protocol::kafka::record_batch::{self, Producer};
 use hutong_protocol::model::ids::DenseId;
-use hutong_testkit::requests::fetch_from;
+use hutong_testkit::requests::{fetch_from, produce_request};
 use hutong_testkit::{Cluster, Outcome};
 
 const SEGMENT_BYTES: u64 = 1 << 20;
@@ -205,6 +205,41 @@ fn only_the_small_runs_of_a_quiet_topic_are_copied_and_it_pins_nothing() {
     cluster.run_ms(2000);
     assert_eq!(kept(&mut cluster, 0), 0);
     read(&mut cluster, &["t"], count);
+}
+
+/// Fills segments with entries that have a run of this size for both "a" and "b", and reads them
+/// back. Returns the number of kept segments, and the bytes that were copied.
+fn settle_small_runs(run_bytes: usize, retention_ms: &str) -> (usize, u64) {
+    let mut cluster = cluster(1);
+    for topic in ["a", "b"] {
+        cluster.configure(Some(topic), "retention.ms", retention_ms);
+    }
+    let count = 4 * SEGMENT_BYTES as usize / run_bytes;
+    for offset in 0..count {
+        let value = vec![offset as u8; run_bytes];
+        let [mut request, other] =
+            ["a", "b"].map(|topic| produce_request(Producer::NONE, &value, topic, -1));
+        request.topic_data.extend(other.topic_data);
+        cluster.call(0, 11, &request);
+    }
+    cluster.run_ms(11_000);
+    let (files, (_, copied)) = (kept(&mut cluster, 0), cluster.take_job_bytes(0));
+    read(&mut cluster, &["a", "b"], count);
+    (files, copied)
+}
+
+#[test]
+fn a_segment_that_is_full_of_small_runs_is_kept_and_never_copied() {
+    let (files, copied) = settle_small_runs(3800, "604800000");
+    assert!(files >= 5 && copied == 0, "{files} files, {copied} bytes");
+}
+
+#[test]
+fn small_runs_are_copied_if_they_stay_for_long_are_tiny_or_have_much_padding() {
+    for (run_bytes, retention_ms) in [(3800, "-1"), (1850, "604800000"), (2500, "604800000")] {
+        let (files, copied) = settle_small_runs(run_bytes, retention_ms);
+        assert!(files == 0 && copied > 5 * SEGMENT_BYTES, "{run_bytes}: {files}, {copied}");
+    }
 }
 
 #[test]

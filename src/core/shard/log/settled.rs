@@ -431,14 +431,15 @@ impl Log {
     }
 
     /// Notes where the runs lie in the entry that is applied next and ends at position `end`. These
-    /// notes add up to an *outline* of each segment. All outlines together may take a quarter as
-    /// much memory as the journal's recent entries.
+    /// notes add up to an *outline* of each segment. All outlines together may take half as much
+    /// memory as the journal's recent entries. By default that lists a whole journal of the
+    /// smallest runs with which a segment is kept.
     pub(super) fn outline(&mut self, end: Position) {
         let cached =
             self.journal.recent_from(self.applied().end).filter(|cached| cached.end == end);
         let Some(cached) = cached else { return };
         let entry = Entry::of_page(cached.page.bytes(), cached.position);
-        let memory_bytes = self.journal.recent_bytes_max() / 4;
+        let memory_bytes = self.journal.recent_bytes_max() / 2;
         let (segment, at) = self.journal.locate(cached.position);
         self.settled.outlines.note(&entry, segment, at, memory_bytes);
     }

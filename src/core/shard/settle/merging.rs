@@ -29,6 +29,8 @@ const LARGE_FILE_BYTES: u64 = 2 << 30;
 const SPARSE_WAIT: Duration = Duration::from_secs(30);
 /// On a full disk, a file is rewritten at once if that frees over a thirty-second of it.
 const FULL_DISK_PART: u64 = 32;
+/// Small runs are always copied out of a kept segment if they are at most an eighth of it.
+const CHEAP_COPY_PART: u64 = 8;
 /// Copying the small blocks out of a kept segment may be hurried for the sake of
 /// `max.compaction.lag.ms`. The next such copy then waits this many times as long as the hurried
 /// one had run.
@@ -130,19 +132,27 @@ impl Merger {
             return None;
         }
         let (&id, file) = context.group.log.settled.manifest.files().iter().find(|(_, file)| {
-            let has_blocks_to_copy = file.small_run_bytes > 0
+            let run_bytes = match keeps_small_runs(context, file) {
+                true => file.tiny_run_bytes,
+                false => file.small_run_bytes,
+            };
+            let has_blocks_to_copy = run_bytes > 0
                 || file.class == Class::SegmentWithCompacted
                 || excess_blocks(file) > 0;
             has_blocks_to_copy && file.flaws.is_empty() && lanes.may_have_room(file.live_bytes, now)
         })?;
         let has_compacted = file.class == Class::SegmentWithCompacted;
         let has_excess_blocks = excess_blocks(file) > 0;
+        let has_costly_runs = match keeps_small_runs(context, file) {
+            true => Block::has_tiny_runs,
+            false => Block::has_small_runs,
+        };
         let may_wait_for_packs =
             file.class == Class::Segment && context.bucket_owner().is_some() && !is_crowded;
         let is_worth_a_copy = |context: &Context<'_>, key, block: &Block| {
             let is_small = u64::from(block.bytes) < SMALL_BLOCK_BYTES;
             !(may_wait_for_packs && leaves_disk_soon(context, key))
-                && (block.has_small_runs() || has_compacted || (has_excess_blocks && is_small))
+                && (has_costly_runs(block) || has_compacted || (has_excess_blocks && is_small))
         };
         let proposal = copy_blocks(context, &[id], is_worth_a_copy, false)?;
         self.thinning_since = Some(now);
@@ -155,6 +165,14 @@ impl Merger {
 pub(super) fn has_too_many_small_blocks(context: &Context<'_>) -> bool {
     let blocks: u64 = context.group.log.settled.manifest.files().values().map(excess_blocks).sum();
     blocks > KEPT_SMALL_BLOCKS_MAX / context.group_count as u64
+}
+
+/// Whether a kept segment's small runs stay in it. That is so if it has little padding, and they
+/// are too many for a cheap copy. The limit for padding is looser than that for keeping a segment
+/// (`keeping/choice`), since the records of compacted topics have left it by now.
+fn keeps_small_runs(context: &Context<'_>, file: &File) -> bool {
+    5 * file.batch_bytes >= 4 * context.config.segment_bytes
+        && file.small_run_bytes > file.batch_bytes / CHEAP_COPY_PART
 }
 
 /// How many more blocks a kept segment has than it would have if none of them were small.

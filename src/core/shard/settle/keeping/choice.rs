@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use rustc_hash::FxHashMap;
 
+use crate::dense::Class;
+use crate::dense::block::TINY_RUN_BYTES;
 use crate::dense::jobs::Task;
 use crate::dense::jobs::keep::{Compacted, Keep};
 use crate::dense::jobs::settle::Stretch;
@@ -19,7 +21,7 @@ use crate::shard::settle::keeping::MustGo;
 use crate::shard::settle::lanes::Proposal;
 use crate::shard::settle::pauses::WARNING_PAUSE;
 use crate::shard::settle::tiering::leaves_disk_soon;
-use hutong_protocol::limits::{DENSE_BLOCK_BYTES, SMALL_RUN_BYTES};
+use hutong_protocol::limits::{DENSE_BLOCK_BYTES, SMALL_BLOCK_BYTES, SMALL_RUN_BYTES};
 use hutong_protocol::model::failure::IoFailure;
 use hutong_protocol::model::ids::SegmentId;
 use hutong_protocol::model::position::{Offset, Position};
@@ -31,6 +33,8 @@ const NO_COPIES_FOR: Duration = Duration::from_secs(60);
 const DENSE_PERCENT: u64 = 50;
 /// The same for a journal that rests. It has time for copies, and should waste little space.
 const RESTING_DENSE_PERCENT: u64 = 80;
+/// The same for a segment of small runs.
+const FULL_PERCENT: u64 = 88;
 
 /// The earlier events that affect whether a segment is kept as a dense file, or copied.
 #[derive(Debug, Default)]
@@ -90,6 +94,7 @@ impl Choice {
                 let leaving = || runs.as_deref().map_or(0, |runs| bytes_for_packs(context, runs));
                 let bytes = all_bytes.unwrap_or_else(|| large_bytes + leaving());
                 100 * bytes >= percent * stretch.segment_bytes
+                    || runs.as_deref().is_some_and(|runs| is_full_of_passing_records(context, runs))
             }
             None => is_mostly_records(context, stretch, percent),
         };
@@ -183,6 +188,26 @@ impl Keeping {
         let is_urgent = is_urgent || task.is_brief();
         Proposal::start(Task::Keep(task), is_urgent)
     }
+}
+
+/// Whether a segment is kept although its runs are small. With so little padding, a copy would only
+/// help consumers that come back later for a few of the partitions. That is worth a second write of
+/// every record only if the records stay for long.
+fn is_full_of_passing_records(context: &Context<'_>, runs: &[Run]) -> bool {
+    let segment_bytes = context.config.segment_bytes;
+    let bytes: u64 = runs.iter().map(|run| u64::from(run.bytes)).sum();
+    if 100 * bytes < FULL_PERCENT * segment_bytes || bytes < (runs.len() * TINY_RUN_BYTES) as u64 {
+        return false;
+    }
+    let mut by_partition = FxHashMap::<_, u64>::default();
+    for run in runs {
+        *by_partition.entry(run.key).or_default() += u64::from(run.bytes);
+    }
+    // Small blocks would be copied later anyway.
+    by_partition.retain(|key, bytes| {
+        *bytes >= SMALL_BLOCK_BYTES && context.class_of(*key) == Class::Passing
+    });
+    100 * by_partition.values().sum::<u64>() >= DENSE_PERCENT * segment_bytes
 }
 
 /// The size of the small runs that need no copy, since they soon go to the bucket. A pack also
