@@ -4,7 +4,7 @@
 //! doesn't get smaller files. Its journals only use the beginning of each one, and only that part
 //! takes space.
 
-use hutong_protocol::limits::{YOUNG_AHEAD_BYTES, YOUNG_STEP_BYTES};
+use hutong_protocol::limits::{JOURNAL_DISK_BYTES_MIN, YOUNG_AHEAD_BYTES, YOUNG_STEP_BYTES};
 
 /// By default, journals keep at most the disk divided by this number.
 pub const KEPT_PART: u64 = 8;
@@ -44,6 +44,20 @@ impl JournalSizes {
         }
     }
 
+    /// The sizes of a journal with partitions, if only `used` of a node's `journals` have any. Its
+    /// equal share is `share`. It takes whole segments if the others leave room for that, since
+    /// only those are reused. Each part of a new one is first filled with zeros.
+    pub(crate) fn in_use(share: u64, journals: u64, used: u64, segment_bytes: u64) -> JournalSizes {
+        let unused = share.saturating_sub(JOURNAL_DISK_BYTES_MIN);
+        let given = unused.saturating_mul(journals.saturating_sub(used)) / used.max(1);
+        let larger = JournalSizes::of_share(share.saturating_add(given), segment_bytes);
+        if larger.ahead_max.is_none() {
+            larger
+        } else {
+            JournalSizes::of_share(share, segment_bytes)
+        }
+    }
+
     /// These sizes for an idle journal that should take at most `bytes` bytes.
     pub(crate) fn resting(self, bytes: u64) -> JournalSizes {
         let entries = bytes.saturating_sub(YOUNG_AHEAD_BYTES + YOUNG_STEP_BYTES);
@@ -66,5 +80,14 @@ mod tests {
         assert_eq!(mib(144), (Some(18), 36));
         assert_eq!(mib(1024), (Some(128), 128));
         assert_eq!(mib(1280), (None, 128));
+    }
+
+    #[test]
+    fn journals_in_use_get_whole_segments_if_the_others_keep_their_least_share() {
+        let sizes = |share: u64, used| JournalSizes::in_use(share << 20, 48, used, 32 << 20);
+        assert_eq!(sizes(96, 6), JournalSizes::ample(32 << 20));
+        for (share, used) in [(95, 6), (96, 7), (96, 48), (64, 1)] {
+            assert_eq!(sizes(share, used), JournalSizes::of_share(share << 20, 32 << 20));
+        }
     }
 }

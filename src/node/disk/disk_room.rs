@@ -142,7 +142,14 @@ struct Room {
 impl Room {
     fn of(data_dir: &Path, groups: &[Listed], ring: Ring) -> Room {
         let journals = groups.iter().filter(|listed| !listed.is_gone()).count();
-        let segment = ring.used_segment_bytes(journals);
+        let mut segment = ring.used_segment_bytes(journals);
+        // If few journals have partitions, they may use whole segments beyond their equal shares.
+        if segment < ring.segment_bytes
+            && ring.sizes(1).ahead_max.is_none()
+            && groups.iter().any(|listed| begins_with_whole_segment(data_dir, listed))
+        {
+            segment = ring.segment_bytes;
+        }
         let mut spares = 0;
         let mut checkpoint = 0;
         let mut beyond = 0;
@@ -173,6 +180,12 @@ impl Room {
             false => self.checkpoint + self.reserve + self.segment,
         }
     }
+}
+
+/// Whether the oldest segment of a journal, which is settled next, has all of its disk space.
+fn begins_with_whole_segment(data_dir: &Path, Listed { group, names }: &Listed) -> bool {
+    let oldest = names.iter().filter(|name| segment_of_name(name, "segment-").is_some()).min();
+    oldest.is_some_and(|name| allocated(&group_dir(data_dir, *group).join(name)).is_none())
 }
 
 fn require(room: u64, needed: u64) -> io::Result<()> {
@@ -406,6 +419,18 @@ mod tests {
         dense.set_len(2 * large).unwrap();
         assert!(may_reuse(&dir, ring(large)) && !may_reuse(&dir, ring(2 * large)));
         assert!(make_for_dense(&dir, ring(large), 2 * large, true).is_ok() && !spare.exists());
+    }
+
+    #[test]
+    fn the_reserve_is_a_whole_segment_once_a_journal_has_one() {
+        let dir = new_dir(48);
+        let ring = Ring { disk_bytes: 48 << 25, ..ring(32 << 20) };
+        let path = segment_path(&dir, RaftGroupId(7), SegmentId(4));
+        File::create(&path).unwrap().set_len(BYTES).unwrap();
+        let segment = || Room::of(&dir, &groups(&dir), ring).segment;
+        assert_eq!(segment(), 13 << 20);
+        fill_holes(&path).unwrap();
+        assert_eq!(segment(), 32 << 20);
     }
 
     #[test]

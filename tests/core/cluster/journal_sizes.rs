@@ -66,6 +66,23 @@ fn a_journal_with_whole_segments_gives_them_up_on_a_small_disk() {
 }
 
 #[test]
+fn a_journal_in_use_takes_whole_segments_from_the_shares_of_the_others() {
+    for (journals_per_node, takes_whole_segments) in [("0", false), ("1", true)] {
+        let mut cluster = Cluster::start_with(1, |_, config| {
+            (config.groups, config.segment_bytes) = (8, 32 * MIB);
+            (config.disk_bytes, config.journal_bytes) = (8 * 100 * MIB, 0);
+        });
+        cluster.configure(None, "hutong.journals.per.node", journals_per_node);
+        cluster.create_topic("t", 1);
+        cluster.run_ms(11_000);
+        produce(&mut cluster, 0..30);
+        let group = cluster.catalog().topic(b"t").expect("it was created").partitions[0].group;
+        let used = cluster.disk_of(0, group).allocated_bytes(32 * MIB) / MIB;
+        assert_eq!(used == 96, takes_whole_segments, "{used} MiB");
+    }
+}
+
+#[test]
 fn a_new_leader_goes_on_in_a_segment_that_the_old_one_has_closed() {
     let mut cluster = cluster(3, 128, 64);
     let value = vec![7; VALUE_BYTES as usize];

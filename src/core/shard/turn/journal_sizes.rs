@@ -34,6 +34,8 @@ impl Shard {
         let (count, segment_bytes) = (self.groups.len() as u64, self.config.segment_bytes);
         let own_share = self.config.disk_bytes / count;
         let least_share = self.least_share(index).min(own_share);
+        let journals = count * u64::from(self.config.shards);
+        let in_use = self.control.catalog.journals_in_use(self.config.node);
         let group = self.groups.at_mut(index);
         let is_current = group.is_current();
         let log = &mut group.log;
@@ -51,10 +53,15 @@ impl Shard {
             && now.since(quiet.since) >= IDLE_TIME
             && (log.space.is_resting || takes > idle_bytes);
 
+        let in_use = in_use.filter(|_| !log.partitions.is_empty());
+        let of_share = |share| match in_use {
+            Some(used) => JournalSizes::in_use(share, journals, used as u64, segment_bytes),
+            None => JournalSizes::of_share(share, segment_bytes),
+        };
         // All members have the same segments, so the smallest disk decides where they are closed.
         let mut sizes = JournalSizes {
-            segment_limit: JournalSizes::of_share(least_share, segment_bytes).segment_limit,
-            ..JournalSizes::of_share(own_share, segment_bytes)
+            segment_limit: of_share(least_share).segment_limit,
+            ..of_share(own_share)
         };
         if log.space.is_resting {
             sizes = sizes.resting(idle_bytes);
