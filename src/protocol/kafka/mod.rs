@@ -9,7 +9,8 @@
 //!
 //! - `api`: the table of all APIs and versions that this broker supports
 //! - `frame`, `header`: the length in front of a request, and the request's header
-//! - `produce`, `produce_response`, `fetch`: the messages that are written by hand
+//! - `produce`, `produce_response`, `fetch`, `metadata_response`: the messages that are written by
+//!   hand
 //! - `bounds`, `request_schemas`: check the bytes of all other requests before the crate decodes
 //!   them
 //! - `unpack`, `partitioner`: the whole records of a batch, and Java's partition of a key, for
@@ -51,6 +52,7 @@ pub mod fetch;
 pub mod frame;
 pub mod header;
 pub mod leader_hint;
+pub mod metadata_response;
 pub mod mirror;
 pub mod mirror_fields;
 pub mod move_fields;

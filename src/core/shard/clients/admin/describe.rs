@@ -15,6 +15,7 @@ use kafka_protocol::messages::{
     DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, MetadataRequest,
     MetadataResponse, TopicName,
 };
+use rustc_hash::FxHashMap;
 use uuid::Uuid;
 
 use crate::metadata::name::is_reserved;
@@ -31,6 +32,7 @@ use hutong_protocol::kafka::authorized_operations::{
     CLUSTER_OPERATIONS, TOPIC_OPERATIONS, told_if,
 };
 use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::metadata_response::{EncodedMetadata, EncodedTopics};
 use hutong_protocol::kafka::mirror::SOURCE_TAG;
 use hutong_protocol::kafka::mirror_fields::{MIRROR_TAG, Memory};
 use hutong_protocol::kafka::partition_group::with_group;
@@ -120,7 +122,7 @@ impl Admin<'_> {
             Some(topics) => Some(topics),
         };
         let mut topics: Vec<_> = match named {
-            None => self.visible_topics().map(|topic| self.describe_topic(topic, asker)).collect(),
+            None => self.visible_topics().map(named_topic).collect(),
             Some(topics) => {
                 let create = version < 4 || request.allow_auto_topic_creation;
                 // Each topic is described only once, as by Kafka, so that a small request can't get
@@ -134,8 +136,8 @@ impl Admin<'_> {
                 });
                 let described =
                     asked.filter(|asked| told.insert(*asked)).map(|asked| match asked {
-                        Ok(name) => self.metadata_by_name(ticket.connection(), name, create, asker),
-                        Err(id) => self.metadata_by_id(id, version, asker),
+                        Ok(name) => self.metadata_by_name(ticket.connection(), name, create),
+                        Err(id) => self.metadata_by_id(id, version),
                     });
                 described.collect()
             }
@@ -166,14 +168,14 @@ impl Admin<'_> {
             .with_controller_id(BrokerId(self.cluster.controller_id(listener)))
             .with_cluster_authorized_operations(
                 self.cluster_operations(request.include_cluster_authorized_operations),
-            )
-            .with_topics(topics);
+            );
         self.tell_if_up_to_date(&request, &mut response);
         if request.unknown_tagged_fields.contains_key(&MIRROR_TAG) {
             let memory = self.memory(named.is_none());
             response.unknown_tagged_fields.insert(MIRROR_TAG, memory.encode().into());
         }
-        self.connections.respond(ticket, &response);
+        let topics = self.with_partitions(&topics, version, asker);
+        self.connections.respond(ticket, &EncodedMetadata { response, topics });
     }
 
     fn tell_if_up_to_date(&self, request: &MetadataRequest, response: &mut MetadataResponse) {
@@ -237,14 +239,13 @@ impl Admin<'_> {
         connection: ConnectionId,
         name: &TopicName,
         create: bool,
-        asker: Asker,
     ) -> MetadataResponseTopic {
         let missing = MetadataResponseTopic::default().with_name(Some(name.clone()));
         if let Err(code) = self.rights().topic(name) {
             return missing.with_error_code(code.code());
         }
         if let Some(topic) = self.control.catalog.topic(name.as_bytes()) {
-            return self.describe_topic(topic, asker);
+            return named_topic(topic);
         }
         let allowed = self.control.catalog.broker_config().auto_create_topics;
         let command = self.auto_create(name);
@@ -267,10 +268,10 @@ impl Admin<'_> {
         missing.with_error_code(error.code())
     }
 
-    fn metadata_by_id(&self, id: TopicId, version: i16, asker: Asker) -> MetadataResponseTopic {
+    fn metadata_by_id(&self, id: TopicId, version: i16) -> MetadataResponseTopic {
         let topic = self.control.catalog.topic_by_id(&id).ok_or(ErrorCode::UNKNOWN_TOPIC_ID);
         match topic.and_then(|topic| self.rights().topic(&topic.name).map(|()| topic)) {
-            Ok(topic) => self.describe_topic(topic, asker),
+            Ok(topic) => named_topic(topic),
             Err(code) => MetadataResponseTopic::default()
                 .with_name((version < NO_NAME_FROM).then(TopicName::default))
                 .with_topic_id(Uuid::from_bytes(id.0))
@@ -278,25 +279,55 @@ impl Admin<'_> {
         }
     }
 
-    fn describe_topic(&self, topic: &Topic, asker: Asker) -> MetadataResponseTopic {
-        let partitions = (0..).zip(&topic.partitions).map(|(number, placement)| {
-            let ToldLeader { error, id: leader, epoch } = self.leader_of(placement, asker);
-            let ToldReplicas { all: replicas, in_sync, offline, fields } =
-                self.replicas_of(placement, asker);
-            MetadataResponsePartition::default()
-                .with_unknown_tagged_fields(fields)
-                .with_error_code(error.code())
-                .with_partition_index(number)
-                .with_leader_id(leader)
-                .with_leader_epoch(epoch)
-                .with_replica_nodes(replicas)
-                .with_isr_nodes(in_sync)
-                .with_offline_replicas(offline)
-        });
-        MetadataResponseTopic::default()
-            .with_name(Some(TopicName(text(&topic.name))))
-            .with_topic_id(Uuid::from_bytes(topic.id.0))
-            .with_partitions(partitions.collect())
+    /// Encodes the topics of a Metadata response, with the partitions of those without an error.
+    fn with_partitions(
+        &self,
+        topics: &[MetadataResponseTopic],
+        version: i16,
+        asker: Asker,
+    ) -> EncodedTopics {
+        let (catalog, mut encoded) = (&self.control.catalog, EncodedTopics::new(version));
+        // Most partitions only differ from the others of their Raft group by their numbers.
+        let mut alike = FxHashMap::default();
+        for told in topics {
+            let topic = catalog.topic_by_id(&TopicId(*told.topic_id.as_bytes()));
+            let topic = topic.filter(|_| told.error_code == 0);
+            let partitions = topic.map_or(&[][..], |topic| &topic.partitions);
+            encoded.begin_topic(told, partitions.len());
+            for (number, placement) in (0..).zip(partitions) {
+                let PartitionPlacement { key, group, epoch_base, .. } = *placement;
+                let describe = || self.describe_partition(placement, asker);
+                let is_usual =
+                    catalog.assignment(key).is_none() && catalog.move_from(key).is_none();
+                let partition = match is_usual {
+                    true => alike.entry((group, epoch_base)).or_insert_with(describe),
+                    false => &mut describe(),
+                };
+                partition.partition_index = number;
+                encoded.add_partition(partition);
+            }
+            encoded.end_topic(told);
+        }
+        encoded
+    }
+
+    /// A partition in a Metadata response, without its number.
+    fn describe_partition(
+        &self,
+        placement: &PartitionPlacement,
+        asker: Asker,
+    ) -> MetadataResponsePartition {
+        let ToldLeader { error, id: leader, epoch } = self.leader_of(placement, asker);
+        let ToldReplicas { all: replicas, in_sync, offline, fields } =
+            self.replicas_of(placement, asker);
+        MetadataResponsePartition::default()
+            .with_unknown_tagged_fields(fields)
+            .with_error_code(error.code())
+            .with_leader_id(leader)
+            .with_leader_epoch(epoch)
+            .with_replica_nodes(replicas)
+            .with_isr_nodes(in_sync)
+            .with_offline_replicas(offline)
     }
 
     fn replicas_of(&self, placement: &PartitionPlacement, asker: Asker) -> ToldReplicas {
@@ -371,18 +402,25 @@ impl Admin<'_> {
         ticket: Ticket,
         request: &DescribeTopicPartitionsRequest,
     ) {
-        let mut names: Vec<String> = match request.topics.as_slice() {
-            [] => self.visible_topics().map(|topic| topic.name.to_string()).collect(),
-            topics => topics.iter().map(|topic| topic.name.to_string()).collect(),
+        let first = request.cursor.as_ref().map_or("", |cursor| cursor.topic_name.as_str());
+        let mut names: Vec<&str> = match request.topics.as_slice() {
+            [] => {
+                let all = self.control.catalog.live_topics().map(|topic| &*topic.name);
+                let later = all.skip_while(|name| *name < first);
+                let visible = later.filter(|name| self.rights().sees_topic(name));
+                // Each topic has a partition, so one more than these is enough for the cursor.
+                visible.take(DESCRIBED_PARTITIONS_MAX + 1).collect()
+            }
+            topics => topics
+                .iter()
+                .map(|topic| topic.name.as_str())
+                .filter(|name| *name >= first)
+                .collect(),
         };
         names.sort_unstable();
         names.dedup();
-        let mut from = 0;
-        if let Some(cursor) = &request.cursor {
-            names.retain(|name| name.as_str() >= &**cursor.topic_name);
-            let resumes = names.first().is_some_and(|name| name.as_str() == &**cursor.topic_name);
-            from = if resumes { usize::try_from(cursor.partition_index).unwrap_or(0) } else { 0 };
-        }
+        let resumed = request.cursor.as_ref().filter(|_| names.first() == Some(&first));
+        let mut from = resumed.map_or(0, |at| usize::try_from(at.partition_index).unwrap_or(0));
         let listener = self.connections.listener(ticket.connection());
         let unreached = ErrorCode::LISTENER_NOT_FOUND;
         let asker = Asker { listener, unreached, naming: Naming::AsAssigned, reads_tags: true };
@@ -391,15 +429,15 @@ impl Admin<'_> {
         let mut response = DescribeTopicPartitionsResponse::default();
         for name in names {
             if room == 0 {
-                response.next_cursor = Some(cursor(&name, 0));
+                response.next_cursor = Some(cursor(name, 0));
                 break;
             }
             let from = std::mem::take(&mut from);
-            let (topic, left) = self.topic_partitions(&name, from, room, asker);
+            let (topic, left) = self.topic_partitions(name, from, room, asker);
             room -= topic.partitions.len();
             response.topics.push(topic);
             if let Some(next) = left {
-                response.next_cursor = Some(cursor(&name, next));
+                response.next_cursor = Some(cursor(name, next));
                 break;
             }
         }
@@ -448,6 +486,13 @@ impl Admin<'_> {
         let described = described.with_topic_id(Uuid::from_bytes(topic.id.0));
         (described.with_partitions(partitions.collect()), left)
     }
+}
+
+/// A topic in a Metadata response, without its partitions.
+fn named_topic(topic: &Topic) -> MetadataResponseTopic {
+    MetadataResponseTopic::default()
+        .with_name(Some(TopicName(text(&topic.name))))
+        .with_topic_id(Uuid::from_bytes(topic.id.0))
 }
 
 /// The brokers of these replicas.
