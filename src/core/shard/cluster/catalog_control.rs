@@ -350,9 +350,7 @@ impl CatalogControl {
             self.accepted.insert(version, request_id);
             return;
         }
-        if let Some(spreading) =
-            self.spreading.iter_mut().find(|spreading| spreading.version == version)
-        {
+        if let Some(spreading) = self.spreading_of(version) {
             spreading.request_id = Some(request_id);
             return;
         }
@@ -486,10 +484,8 @@ impl CatalogControl {
                 outputs.push_back(Output::SendShard { to: from, message });
             }
             ShardMessage::Acknowledged { version } => {
-                for spreading in &mut self.spreading {
-                    if spreading.version == version {
-                        spreading.missing -= 1;
-                    }
+                if let Some(spreading) = self.spreading_of(version) {
+                    spreading.missing -= 1;
                 }
                 self.report_applied(cluster, outputs);
             }
@@ -504,6 +500,15 @@ impl CatalogControl {
             // The message isn't about the catalog.
             _ => {}
         }
+    }
+
+    /// The command that has led to a version, if other shards have yet to acknowledge it. One
+    /// request can bring thousands of commands.
+    fn spreading_of(&mut self, version: u64) -> Option<&mut Spreading> {
+        let at = self.spreading.binary_search_by_key(&version, |spreading| spreading.version);
+        // A snapshot may have set the version back.
+        let at = at.ok().or_else(|| self.spreading.iter().position(|it| it.version == version))?;
+        self.spreading.get_mut(at)
     }
 
     /// Reports the results of commands that all shards have applied, in order.
