@@ -13,6 +13,9 @@ pub(super) fn follow(
     groups: &mut RaftGroups,
     deleted: &mut Vec<PartitionKey>,
 ) {
+    for log in groups.iter_mut().map(|group| &mut group.log) {
+        log.settled.erasures.follow_command(catalog, applied, log.id, &log.stores.moves);
+    }
     match applied {
         Applied::TopicCreated { keys, .. } | Applied::PartitionsCreated { keys, .. } => {
             let share = keys.len() / catalog.groups() as usize;

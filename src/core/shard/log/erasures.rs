@@ -4,14 +4,18 @@
 //! The runs of those partitions are *set apart*: padding gives them disk blocks of their own in an
 //! entry, which can be erased in a kept segment. A *deadline* is a topic's `max.compaction.lag.ms`.
 //! A *spare* is the file of a removed segment that is kept for reuse, with its old bytes.
+//!
+//! `commands` follows the changes of single topics.
 
-use std::collections::BTreeMap;
+mod commands;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::dense::remains::Erasure;
 use crate::journal::Journal;
-use crate::metadata::Catalog;
+use crate::metadata::{Catalog, Topic};
 use crate::moves;
-use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
+use hutong_protocol::model::ids::{PartitionKey, RaftGroupId, TopicId};
 use hutong_protocol::model::position::Position;
 
 /// Whether this shard's catalog is known to have the `max.compaction.lag.ms` of all topics.
@@ -33,9 +37,10 @@ pub(crate) struct Erasures {
     /// Whether the journal's segments are kept as dense files. Only then does padding help a
     /// compacted topic without a deadline: it saves the rewrite of those segments.
     pub is_busy: bool,
-    /// The most urgent need, among the group's partitions, to erase compacted values from the disk.
-    /// It is `Never` if the feature level doesn't allow the padding that erasing needs.
-    largest: Erasure,
+    /// How many of the `partitions` have a deadline.
+    deadlines: usize,
+    /// The topics for dead letters, whose settings may change with those of their sources.
+    letter_topics: BTreeSet<TopicId>,
     /// Whether segment files must not be reused, because a topic may have a deadline for erasing
     /// old values.
     pub forbids_spares: bool,
@@ -90,35 +95,32 @@ impl Erasures {
         self.left = left_in(catalog, moves, journal).collect();
         self.seen_version = catalog.version;
         self.seen_trust = self.trust;
-        let mut partitions = Vec::new();
-        for topic in catalog.stored_topics() {
-            let erasure = match topic.config.compaction {
-                Some(rules) if rules.has_deadline() => Erasure::ByDeadline,
-                Some(_) => Erasure::InSpareTime,
-                None => continue,
-            };
-            let here = topic.partitions.iter().filter(|placement| placement.group == group);
-            let moving = topic.partitions.iter().filter_map(|own| catalog.move_from(own.key));
-            let copies = moving.filter(|moving| moving.target == group).map(|moving| moving.copy);
-            partitions.extend(here.map(|own| own.key).chain(copies).map(|key| (key, erasure)));
-        }
-        partitions.extend(self.left.iter().map(|key| (*key, Erasure::ByDeadline)));
-        self.partitions = partitions.into_iter().collect();
-        self.largest = self.partitions.values().copied().max().unwrap_or_default();
+        self.read_topics(catalog, group);
         let is_on = self.trust == Trust::InDoubt || self.has_deadline();
         (std::mem::replace(&mut self.forbids_spares, is_on) != is_on).then_some(is_on)
+    }
+
+    fn read_topics(&mut self, catalog: &Catalog, group: RaftGroupId) {
+        let with_source = catalog.stored_topics().filter(|topic| has_letter_source(topic));
+        self.letter_topics = with_source.map(|topic| topic.id).collect();
+        let compacted = catalog.stored_topics().filter(|topic| erasure_of(topic) > Erasure::Never);
+        let partitions = compacted
+            .flat_map(|topic| keys_in(catalog, topic, group).map(|key| (key, erasure_of(topic))));
+        let left = self.left.iter().map(|key| (*key, Erasure::ByDeadline));
+        self.partitions = partitions.chain(left).collect();
+        self.deadlines = self.partitions.values().filter(|it| **it == Erasure::ByDeadline).count();
     }
 
     /// Whether the group has a partition with a deadline for erasing, whose runs get disk blocks of
     /// their own.
     pub fn has_deadline(&self) -> bool {
-        self.largest == Erasure::ByDeadline
+        self.deadlines > 0
     }
 
     /// Whether new entries get padding that separates the runs of compacted partitions from the
     /// others.
     pub fn pads(&self) -> bool {
-        self.largest > Erasure::Never && (self.is_busy || self.has_deadline())
+        !self.partitions.is_empty() && (self.is_busy || self.has_deadline())
     }
 
     /// The part of a new entry in which a partition's run must lie. Runs are sorted by how their
@@ -129,6 +131,31 @@ impl Erasures {
             .filter(|erasure| self.is_busy || *erasure == Erasure::ByDeadline)
             .unwrap_or_default()
     }
+}
+
+/// How the values that compaction removes from a topic must leave the disk.
+fn erasure_of(topic: &Topic) -> Erasure {
+    match topic.config.compaction {
+        Some(rules) if rules.has_deadline() => Erasure::ByDeadline,
+        Some(_) => Erasure::InSpareTime,
+        None => Erasure::Never,
+    }
+}
+
+fn has_letter_source(topic: &Topic) -> bool {
+    topic.letter_sources().next().is_some()
+}
+
+/// The keys of a topic's partitions in a group, and of the copies of those that move there.
+fn keys_in(
+    catalog: &Catalog,
+    topic: &Topic,
+    group: RaftGroupId,
+) -> impl Iterator<Item = PartitionKey> {
+    let here = topic.partitions.iter().filter(move |placement| placement.group == group);
+    let moving = topic.partitions.iter().filter_map(|own| catalog.move_from(own.key));
+    let copies = moving.filter(move |moving| moving.target == group).map(|moving| moving.copy);
+    here.map(|own| own.key).chain(copies)
 }
 
 /// The deleted keys with a deadline whose values a move has left in the journal.
