@@ -16,6 +16,9 @@ pub struct PartitionSlot(pub u32);
 /// After this many runs have left the cache, the next partition updates its index.
 const EVICTED_AT_ONCE: usize = 32;
 
+/// The key of a removed partition whose memory isn't freed yet. The catalog never gives it out.
+const REMOVED: PartitionKey = PartitionKey(u32::MAX);
+
 /// The partitions of a group, by slot and by key.
 #[derive(Debug, Default)]
 pub struct Partitions {
@@ -50,12 +53,17 @@ impl PartitionsDraft {
     #[cold]
     fn add(&mut self, slots: &[Option<Partition>], PartitionSlot(slot): PartitionSlot) {
         if self.is_missing.get_mut(slot as usize).is_some_and(std::mem::take)
-            && let Some(partition) = &slots[slot as usize]
+            && let Some(partition) = live(&slots[slot as usize])
         {
             let unapplied = self.unapplied.get(&partition.key).copied().unwrap_or(0);
             partition.encode(unapplied, &mut self.out);
         }
     }
+}
+
+#[inline(always)]
+fn live(slot: &Option<Partition>) -> Option<&Partition> {
+    slot.as_ref().filter(|partition| partition.key != REMOVED)
 }
 
 impl Partitions {
@@ -81,12 +89,19 @@ impl Partitions {
         self.slots[slot.0 as usize] = Some(partition);
     }
 
-    /// Removes a partition.
+    /// Removes a partition. Its memory stays until `free_removed` comes to its slot, since freeing
+    /// it takes longer than all the rest of a topic's deletion.
     pub fn remove(&mut self, key: PartitionKey) {
         if let Some(slot) = self.by_key.remove(&key) {
-            self.add_to_draft(slot);
-            self.slots[slot.0 as usize] = None;
+            self.get_mut(slot).expect("its key was listed").key = REMOVED;
             self.free.push(slot);
+        }
+    }
+
+    /// Frees the memory of the removed partitions in some of the slots.
+    pub(crate) fn free_removed(&mut self, slots: Range<usize>) {
+        for slot in &mut self.slots[slots] {
+            slot.take_if(|partition| partition.key == REMOVED);
         }
     }
 
@@ -98,7 +113,7 @@ impl Partitions {
 
     /// The partition in a slot.
     pub fn get(&self, slot: PartitionSlot) -> Option<&Partition> {
-        self.slots.get(slot.0 as usize)?.as_ref()
+        live(self.slots.get(slot.0 as usize)?)
     }
 
     /// The partition in a slot, for a change. A checkpoint that is being encoded gets the partition
@@ -106,7 +121,7 @@ impl Partitions {
     #[inline(always)]
     pub fn get_mut(&mut self, slot: PartitionSlot) -> Option<&mut Partition> {
         self.add_to_draft(slot);
-        self.slots.get_mut(slot.0 as usize)?.as_mut()
+        self.slots.get_mut(slot.0 as usize)?.as_mut().filter(|partition| partition.key != REMOVED)
     }
 
     /// Adds a slot's partition to the checkpoint that is being encoded, if there is one that still
@@ -161,12 +176,12 @@ impl Partitions {
 
     /// All partitions, in the order of their slots.
     pub fn iter(&self) -> impl Iterator<Item = &Partition> {
-        self.slots.iter().flatten()
+        self.slots.iter().filter_map(live)
     }
 
     /// The partitions in some of the slots.
     pub(crate) fn within(&self, slots: Range<usize>) -> impl Iterator<Item = &Partition> {
-        self.slots[slots].iter().flatten()
+        self.slots[slots].iter().filter_map(live)
     }
 
     /// How many partitions there are.
@@ -182,5 +197,26 @@ impl Partitions {
     /// How many slots there are, including free ones.
     pub(crate) fn slot_count(&self) -> usize {
         self.slots.len()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_removed_partition_is_gone_at_once_and_its_memory_later() {
+        let mut partitions = Partitions::default();
+        (1..=3).for_each(|key| partitions.insert(Partition::new(PartitionKey(key))));
+        [1, 3, 3].into_iter().for_each(|key| partitions.remove(PartitionKey(key)));
+        let keys = |all: &Partitions| Vec::from_iter(all.iter().map(|partition| partition.key.0));
+        assert_eq!(keys(&partitions), [2]);
+        assert_eq!(partitions.within(0..3).count(), 1);
+        assert!(partitions.get(PartitionSlot(0)).is_none());
+        assert!(partitions.get_mut(PartitionSlot(0)).is_none());
+        partitions.insert(Partition::new(PartitionKey(4)));
+        partitions.free_removed(0..3);
+        assert_eq!(keys(&partitions), [2, 4]);
+        assert!(partitions.slots[0].is_none());
     }
 }

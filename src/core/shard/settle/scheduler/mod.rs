@@ -109,6 +109,7 @@ impl Scheduler {
         if !self.wants_review {
             self.review = None;
             context.group.log.partitions.reviewed_oldest = None;
+            context.group.log.partitions.free_removed(slots.clone());
             forget_deleted_blocks(context);
         }
         self.remove_dead_files(context);

@@ -81,6 +81,7 @@ impl Scheduler {
     /// them to `review`.
     fn take_notes(&mut self, context: &mut Context<'_>, slots: Range<usize>, review: &mut Review) {
         let log = &mut context.group.log;
+        log.partitions.free_removed(slots.clone());
         log.settled.forget_aborted(&mut log.partitions, slots.clone());
         if let Some(notes) = &mut review.for_pass {
             notes.oldest = notes.oldest.min(oldest_needed(context, slots.clone()));
