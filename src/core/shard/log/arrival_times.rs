@@ -7,11 +7,12 @@
 //! partition whose records come in time has no marks.
 
 use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Included, Unbounded};
 
 use crate::partition::Partition;
 use crate::replicated::Store;
 use crate::shard::log::partitions::Partitions;
-use hutong_protocol::limits::CLOCKS_APART_MS_MAX;
+use hutong_protocol::limits::{CLOCKS_APART_MS_MAX, STEP_ITEMS};
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list, read_all, read_list};
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
@@ -28,6 +29,9 @@ pub(crate) const RECORD_BYTES: usize = 20;
 /// sixteenth of the retention.
 const MARKS_MAX: usize = 32;
 
+/// How many partitions one call of `tidy` goes through, so that it doesn't hold up the shard.
+const TIDIED_MAX: usize = 4 * STEP_ITEMS;
+
 /// The records from an offset up to the next mark that came late have all arrived by this time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mark {
@@ -36,8 +40,20 @@ pub struct Mark {
 }
 
 /// The marks of a group's partitions. In each list, offsets and times ascend.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ArrivalTimes(BTreeMap<PartitionKey, Vec<Mark>>);
+#[derive(Clone, Debug, Default)]
+pub struct ArrivalTimes {
+    marks: BTreeMap<PartitionKey, Vec<Mark>>,
+    /// The partition with which the next call of `tidy` begins, unless that is the first one.
+    tidy_from: Option<PartitionKey>,
+}
+
+impl PartialEq for ArrivalTimes {
+    fn eq(&self, other: &ArrivalTimes) -> bool {
+        self.marks == other.marks
+    }
+}
+
+impl Eq for ArrivalTimes {}
 
 impl Mark {
     /// Appends the mark as a record of the journal.
@@ -66,12 +82,12 @@ impl ArrivalTimes {
     /// Applies a run of the journal.
     pub(super) fn apply_all(&mut self, records: &[u8]) -> Result<(), DecodeError> {
         Mark::decode_all(records).try_for_each(|record| {
-            record.map(|(key, mark)| add(self.0.entry(key).or_default(), mark))
+            record.map(|(key, mark)| add(self.marks.entry(key).or_default(), mark))
         })
     }
 
     fn of(&self, key: PartitionKey) -> &[Mark] {
-        self.0.get(&key).map_or(&[], Vec::as_slice)
+        self.marks.get(&key).map_or(&[], Vec::as_slice)
     }
 
     /// The offset from which a partition's records may have arrived at this time or later.
@@ -97,16 +113,19 @@ impl ArrivalTimes {
         key: PartitionKey,
         records: &[u8],
     ) -> Result<(), DecodeError> {
-        self.0.remove(&key);
+        self.marks.remove(&key);
         self.apply_all(records)
     }
 
     /// Forgets the marks of deleted records, and brings marks from the future back to `now`, which
     /// must be confirmed. A wrong clock made those, and they would hold up retention until their
-    /// time. Each member does this for itself.
+    /// time. Each member does this for itself. Many partitions take turns over several calls.
     pub(super) fn tidy(&mut self, partitions: &Partitions, now: Wallclock) {
         let apart_ms = CLOCKS_APART_MS_MAX as i64;
-        self.0.retain(|key, marks| {
+        let from = self.tidy_from.unwrap_or(PartitionKey(0));
+        self.tidy_from = self.marks.range(from..).nth(TIDIED_MAX).map(|(key, _)| *key);
+        let keys = (Included(from), self.tidy_from.map_or(Unbounded, Excluded));
+        let stays = |key: &PartitionKey, marks: &mut Vec<Mark>| {
             let Some(partition) = partitions.by_key(*key) else { return false };
             if marks.last().is_some_and(|last| last.by.0 > now.0.saturating_add(apart_ms)) {
                 let first = marks.partition_point(|mark| mark.by <= now);
@@ -118,7 +137,8 @@ impl ArrivalTimes {
             // The leader may still rely on a young mark for its next records.
             let is_young = |mark: &Mark| mark.by.0 > now.0.saturating_sub(apart_ms);
             partition.log_start() < partition.log_end() || marks.iter().any(is_young)
-        });
+        };
+        self.marks.extract_if(keys, |key, marks| !stays(key, marks)).for_each(drop);
     }
 }
 
@@ -153,11 +173,11 @@ impl Partition {
 
 impl Store for ArrivalTimes {
     fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.marks.is_empty()
     }
 
     fn encode(&self, out: &mut Vec<u8>) {
-        put_list(out, &self.0, |out, (key, marks)| {
+        put_list(out, &self.marks, |out, (key, marks)| {
             out.extend(key.0.to_le_bytes());
             put_list(out, marks, Mark::encode);
         });
@@ -165,7 +185,7 @@ impl Store for ArrivalTimes {
 
     fn load(&mut self, bytes: &[u8]) -> Result<(), DecodeError> {
         let mut reader = Reader::new(bytes);
-        self.0 = read_list(&mut reader, usize::MAX, |reader| {
+        self.marks = read_list(&mut reader, usize::MAX, |reader| {
             Ok((PartitionKey(reader.u32()?), read_list(reader, MARKS_MAX, Mark::decode)?))
         })?;
         reader.end()
@@ -198,6 +218,20 @@ mod tests {
             let Offset(kept) = times.first_since(KEY, second * 1000).unwrap();
             assert!((second - 10_000 / 16..=second).contains(&kept), "{kept} at {second}");
         }
+    }
+
+    #[test]
+    fn the_marks_of_many_deleted_partitions_go_over_several_calls() {
+        let (mut times, mut records) = (ArrivalTimes::default(), Vec::new());
+        let mark = Mark { from: Offset(0), by: Wallclock(0) };
+        (0..2 * TIDIED_MAX as u32 + 1)
+            .for_each(|key| mark.encode_for(PartitionKey(key), &mut records));
+        times.apply_all(&records).unwrap();
+        for left in [TIDIED_MAX + 1, 1, 0] {
+            times.tidy(&Partitions::default(), Wallclock(0));
+            assert_eq!(times.marks.len(), left);
+        }
+        assert_eq!(times.tidy_from, None);
     }
 
     #[test]
