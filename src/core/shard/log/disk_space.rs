@@ -119,8 +119,20 @@ impl Log {
 
     /// About how much disk space the group's records need.
     pub fn live_bytes(&self) -> u64 {
+        self.live_bytes_from(self.oldest_needed(Partition::oldest_position))
+    }
+
+    /// The same for frequent reports. If the group has too many partitions for one turn, it goes by
+    /// their last review.
+    pub(crate) fn recent_live_bytes(&self) -> u64 {
+        match self.partitions.reviewed_oldest {
+            Some(reviewed) => self.live_bytes_from(reviewed.max(self.journal.start())),
+            None => self.live_bytes(),
+        }
+    }
+
+    fn live_bytes_from(&self, oldest: Position) -> u64 {
         let settled: u64 = self.settled.manifest.files().values().map(|file| file.live_bytes).sum();
-        let oldest = self.oldest_needed(Partition::oldest_position);
         settled + self.journal.bytes_between(oldest, self.applied().end)
     }
 

@@ -73,7 +73,7 @@ impl Shard {
         let led = logs().filter(|log| log.is_serving()).map(|log| GroupReport {
             group: log.id,
             end: log.applied().end,
-            bytes: log.live_bytes(),
+            bytes: log.recent_live_bytes(),
         });
         let lacks_space = logs().any(|log| log.space_deadline().is_some());
         let report = ShardReport { lacks_space, groups: led.collect(), partitions };
