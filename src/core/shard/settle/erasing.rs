@@ -261,24 +261,15 @@ impl Eraser {
         }
     }
 
-    /// The dense files that must be rewritten because of their old values: at once if their topic
-    /// has a deadline, and otherwise before the tombstones of those values go.
-    pub fn files_to_rewrite(&self, context: &Context<'_>) -> BTreeSet<DenseId> {
-        let manifest = &context.group.log.settled.manifest;
-        let mut files = BTreeSet::from_iter(
-            self.kept_before_deadline(context).chain(with_left_values(context)),
-        );
-        files.extend(with_expired_letters(context));
-        for key in manifest.with_outdated() {
-            let until = match context.compaction(key) {
-                Some(rules) if rules.has_deadline() => Offset(i64::MAX),
-                Some(rules) => cleaned_ago(context, key, rules.delete_retention_ms),
-                None => continue,
-            };
-            let outdated = manifest.outdated(key).filter(|(_, from)| *from < until);
-            files.extend(outdated.map(|(id, _)| id));
-        }
-        files
+    /// The dense files that must be rewritten because of their old values. `outdated` is the result
+    /// of [`outdated_files`] for all partitions.
+    pub fn files_to_rewrite(
+        &self,
+        context: &Context<'_>,
+        outdated: &BTreeSet<DenseId>,
+    ) -> BTreeSet<DenseId> {
+        let files = self.kept_before_deadline(context).chain(with_left_values(context));
+        files.chain(with_expired_letters(context)).chain(outdated.iter().copied()).collect()
     }
 
     /// The kept segments that may have blocks of a compacted topic from before
@@ -301,8 +292,29 @@ impl Eraser {
             || until.is_some_and(|until| unerased(context, until).count() > 0)
             || with_left_values(context).next().is_some()
             || with_expired_letters(context).next().is_some()
-            || rules.any(|rules| rules.has_deadline())
+            || (context.group.log.settled.erasures.has_deadline()
+                && rules.any(|rules| rules.has_deadline()))
     }
+}
+
+/// The dense files that must be rewritten because compaction has removed values of these partitions
+/// from them: at once if their topic has a deadline, and otherwise before the tombstones of those
+/// values go.
+pub(super) fn outdated_files(
+    context: &Context<'_>,
+    keys: impl Iterator<Item = PartitionKey>,
+) -> BTreeSet<DenseId> {
+    let mut files = BTreeSet::new();
+    for key in keys {
+        let mut outdated = context.group.log.settled.manifest.outdated(key).peekable();
+        let until = match outdated.peek().and_then(|_| context.compaction(key)) {
+            Some(rules) if rules.has_deadline() => Offset(i64::MAX),
+            Some(rules) => cleaned_ago(context, key, rules.delete_retention_ms),
+            None => continue,
+        };
+        files.extend(outdated.filter(|(_, from)| *from < until).map(|(id, _)| id));
+    }
+    files
 }
 
 /// The partitions that have records and a deadline, each with its `max.compaction.lag.ms`.

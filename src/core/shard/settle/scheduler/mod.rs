@@ -16,7 +16,7 @@
 mod reports;
 mod review;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use crate::dense::{Lane, Report};
 use crate::shard::boundary::log_limiter::LogLimiter;
@@ -25,7 +25,7 @@ use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::settled_wire::{SettledAnswer, SettledQuestion};
 use crate::shard::settle::compaction::{Compactor, DueRound, Findings, tombstones};
 use crate::shard::settle::context::{Allowed, Context};
-use crate::shard::settle::erasing::Eraser;
+use crate::shard::settle::erasing::{Eraser, outdated_files};
 use crate::shard::settle::journal_claims::oldest_needed;
 use crate::shard::settle::keeping::{Keeper, MustGo, PassNotes};
 use crate::shard::settle::lanes::{Lanes, Proposal};
@@ -139,7 +139,8 @@ impl Scheduler {
         self.compactor.tombstones.ask(context, questions);
         let Findings { due, waits, .. } = self.check_compaction(context, slots);
         context.group.log.settled.waits = waits.into_iter().collect();
-        self.plan_rewrite(context, &due);
+        let outdated = all_outdated_files(context);
+        self.plan_rewrite(context, &due, &outdated);
     }
 
     /// Carries out a proposal.
@@ -184,7 +185,7 @@ impl Scheduler {
         }
         let mut proposal = None;
         if context.has_come(self.lanes.rewrites_not_before) {
-            let to_erase = self.eraser.files_to_rewrite(context);
+            let to_erase = self.eraser.files_to_rewrite(context, &all_outdated_files(context));
             proposal = self.merger.propose_shrinking(context, &self.lanes, &to_erase);
         }
         let proposal = proposal.or_else(|| self.repairer.refetch(context));
@@ -237,13 +238,18 @@ impl Scheduler {
     }
 
     /// Starts the next job in the lane of rewrites, and hurries the lane if it can't wait for the
-    /// disk's spare time.
-    fn plan_rewrite(&mut self, context: &mut Context<'_>, due: &[DueRound]) {
+    /// disk's spare time. The `outdated` files have values that compaction has removed.
+    fn plan_rewrite(
+        &mut self,
+        context: &mut Context<'_>,
+        due: &[DueRound],
+        outdated: &BTreeSet<DenseId>,
+    ) {
         let is_deadline_waiting =
             due.first().is_some_and(|round| round.is_late) || self.eraser.is_late(context);
         if self.is_rewrite_lane_free() && context.has_come(self.lanes.rewrites_not_before) {
             let proposal = (0..REWRITE_TURNS.len())
-                .find_map(|_| self.take_rewrite_turn(context, due, is_deadline_waiting));
+                .find_map(|_| self.take_rewrite_turn(context, due, outdated, is_deadline_waiting));
             self.accept(context, proposal);
         }
         if is_deadline_waiting {
@@ -259,6 +265,7 @@ impl Scheduler {
         &mut self,
         context: &mut Context<'_>,
         due: &[DueRound],
+        outdated: &BTreeSet<DenseId>,
         is_deadline_waiting: bool,
     ) -> Option<Proposal> {
         self.rewrite_turn = (self.rewrite_turn + 1) % REWRITE_TURNS.len();
@@ -266,7 +273,7 @@ impl Scheduler {
             RewriteTurn::Scrub => self.repairer.scrub.propose(context),
             RewriteTurn::Compaction => self.compactor.propose(context, &self.lanes, due),
             RewriteTurn::Merge => {
-                let to_erase = self.eraser.files_to_rewrite(context);
+                let to_erase = self.eraser.files_to_rewrite(context, outdated);
                 self.merger.propose(context, &self.lanes, &to_erase, is_deadline_waiting)
             }
             RewriteTurn::Erasure => self.eraser.propose(context),
@@ -348,6 +355,10 @@ impl Scheduler {
         self.tiering.on_short_disk(context);
         self.lanes.hurry(context, Lane::Pack);
     }
+}
+
+fn all_outdated_files(context: &Context<'_>) -> BTreeSet<DenseId> {
+    outdated_files(context, context.group.log.settled.manifest.with_outdated())
 }
 
 /// A backup pins the journal and all files. That ends when its time is up, or the disk is full.

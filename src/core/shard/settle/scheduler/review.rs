@@ -4,6 +4,7 @@
 //! These notes may be outdated when the jobs begin, just as if the jobs had waited for a thread.
 //! Only rounds of compaction are checked again.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use crate::dense::Lane;
@@ -11,11 +12,12 @@ use crate::shard::log::settled::Waits;
 use crate::shard::peers::settled_wire::CleanedAsked;
 use crate::shard::settle::compaction::{DueRound, sort_by_priority, tombstones};
 use crate::shard::settle::context::{Allowed, Context};
+use crate::shard::settle::erasing::outdated_files;
 use crate::shard::settle::journal_claims::oldest_needed;
 use crate::shard::settle::keeping::{PassNotes, Settlers};
 use crate::shard::settle::scheduler::Scheduler;
 use crate::shard::settle::tiering::TieringNotes;
-use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::ids::{DenseId, PartitionKey};
 use hutong_protocol::model::position::Position;
 
 /// The notes of a review that is under way.
@@ -30,7 +32,9 @@ pub(super) struct Review {
     questions: Vec<CleanedAsked>,
     /// The most pressing rounds of compaction.
     due: Vec<DueRound>,
-    waits: Vec<(PartitionKey, Waits)>,
+    waits: BTreeMap<PartitionKey, Waits>,
+    /// The files whose old values are due to be erased.
+    outdated: BTreeSet<DenseId>,
 }
 
 impl Review {
@@ -92,8 +96,9 @@ impl Scheduler {
             }
         }
         self.tiering.check_partitions(context, slots.clone(), &mut review.for_tiering);
-        let keys = context.group.log.partitions.within(slots.clone()).map(|each| each.key);
-        review.questions.extend(keys.filter_map(|key| tombstones::question(context, key)));
+        let keys = || context.group.log.partitions.within(slots.clone()).map(|each| each.key);
+        review.questions.extend(keys().filter_map(|key| tombstones::question(context, key)));
+        review.outdated.extend(outdated_files(context, keys()));
         let findings = self.check_compaction(context, slots);
         review.waits.extend(findings.waits);
         review.due.extend(findings.due);
@@ -117,13 +122,13 @@ impl Scheduler {
     /// is planned separately.
     fn end_review(&mut self, context: &mut Context<'_>, review: Review) {
         let log = &mut context.group.log;
-        log.settled.waits = review.waits.into_iter().collect();
+        log.settled.waits = review.waits;
         let due_slots = review.due.iter().filter_map(|due| log.partitions.slot(due.key));
         let due_slots = Vec::from_iter(due_slots.map(|slot| slot.0 as usize));
         self.remove_dead_files(context);
         self.plan_tiering(context, &review.for_tiering);
         self.compactor.tombstones.ask(context, review.questions);
         let findings = self.check_compaction(context, due_slots);
-        self.plan_rewrite(context, &findings.due);
+        self.plan_rewrite(context, &findings.due, &review.outdated);
     }
 }
