@@ -17,11 +17,14 @@ pub(super) fn follow(
         log.settled.erasures.follow_command(catalog, applied, log.id, &log.stores.moves);
     }
     match applied {
-        Applied::TopicCreated { keys, .. } | Applied::PartitionsCreated { keys, .. } => {
+        Applied::TopicCreated { id, keys } | Applied::PartitionsCreated { id, keys, .. } => {
             let share = keys.len() / catalog.groups() as usize;
             groups.iter_mut().for_each(|group| group.log.partitions.reserve(share));
-            for key in keys {
-                add_partition(catalog, *key, groups);
+            let all = catalog.topic_by_id(id).map_or(&[][..], |topic| &topic.partitions);
+            for placement in all.iter().skip(all.len().saturating_sub(keys.len())) {
+                if let Some(group) = groups.get_mut(placement.group) {
+                    group.log.partitions.insert(Partition::new(placement.key));
+                }
             }
         }
         Applied::TopicDeleted { keys, .. } => delete(keys, groups, deleted),
