@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 
 use super::ProduceArgs;
 use hutong_client::cluster::Cluster;
-use hutong_client::queue::holding::{retention_ms, waits_by_default};
+use hutong_client::queue::holding::{age_waits, retention_ms};
 use hutong_client::records::now_ms;
 use hutong_client::settings::{Described, value_of};
 use hutong_client::topic::settings::settings;
@@ -56,10 +56,8 @@ pub fn check_delay(args: &ProduceArgs, cluster: &mut Cluster) -> Result<()> {
         ensure!(limit >= Some(ms), "--delay needs a setting: {cure}");
         return Ok(());
     }
-    let waits = waits_by_default(&set)
-        || matches!(value_of(&set, "hutong.retention.queues"), Some("wait" | "follow"));
     ensure!(
-        waits || retention_ms(&set).is_none_or(|kept| kept > ms),
+        age_waits(&set) || retention_ms(&set).is_none_or(|kept| kept > ms),
         "the topic's retention.ms would delete the records before they are due: extend it with \
          {cure}"
     );

@@ -7,8 +7,8 @@ use anyhow::Result;
 use kafka_protocol::messages::DescribeLogDirsRequest;
 
 use super::groups::Bounds;
-use super::settings::own_value;
 use crate::cluster::{Cluster, Key};
+use crate::queue::holding::{RETENTION_QUEUES, age_waits, size_waits};
 use crate::records::now_ms;
 use crate::settings::{Described, Of, value_of, values};
 use crate::topic::offsets::at_time;
@@ -16,7 +16,6 @@ use crate::topic::sizes::Sizes;
 use hutong_protocol::kafka::node_health::NodeHealth;
 
 const RETENTION_MS: &str = "retention.ms";
-const RETENTION_QUEUES: &str = "hutong.retention.queues";
 
 /// The first offset of each partition that some queue hasn't finished.
 pub type Queued = BTreeMap<Key, i64>;
@@ -44,15 +43,6 @@ pub fn waiting_for_queues(cluster: &mut Cluster, names: &[String]) -> Result<BTr
     let mut all = values(cluster, &topics, Some(&[RETENTION_MS, RETENTION_QUEUES]))?;
     all.retain(|_, own| own.as_ref().is_ok_and(|own| age_waits(own)));
     Ok(all.into_keys().collect())
-}
-
-fn size_waits(settings: &[Described]) -> bool {
-    matches!(value_of(settings, RETENTION_QUEUES), Some("wait" | "follow"))
-}
-
-fn age_waits(settings: &[Described]) -> bool {
-    let is_inherited = own_value(settings, RETENTION_MS).is_none();
-    size_waits(settings) || is_inherited && value_of(settings, RETENTION_QUEUES) == Some("auto")
 }
 
 /// Estimates the start offset that each partition of these mirrored topics would have if the target

@@ -16,6 +16,7 @@ use crate::settings::{
     Described, Of, RESOURCES_PER_REQUEST, SOURCE_TOPIC, alter, validate, value_of, values,
 };
 use crate::topic::change::{NewTopic, add_partitions, create};
+use crate::topic::settings::own_value;
 use hutong_protocol::kafka::bucket_fields::BucketHealth;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::RECORD_BATCH_BYTES_MAX;
@@ -150,12 +151,6 @@ pub fn differing<'a>(pair: &mut Pair, copies: &[&'a Topic]) -> Result<Vec<(&'a s
         }
     }
     Ok(found)
-}
-
-/// The value of a setting, unless the topic inherits it.
-pub(super) fn own_value<'a>(settings: &'a [Described], name: &str) -> Option<&'a str> {
-    let at = settings.binary_search_by(|setting| setting.name.as_str().cmp(name)).ok()?;
-    settings[at].value.as_deref().filter(|_| settings[at].config_source == SOURCE_TOPIC)
 }
 
 fn is_refusal(error: &Error) -> bool {

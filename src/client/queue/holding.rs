@@ -9,8 +9,13 @@ use super::describe::SHARE;
 use crate::cluster::Cluster;
 use crate::group::list::{Filter, groups_of_all};
 use crate::group::standing::standings;
-use crate::settings::{Described, SOURCE_TOPIC, value_of};
+use crate::settings::{Described, value_of};
+use crate::topic::settings::own_value;
 use hutong_protocol::kafka::share_offsets::QueueState;
+
+/// The topic setting that says which retention waits for queues.
+pub(crate) const RETENTION_QUEUES: &str = "hutong.retention.queues";
+const AUTO: &str = "auto";
 
 /// A share group's queues in one topic.
 #[derive(Debug)]
@@ -52,12 +57,23 @@ pub fn retention_ms(settings: &[Described]) -> Option<i64> {
     value_of(settings, "retention.ms")?.parse().ok().filter(|ms| deletes && *ms >= 0)
 }
 
+/// Whether the retention by size of a topic with these settings waits for its queues.
+pub(crate) fn size_waits(settings: &[Described]) -> bool {
+    matches!(value_of(settings, RETENTION_QUEUES), Some("wait" | "follow"))
+}
+
+/// Whether the retention by age of a topic with these settings waits for its queues.
+pub fn age_waits(settings: &[Described]) -> bool {
+    size_waits(settings) || waits_unasked(settings, value_of(settings, RETENTION_QUEUES))
+}
+
 /// Whether a topic with these settings leaves it to the default of level 6 that its retention by
-/// age waits for its queues.
+/// age waits for its queues. The cluster may still be below that level.
 pub fn waits_by_default(settings: &[Described]) -> bool {
-    let own = |name: &str| {
-        let mut own = settings.iter().filter(|setting| setting.config_source == SOURCE_TOPIC);
-        own.find(|setting| setting.name.as_str() == name)?.value.as_deref()
-    };
-    own("retention.ms").is_none() && matches!(own("hutong.retention.queues"), None | Some("auto"))
+    waits_unasked(settings, own_value(settings, RETENTION_QUEUES).or(Some(AUTO)))
+}
+
+/// With `auto`, only a retention by age waits that the topic inherits.
+fn waits_unasked(settings: &[Described], way: Option<&str>) -> bool {
+    way == Some(AUTO) && own_value(settings, "retention.ms").is_none()
 }

@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use crate::cluster::Cluster;
 use crate::connection::code_of;
-use crate::settings::{Described, Of, describe};
+use crate::settings::{Described, Of, SOURCE_TOPIC, describe};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::text::printable;
 
@@ -33,4 +33,10 @@ pub fn settings(cluster: &mut Cluster, names: &[String]) -> Result<Settings> {
         };
     }
     Ok(found)
+}
+
+/// The value of a topic's setting, unless the topic inherits it.
+pub(crate) fn own_value<'a>(settings: &'a [Described], name: &str) -> Option<&'a str> {
+    let found = settings.iter().find(|setting| setting.name.as_str() == name)?;
+    found.value.as_deref().filter(|_| found.config_source == SOURCE_TOPIC)
 }
