@@ -68,7 +68,7 @@ pub fn run(args: &MirrorArgs) -> Result<()> {
         let mut target = connect().context("can't connect to the target")?;
         check_target(&mut target).map(|()| target)
     };
-    let pair = || anyhow::Ok(Pair { source: args.source()?, target: target()? });
+    let pair = || anyhow::Ok(Pair::new(args.source()?, target()?));
     match &args.command {
         MirrorCommand::Check(own) => check::run(&mut pair()?, own),
         MirrorCommand::Run(own) => run::run(&pair, own),
@@ -77,7 +77,7 @@ pub fn run(args: &MirrorArgs) -> Result<()> {
         MirrorCommand::Promote(own) if own.force => promote::force(target()?, args.source(), own),
         MirrorCommand::Promote(own) => {
             let source = args.source().context("only --force promotes without the source")?;
-            promote::run(&mut Pair { source, target: target()? }, own)
+            promote::run(&mut Pair::new(source, target()?), own)
         }
     }
 }

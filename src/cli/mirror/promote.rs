@@ -17,7 +17,7 @@ use hutong_client::cluster::{Cluster, metadata_request};
 use hutong_client::group::coordinator::retry_while;
 use hutong_client::group::reset::topic_names;
 use hutong_client::mirror::audit::audit;
-use hutong_client::mirror::survey::{Named, Pair, State, Topic, letter_topics, mirrored};
+use hutong_client::mirror::survey::{LetterTopics, Named, Pair, State, Topic, mirrored};
 use hutong_client::mirror::writer::trim;
 use hutong_client::settings::{Of, alter};
 use hutong_client::topic::metadata::name;
@@ -101,7 +101,7 @@ impl PromoteArgs {
             bail!(Hopeless(format!("the target has no topic {names}{question}")));
         }
         topics.retain(|topic| source_of(topic).is_some());
-        let jobs = letter_topics(target, &topics)?;
+        let jobs = LetterTopics::default().among(target, &topics)?;
         topics.retain(|topic| {
             let name = &name(topic);
             self.takes(Named { name, jobs: jobs.get(name).map(String::as_str) })
@@ -171,7 +171,7 @@ pub fn force(mut target: Cluster, source: Result<Cluster>, args: &PromoteArgs) -
     let mut copies = args.copies(&mut target, &[])?;
     let mut lost = BTreeMap::new();
     if let Ok(source) = source {
-        let mut pair = Pair { source, target };
+        let mut pair = Pair::new(source, target);
         // A source that accepts connections may still fail this request, which must not prevent a
         // forced promotion.
         if let Ok(topics) = pair.survey(&|topic| args.takes(topic)) {

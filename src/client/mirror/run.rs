@@ -106,6 +106,10 @@ pub struct Mirror {
     started_ms: i64,
     /// The topics whose promotion the mirror waits for, as of the last round.
     unpromoted: BTreeSet<String>,
+    /// The topics that had no copy when the ACLs were last copied.
+    new_at_last_acls: BTreeSet<String>,
+    /// When the ACLs are copied again for those topics, if they still have no copy.
+    next_acls_for_new: Instant,
     /// The progress of each topic that should be copied.
     pub progress: Vec<Progress>,
     /// When the group offsets that were last copied had been read at the source, in milliseconds
@@ -133,6 +137,8 @@ impl Mirror {
             next_topic: 0,
             started_ms: now_ms(),
             unpromoted: BTreeSet::new(),
+            new_at_last_acls: BTreeSet::new(),
+            next_acls_for_new: now,
             progress: Vec::new(),
             groups_at_ms: now_ms(),
             is_done: false,
@@ -263,16 +269,24 @@ impl Mirror {
     /// Copies ACLs and quotas if that is due. ACLs are also copied before a topic is created, so
     /// that no record of it comes before its denials.
     fn copy_access(&mut self, topics: &[Topic]) -> Result<()> {
-        let has = |state| topics.iter().any(|topic| topic.state == state && topic.partitions > 0);
+        let of_state =
+            |state| topics.iter().filter(move |topic| topic.state == state && topic.partitions > 0);
+        let new = BTreeSet::from_iter(of_state(State::New).map(|topic| topic.name.to_string()));
+        let now = Instant::now();
         // Once the last topic is promoted, the target's ACLs and quotas are left alone.
-        let is_due = has(State::Mirrored) && Instant::now() >= self.next_access;
+        let is_due = now >= self.next_access && of_state(State::Mirrored).next().is_some();
+        // A topic that the target refuses stays new, and must not cost a copy in each round.
+        let is_due_for_new = !new.is_subset(&self.new_at_last_acls)
+            || !new.is_empty() && now >= self.next_acls_for_new;
         let Options { is_wanted, is_prefix_wanted, .. } = &self.options;
-        if self.options.acls && (is_due || has(State::New)) {
+        if self.options.acls && (is_due || is_due_for_new) {
             let reach = Reach { has: is_wanted, has_prefix: is_prefix_wanted };
             match access::copy_acls(&mut self.pair, topics, reach, false) {
                 Err(error) if is_outage(&error) => return Err(error),
                 copied => self.notes.tell_all(copied.map(|copied| copied.left_behind)),
             }
+            self.new_at_last_acls = new;
+            self.next_acls_for_new = Instant::now() + RARE;
         }
         if is_due {
             self.next_access = Instant::now() + RARE;

@@ -33,6 +33,15 @@ const REMADE: &str = "the source's topic isn't the one that was copied, but was 
 pub struct Pair {
     pub source: Cluster,
     pub target: Cluster,
+    letter_topics: LetterTopics,
+}
+
+/// Remembers which of a cluster's topics it has made for dead letters. That never changes for a
+/// topic, so each is only asked about once.
+#[derive(Default)]
+pub struct LetterTopics {
+    /// The topic of the jobs, if there is one, by the id of each topic whose name might fit.
+    known: BTreeMap<Uuid, Option<String>>,
 }
 
 /// The relation between a topic of the source and the target's topic of the same name.
@@ -210,38 +219,52 @@ pub(super) fn count_promoted(target: &mut Cluster, names: &BTreeSet<String>) -> 
     Ok(names.iter().filter(|name| open.contains(name.as_str()) || was_promoted(name)).count())
 }
 
-/// Finds the topics that a cluster has made for dead letters. Returns the topic of the jobs by the
-/// name of each.
-pub fn letter_topics(
-    cluster: &mut Cluster,
-    topics: &[MetadataResponseTopic],
-) -> Result<BTreeMap<String, String>> {
-    let names = topics.iter().filter_map(|topic| Some(topic.name.as_ref()?.as_str()));
-    let asked =
-        Vec::from_iter(names.filter(|name| name.starts_with(letters::PREFIX)).map(Of::Topic));
-    let mut found = BTreeMap::new();
-    for (name, told) in values(cluster, &asked, Some(&[letters::GROUP, letters::SOURCES]))? {
-        // No topic is copied whose settings the user may not read.
-        if told.as_ref().is_err_and(|why| code_of(why).is_some_and(is_denial)) {
-            continue;
+impl LetterTopics {
+    /// Finds those among a cluster's `topics` that it has made for dead letters. Returns the topic
+    /// of the jobs by the name of each.
+    pub fn among(
+        &mut self,
+        cluster: &mut Cluster,
+        topics: &[MetadataResponseTopic],
+    ) -> Result<BTreeMap<String, String>> {
+        let ids =
+            topics.iter().filter_map(|topic| Some((topic.name.as_ref()?.as_str(), topic.topic_id)));
+        let ids = BTreeMap::from_iter(ids.filter(|(name, _)| name.starts_with(letters::PREFIX)));
+        // Kafka before 2.8 has no ids, and no such topics either.
+        let present = BTreeSet::from_iter(ids.values().filter(|id| !id.is_nil()));
+        self.known.retain(|id, _| present.contains(id));
+        let unknown =
+            ids.iter().filter(|(_, id)| present.contains(id) && !self.known.contains_key(id));
+        let asked = Vec::from_iter(unknown.map(|(name, _)| Of::Topic(name)));
+        for (name, told) in values(cluster, &asked, Some(&[letters::GROUP, letters::SOURCES]))? {
+            // No topic is copied whose settings the user may not read.
+            if told.as_ref().is_err_and(|why| code_of(why).is_some_and(is_denial)) {
+                continue;
+            }
+            let told = told.with_context(|| format!("can't read the settings of topic {name}"))?;
+            let is_automatic = value_of(&told, letters::GROUP).is_some_and(|id| !id.is_empty());
+            let jobs = value_of(&told, letters::SOURCES).and_then(|all| all.split(',').next());
+            let jobs = jobs.filter(|_| is_automatic).map(str::to_owned);
+            self.known.extend(ids.get(name.as_str()).map(|id| (*id, jobs)));
         }
-        let told = told.with_context(|| format!("can't read the settings of topic {name}"))?;
-        let is_automatic = value_of(&told, letters::GROUP).is_some_and(|id| !id.is_empty());
-        let jobs = value_of(&told, letters::SOURCES).and_then(|all| all.split(',').next());
-        found.extend(jobs.filter(|_| is_automatic).map(|jobs| (name, jobs.to_owned())));
+        let jobs = |(name, id): (&str, Uuid)| Some((name.into(), self.known.get(&id)?.clone()?));
+        Ok(ids.into_iter().filter_map(jobs).collect())
     }
-    Ok(found)
 }
 
 impl Pair {
+    pub fn new(source: Cluster, target: Cluster) -> Pair {
+        Pair { source, target, letter_topics: LetterTopics::default() }
+    }
+
     /// Reads the wanted topics of both clusters, and returns them sorted by name. Kafka's internal
     /// topics are never among them.
     pub fn survey(&mut self, is_wanted: &dyn Fn(Named<'_>) -> bool) -> Result<Vec<Topic>> {
         let (target, memory) =
             with_memory(&mut self.target, None).context("can't ask the target")?;
         let source = self.source.metadata(None).context("can't ask the source")?;
-        let jobs =
-            letter_topics(&mut self.source, &source.topics).context("can't ask the source")?;
+        let jobs = self.letter_topics.among(&mut self.source, &source.topics);
+        let jobs = jobs.context("can't ask the source")?;
         let is_wanted =
             |name: &str| is_wanted(Named { name, jobs: jobs.get(name).map(String::as_str) });
         let by_name = |topics: Vec<MetadataResponseTopic>| {
