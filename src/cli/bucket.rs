@@ -8,17 +8,15 @@ use anyhow::{Error, bail};
 use clap::{Args, Subcommand};
 use serde_json::json;
 
+use crate::cli::UsageError;
 use crate::cli::output::{human_age, human_bytes, plural, print, print_as, table};
-use crate::cli::{UsageError, complain};
 use hutong_bucket::{Address, Bucket, Options};
 use hutong_core::packs::Name;
 use hutong_core::packs::adoption::{self, Objection};
-use hutong_core::packs::backups::{self, Choice};
 use hutong_core::packs::claim_names::{ClaimKind, ClaimName};
 use hutong_core::packs::claims::{Claims, Objects};
 use hutong_core::packs::collector::Inventory;
 use hutong_node::backup::descent::BackupsIn;
-use hutong_node::backup::stored::Stored;
 use hutong_node::bucket::claims::{self, Claim, ClaimsIn, now_ms};
 use hutong_protocol::model::text::printable;
 
@@ -55,24 +53,27 @@ impl StoreArgs {
         Ok(Bucket::open(&address).map_err(Error::msg)?.with_retries())
     }
 
+    /// The same bucket in the options of a node, as its configuration file names them.
+    pub fn for_node(&self, address: &str) -> serde_json::Value {
+        json!({
+            "bucket": address,
+            "bucket-endpoint": self.bucket_endpoint,
+            "bucket-region": self.bucket_region,
+            "bucket-ca": self.bucket_ca.as_ref().map(|path| path.to_string_lossy()),
+            "bucket-credentials": self.bucket_credentials,
+        })
+    }
+
     /// Opens the destination of a backup as a bucket if it is a URL. Returns `None` for a plain
     /// path.
     pub fn open_place(&self, place: &Path) -> anyhow::Result<Option<Bucket>> {
-        match place.to_str() {
-            Some(url) if url.contains("://") => self.open(url).map(Some),
-            _ => Ok(None),
-        }
+        url_of(place).map(|url| self.open(url)).transpose()
     }
 }
 
-/// Opens the newest backup whose name starts with `beginning`, and warns about older backups that
-/// can't be read.
-pub(super) fn newest_backup(bucket: Bucket, beginning: &str) -> anyhow::Result<Stored> {
-    let Choice { name, passed_over } = backups::choose(&mut ClaimsIn(&bucket), beginning)?;
-    for unreadable in passed_over {
-        complain(&format!("{}. Its date is earlier than that of {}", unreadable.why, name.text));
-    }
-    Stored::open_in(bucket, name)
+/// The address of a bucket, unless the place of a backup is a plain path.
+pub(super) fn url_of(place: &Path) -> Option<&str> {
+    place.to_str().filter(|url| url.contains("://"))
 }
 
 #[derive(Debug, Args)]

@@ -28,7 +28,9 @@
 //! - `journal/`: `hutong journal` checks the files of a stopped node, and changes nothing
 //! - `backup`: `hutong backup` copies the data of a running node
 //! - `bucket`: `hutong bucket` shows which clusters and backups need the objects in a bucket
-//! - `mirror/`: `hutong mirror` copies topics from another cluster
+//! - `stored`: the options that name a backup to read
+//! - `mirror/`: `hutong mirror` copies topics from another cluster, and `hutong topic restore` from
+//!   a backup
 //! - `patterns`: patterns for the names of topics
 //! - `man`: man pages
 //! - `moment`, `position`: times and places in a partition, as users type them
@@ -66,6 +68,7 @@ mod retry;
 mod secrets;
 mod serve;
 mod settings;
+mod stored;
 mod top;
 mod topic;
 mod transaction;
@@ -167,6 +170,9 @@ pub fn main() -> ExitCode {
         return consume::guard::run();
     }
     program::set_name(RELEASE);
+    if std::env::args_os().next().is_some_and(|name| name == mirror::restore::node::NAME) {
+        return mirror::restore::node::run();
+    }
     let cli: Cli = match bootstrap::parse(secrets::take_command_line()) {
         Ok(cli) => cli,
         Err(error) => return answer_parse_error(&error),

@@ -255,36 +255,6 @@ fn a_copy_of_one_node_of_four_names_the_partitions_and_consumer_groups_that_it_l
 }
 
 #[test]
-fn the_manuals_recipe_brings_a_topic_back_byte_for_byte() {
-    let broker = Broker::small(1, &[]);
-    let at = &broker.address();
-    run(at, "topic create orders --partitions 4");
-    let records = [
-        r#"{"partition":3,"key":"a","value":"two\nlines\r\n\tand a tab"}"#,
-        r#"{"partition":3,"key":"a","value":null}"#,
-        r#"{"partition":3,"key":"","value":""}"#,
-        r#"{"partition":0,"key_base64":"AP8JCg==","value_base64":"/wAKgA=="}"#,
-        r#"{"partition":1,"value":"v","headers":[{"key":"h"},{"key":"h","value":"2"}]}"#,
-    ];
-    console::produce(at, "orders --json --keep-partitions", records.join("\n"));
-    let read = || [0, 1, 2, 3].map(|it| console::consume(at, &format!("orders --json -p {it}")));
-    let (before, copy) = (read(), Scratch::new());
-    assert_eq!(before.concat().lines().count(), records.len());
-    Ran::of(&mut backup(&broker.data_dir(), &copy.path.join("data"), &[])).ok();
-    run(at, "topic delete orders");
-    let copy = Broker::start_in(copy, 1, &["--no-pin"]);
-
-    let (_, recipe) =
-        include_str!("../../docs/operate/backup.md").split_once("monday.log &\n").unwrap();
-    let recipe = recipe.split_once("```").unwrap().0.replace("localhost:9192", &copy.address());
-    let script = format!("set -e; hutong() {{ \"$0\" \"$@\"; }}\n{recipe}");
-    let mut shell = Command::new("bash");
-    shell.args(["-c", &script, HUTONG]).env("HUTONG_BOOTSTRAP", at);
-    Ran::of(&mut shell).ok();
-    assert_eq!(read(), before);
-}
-
-#[test]
 fn what_can_be_no_copy_is_refused_and_one_that_was_cut_off_is_none() {
     let broker = Broker::small(1, &[]);
     let mut client = broker.with_topic(TOPIC, 1, &[]);

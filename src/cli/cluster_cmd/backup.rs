@@ -1,7 +1,6 @@
 //! `hutong cluster backup`, `hutong cluster verify` and `hutong cluster restore`.
 
 use std::path::PathBuf;
-use std::time::{Duration, SystemTime};
 
 use clap::Args;
 use kafka_protocol::messages::DescribeClusterRequest;
@@ -9,17 +8,18 @@ use kafka_protocol::messages::DescribeClusterRequest;
 use super::change::Cluster;
 use super::found::Found;
 use crate::cli::backup::{LimitArgs, NEEDS_BUCKET};
-use crate::cli::bucket::{StoreArgs, newest_backup};
+use crate::cli::bucket::StoreArgs;
 use crate::cli::complain;
-use crate::cli::output::{human_age, human_bytes, plural, print};
+use crate::cli::output::{human_bytes, plural, print};
 use crate::cli::progress::Progress;
+use crate::cli::stored::{StoredArgs, described, summary};
 use hutong_client::connection::Connection;
 use hutong_client::quorum::Led;
 use hutong_node::backup::Committed;
-use hutong_node::backup::cluster::{Contents, Order, back_up, objects};
+use hutong_node::backup::cluster::{Order, back_up, objects};
 use hutong_node::backup::in_bucket::InBucket;
 use hutong_node::backup::restore::{self, HELD, HOLD_LONGER, Restored};
-use hutong_node::backup::stored::{Kind, Stored};
+use hutong_node::backup::stored::Stored;
 use hutong_node::config::peers::{self, PeerList};
 use hutong_node::data_dir::read_facts;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
@@ -53,33 +53,6 @@ pub struct BackupArgs {
     bucket: Option<String>,
     #[command(flatten)]
     store: StoreArgs,
-}
-
-// The options that name a backup to read. `verify` and `restore` share them.
-#[derive(Debug, Args)]
-struct StoredArgs {
-    /// The place of the backups, for the newest one; one of the directories in it; the copy of a
-    /// node; or a bucket such as s3://NAME/PREFIX
-    #[arg(value_name = "BACKUP")]
-    backup: PathBuf,
-    /// Do without the file 'checksums'. All records are still checked
-    #[arg(long)]
-    ignore_checksums_file: bool,
-    /// In a bucket, take the newest backup whose name begins like this, such as with its owner
-    #[arg(long = "backup", value_name = "NAME")]
-    name: Option<String>,
-    #[command(flatten)]
-    store: StoreArgs,
-}
-
-impl StoredArgs {
-    fn open(&self) -> anyhow::Result<Stored> {
-        match (self.store.open_place(&self.backup)?, self.name.as_deref()) {
-            (Some(bucket), name) => newest_backup(bucket, name.unwrap_or_default()),
-            (None, None) => Stored::open(&self.backup, !self.ignore_checksums_file),
-            (None, Some(_)) => anyhow::bail!("--backup is for a bucket: name the directory itself"),
-        }
-    }
 }
 
 #[derive(Debug, Args)]
@@ -227,7 +200,7 @@ pub fn run_restore(args: &RestoreArgs) -> anyhow::Result<()> {
              --without-missing-packs"
         );
     }
-    let order = restore::Order { to: &args.dir, node, nodes: &nodes, holds_retention };
+    let order = restore::Order { to: &args.dir, node, nodes: &nodes, holds_retention, only: None };
     let restored = stored.restore(&order, &mut progress)?;
     drop(shown);
     let Restored { own_groups: own, all_groups: all, .. } = restored;
@@ -289,34 +262,4 @@ fn of_retention(stored: &Stored, restored: &Restored) -> String {
         );
     }
     text
-}
-
-fn described(stored: &Stored) -> String {
-    let what = match &stored.kind {
-        Kind::Cluster(contents) => summary(contents),
-        Kind::Node(facts) => {
-            format!("node {} of the cluster {}", facts.node_id, printable(&facts.cluster_id))
-        }
-    };
-    match &stored.in_bucket {
-        Some(backup) => format!("the backup {} in {} has {what}", backup.name.text, backup.bucket),
-        None => format!("{} has {what}", stored.dir.display()),
-    }
-}
-
-/// A description of a cluster backup: its age, its numbers of topics, groups and users, and its
-/// size.
-fn summary(contents: &Contents) -> String {
-    let made_at =
-        SystemTime::UNIX_EPOCH + Duration::from_millis(contents.made_at_ms.unsigned_abs());
-    format!(
-        "the cluster {} as of {} ago: {} with {}, {}, {}, ACLs, quotas and settings; {}",
-        printable(&contents.cluster_id),
-        human_age(made_at.elapsed().unwrap_or_default()),
-        plural(contents.topics, "topic"),
-        plural(contents.partitions, "partition"),
-        plural(contents.consumer_groups, "consumer group"),
-        plural(contents.users, "user"),
-        human_bytes(contents.bytes)
-    )
 }

@@ -96,7 +96,8 @@ impl Scope {
     }
 }
 
-fn is_in(sets: &[RegexSet], name: &str) -> bool {
+/// Whether one of these names or patterns matches.
+pub fn is_in(sets: &[RegexSet], name: &str) -> bool {
     sets.iter().any(|set| set.is_match(name))
 }
 
@@ -189,7 +190,8 @@ impl Choice {
     }
 }
 
-fn names_or_patterns(list: &str) -> Result<RegexSet, String> {
+/// Reads a list of names and patterns for whole names.
+pub fn names_or_patterns(list: &str) -> Result<RegexSet, String> {
     // A comma in braces belongs to its pattern.
     let mut in_braces = false;
     let items = list.split(|letter| {

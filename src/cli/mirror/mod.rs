@@ -1,4 +1,6 @@
 //! The `hutong mirror` command: copies topics from another cluster, with their offsets.
+//!
+//! `restore/` is `hutong topic restore`, which runs a mirror whose source is a backup.
 
 mod brokers;
 mod check;
@@ -9,6 +11,7 @@ mod metrics;
 mod move_group;
 mod places;
 mod promote;
+pub(super) mod restore;
 mod retention;
 mod run;
 mod status;

@@ -13,7 +13,7 @@ use crate::cli::output::plural;
 use hutong_client::cluster::Key;
 use hutong_client::group::reset::topic_names;
 use hutong_client::mirror::expiry::{Queued, kept_from, waiting_for_queues};
-use hutong_client::mirror::groups::{self, Bounds, Compared, Sides};
+use hutong_client::mirror::groups::{self, Bounds, Compared, Sides, Wins};
 use hutong_client::mirror::relation::Relation;
 use hutong_client::mirror::survey::{Ends, Pair};
 use hutong_client::queue::describe::SHARE;
@@ -39,7 +39,8 @@ impl Unread<'_> {
     }
 }
 
-fn bounds(ends: &AllEnds) -> Bounds {
+/// The offsets that the source has in each partition.
+pub fn bounds(ends: &AllEnds) -> Bounds {
     ends.iter().map(|(key, ends)| (key.clone(), ends.source_start..ends.source_end)).collect()
 }
 
@@ -189,7 +190,7 @@ fn in_topic(id: &str, all: &[Compared], found: &mut Differences) {
 /// must have been copied before.
 pub fn copy(pair: &mut Pair, sides: &Sides, ends: &AllEnds, found: &mut Differences) -> Result<()> {
     let bounds = bounds(ends);
-    let mut notes = groups::copy_settings(pair, sides, &bounds)?;
+    let mut notes = groups::copy_settings(pair, sides, &bounds, Wins::Source)?;
     for (id, is_whole) in sides.copy(&mut pair.target, &bounds, true)? {
         ensure!(is_whole?, "group {id} still changes at the target");
         if sides.source[id].has_members {

@@ -121,7 +121,7 @@ pub fn run(pair: &mut Pair, args: &PromoteArgs) -> Result<()> {
     if parts.is_empty() {
         return print("no copy is left to promote\n");
     }
-    open(&mut pair.target, &topic_names(ends.keys()), args)?;
+    promote(&mut pair.target, &topic_names(ends.keys()), args)?;
     for (part, now) in parts.iter().zip(pair.ends(&parts)) {
         let end = ends[&part.key].source_end;
         ensure!(
@@ -201,15 +201,20 @@ pub fn force(mut target: Cluster, source: Result<Cluster>, args: &PromoteArgs) -
         [topic.to_string(), partition.to_string(), end, lost]
     });
     let rows = table(0, &["TOPIC", "PARTITION", "END", "LOST"], rows);
-    open(&mut target, &Vec::from_iter(copies.iter().map(name)), args)?;
+    promote(&mut target, &Vec::from_iter(copies.iter().map(name)), args)?;
     print(&(rows + MAY_BE_LOST))
+}
+
+fn promote(target: &mut Cluster, names: &[String], args: &PromoteArgs) -> Result<()> {
+    open(target, names, &args.wait)?;
+    print(&format!("promoted {}: producers can start here\n", plural(names.len(), "topic")))
 }
 
 /// Opens topics to producers by removing their `hutong.mirror.source` setting. It then waits until
 /// all leaders know of that, because a producer doesn't retry when a leader refuses it.
-fn open(target: &mut Cluster, names: &[String], args: &PromoteArgs) -> Result<()> {
+pub fn open(target: &mut Cluster, names: &[String], wait: &WaitArgs) -> Result<()> {
     for name in names {
-        let promoted = args.wait.until(|| {
+        let promoted = wait.until(|| {
             // After an error the metadata is refreshed, because another broker may have become the
             // controller.
             alter(target, Of::Topic(name), [(MIRROR_SOURCE, None)])
@@ -220,7 +225,7 @@ fn open(target: &mut Cluster, names: &[String], args: &PromoteArgs) -> Result<()
     // Metadata changes reach each broker in order. So a broker that knows of the last topic's
     // promotion knows of all, and only that topic is asked about.
     let request = metadata_request(Some(&names[names.len().saturating_sub(1)..]), false);
-    args.wait.until(|| {
+    wait.until(|| {
         for leader in by_leader(&target.metadata(None)?.topics).into_keys() {
             let ask = || Ok(target.broker(leader)?.send(&request)?.topics);
             let is_early = |told: &Vec<_>| told.iter().any(|topic| source_of(topic).is_some());
@@ -228,6 +233,5 @@ fn open(target: &mut Cluster, names: &[String], args: &PromoteArgs) -> Result<()
             ensure!(!is_early(&told), "broker {leader} doesn't know of the promotion yet");
         }
         Ok(())
-    })?;
-    print(&format!("promoted {}: producers can start here\n", plural(names.len(), "topic")))
+    })
 }

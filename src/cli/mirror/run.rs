@@ -57,7 +57,8 @@ pub struct RunArgs {
     anew: bool,
 }
 
-fn rate(text: &str) -> Result<u64, String> {
+/// Reads the value of `--per-second`.
+pub fn rate(text: &str) -> Result<u64, String> {
     match size(text.trim().trim_end_matches("/s"))? {
         ..1024 => Err("that is less than 1KiB: write it with a unit, as 50MB".into()),
         bytes => Ok(bytes),

@@ -30,6 +30,11 @@ pub struct WaitArgs {
 }
 
 impl WaitArgs {
+    /// The value of `--wait`.
+    pub fn limit(&self) -> Duration {
+        Duration::from_secs(self.wait)
+    }
+
     /// Calls `check` until it succeeds, fails with [`Hopeless`], or `--wait` has passed. A timeout
     /// only ends the wait after at least two calls.
     pub fn until<T>(&self, mut check: impl FnMut() -> Result<T>) -> Result<T> {

@@ -305,12 +305,26 @@ impl Sides {
     }
 }
 
+/// Which cluster has the newer settings of groups.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Wins {
+    Source,
+    /// The source is a backup. It changes no value, and no group that the target has.
+    Target,
+}
+
 /// Copies the group-level settings of the groups that read these partitions, except for groups that
 /// are already in use at the target. Returns a message for each setting that can't be copied.
-pub fn copy_settings(pair: &mut Pair, sides: &Sides, bounds: &Bounds) -> Result<Vec<String>> {
+pub fn copy_settings(
+    pair: &mut Pair,
+    sides: &Sides,
+    bounds: &Bounds,
+    wins: Wins,
+) -> Result<Vec<String>> {
     let wanted = sides.source.iter().filter(|(id, group)| {
-        let has_moved = sides.target.get(*id).is_some_and(Group::has_moved);
-        [SHARE, "consumer"].contains(&group.kind.as_str()) && group.reads(bounds) && !has_moved
+        let here = sides.target.get(*id);
+        let is_used = here.is_some_and(|here| wins == Wins::Target || here.has_moved());
+        [SHARE, "consumer"].contains(&group.kind.as_str()) && group.reads(bounds) && !is_used
     });
     let ids = Vec::from_iter(wanted.map(|(id, _)| Of::Group(id)));
     let mut notes = Vec::new();
@@ -327,7 +341,9 @@ pub fn copy_settings(pair: &mut Pair, sides: &Sides, bounds: &Bounds) -> Result<
                 source.iter().flatten().filter(|setting| setting.config_source == SOURCE_GROUP)
             {
                 let (name, value) = (own.name.as_str(), own.value.as_deref());
-                if value_of(&copy, name) != value
+                let here = value_of(&copy, name);
+                if here != value
+                    && (wins == Wins::Source || here.is_none())
                     && let Err(why) = alter(&mut pair.target, Of::Group(&id), [(name, value)])
                 {
                     notes.push(format!("{name} of group {id} is left behind: {why:#}"));

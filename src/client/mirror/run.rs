@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 
 use super::grants::Reach;
-use super::groups::{self, Bounds, Sides};
+use super::groups::{self, Bounds, Sides, Wins};
 use super::guard::{self, WouldOpen};
 use super::notes::Notes;
 use super::partitions::Partitions;
@@ -143,6 +143,16 @@ impl Mirror {
             groups_at_ms: now_ms(),
             is_done: false,
         }
+    }
+
+    /// The connections to both clusters, for work between two steps.
+    pub fn pair(&mut self) -> &mut Pair {
+        &mut self.pair
+    }
+
+    /// Makes the next round due now.
+    pub fn hurry(&mut self) {
+        self.next_round = Instant::now();
     }
 
     /// How many bytes of batches the mirror has written to the target.
@@ -360,7 +370,12 @@ impl Mirror {
         let renews =
             began >= self.next_renewal && groups.source.values().any(|group| group.reads(&ends));
         if renews {
-            self.notes.tell_all(groups::copy_settings(&mut self.pair, &groups, &ends));
+            self.notes.tell_all(groups::copy_settings(
+                &mut self.pair,
+                &groups,
+                &ends,
+                Wins::Source,
+            ));
         }
         let is_disputed = |id: &str| {
             groups

@@ -16,7 +16,7 @@ use crate::settings::{
     Described, Of, RESOURCES_PER_REQUEST, SOURCE_TOPIC, alter, validate, value_of, values,
 };
 use crate::topic::change::{NewTopic, add_partitions, create};
-use crate::topic::settings::own_value;
+use crate::topic::settings::{equal_to_defaults, own_value};
 use hutong_protocol::kafka::bucket_fields::BucketHealth;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::RECORD_BATCH_BYTES_MAX;
@@ -153,6 +153,24 @@ pub fn differing<'a>(pair: &mut Pair, copies: &[&'a Topic]) -> Result<Vec<(&'a s
     Ok(found)
 }
 
+/// Lets copies inherit the settings that their sources inherit, where the target's default is the
+/// same. A mirror that still runs would undo that.
+pub fn inherit_again(pair: &mut Pair, names: &[String]) -> Result<()> {
+    for some in names.chunks(RESOURCES_PER_REQUEST) {
+        let topics = Vec::from_iter(some.iter().map(|name| Of::Topic(name)));
+        let sources = values(&mut pair.source, &topics, Some(&IN_EFFECT))?;
+        for (name, mut needless) in equal_to_defaults(&mut pair.target, some, &IN_EFFECT)? {
+            let Some(Ok(source)) = sources.get(&name) else { continue };
+            needless.retain(|setting| own_value(source, setting).is_none());
+            if !needless.is_empty() {
+                let changes = needless.iter().map(|setting| (setting.as_str(), None));
+                alter(&mut pair.target, Of::Topic(&name), changes)?;
+            }
+        }
+    }
+    Ok(())
+}
+
 fn is_refusal(error: &Error) -> bool {
     code_of(error) == Some(ErrorCode::INVALID_CONFIG)
 }
@@ -210,8 +228,8 @@ impl Followed {
         let mut ask = |settings: &[(&str, String)], validate_only| {
             let settings = settings.iter().map(|(name, value)| (*name, value.as_str())).collect();
             let (name, partitions) = (topic.name.as_str(), Some(topic.partitions as i32));
-            let new =
-                NewTopic { name, partitions, replication_factor: None, settings, validate_only };
+            let replication_factor = topic.replicas;
+            let new = NewTopic { name, partitions, replication_factor, settings, validate_only };
             create(target, &new).map(drop)
         };
         let mut wanted = vec![(MIRROR_SOURCE, topic.mark(now_ms(), options))];

@@ -10,9 +10,10 @@ use uuid::Uuid;
 
 use crate::cluster::{self, Cluster, Key, metadata_request};
 use crate::command_line::UsageError;
-use crate::connection::{code_of, explained, is_denial};
+use crate::connection::{check, code_of, explained, is_denial};
 use crate::settings::{Of, value_of, values};
 use crate::topic::offsets::{EARLIEST, LATEST, list_offsets};
+use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::mirror::{OFFSET_END, source_of};
 use hutong_protocol::kafka::mirror_fields::{MIRROR_TAG, Memory};
 use hutong_protocol::model::letters;
@@ -33,6 +34,8 @@ const REMADE: &str = "the source's topic isn't the one that was copied, but was 
 pub struct Pair {
     pub source: Cluster,
     pub target: Cluster,
+    /// What the copies note in place of the source's cluster id, if the source serves a backup.
+    pub source_name: Option<String>,
     letter_topics: LetterTopics,
 }
 
@@ -96,6 +99,8 @@ pub struct Topic {
     /// How many partitions the topic has at the source, or at the target if the mirroring has
     /// stopped.
     pub partitions: usize,
+    /// How many replicas a new copy gets. `None` stands for the target's default.
+    pub replicas: Option<i16>,
     /// For a mirrored topic, the partitions that both clusters have. For a new, open or promoted
     /// topic, the source's partitions. Otherwise empty.
     pub parts: Vec<Part>,
@@ -207,6 +212,38 @@ pub fn check_target(target: &mut Cluster) -> Result<()> {
     checked.map_err(|why| UsageError(format!("the target takes no mirrors: {why}")).into())
 }
 
+/// Where a topic of the target has come from.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Descent {
+    /// It is a copy of this origin. See [`Topic::origin`].
+    Copy(String),
+    /// A copy of this origin was promoted under the topic's name. The topic may be a later one.
+    Promoted(String),
+    Own,
+}
+
+/// Tells where each of these topics has come from, if the target has it. It needs no source.
+pub fn descents(target: &mut Cluster, names: &[String]) -> Result<BTreeMap<String, Descent>> {
+    let told = target.metadata(Some(names))?;
+    // Only a listing of all topics names the promoted ones.
+    let (_, memory) = with_memory(target, None)?;
+    let mut promoted = memory.map(|memory| memory.promoted).unwrap_or_default();
+    let mut found = BTreeMap::new();
+    for topic in &told.topics {
+        let name = topic.name.clone().unwrap_or_default().to_string();
+        if ErrorCode(topic.error_code) == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
+            continue;
+        }
+        check(topic.error_code, None).with_context(|| format!("topic {name}"))?;
+        let descent = match source_of(topic) {
+            Some(mark) => Descent::Copy(mark.rsplit_once('@').map_or(mark, |(of, _)| of).into()),
+            None => promoted.remove(&name).map_or(Descent::Own, Descent::Promoted),
+        };
+        found.insert(name, descent);
+    }
+    Ok(found)
+}
+
 /// Counts the topics among `names` that a target cluster has opened to producers, also if it has
 /// deleted them since. It needs no source.
 pub(super) fn count_promoted(target: &mut Cluster, names: &BTreeSet<String>) -> Result<usize> {
@@ -254,7 +291,7 @@ impl LetterTopics {
 
 impl Pair {
     pub fn new(source: Cluster, target: Cluster) -> Pair {
-        Pair { source, target, letter_topics: LetterTopics::default() }
+        Pair { source, target, source_name: None, letter_topics: LetterTopics::default() }
     }
 
     /// Reads the wanted topics of both clusters, and returns them sorted by name. Kafka's internal
@@ -279,7 +316,8 @@ impl Pair {
                 });
             BTreeMap::from_iter(wanted)
         };
-        let cluster_id = format!("{}/", source.cluster_id.as_deref().unwrap_or_default());
+        let cluster_id = self.source_name.as_deref().or(source.cluster_id.as_deref());
+        let cluster_id = format!("{}/", cluster_id.unwrap_or_default());
         let (mut copies, mut all) = (by_name(target.topics), Vec::new());
         for (name, topic) in by_name(source.topics) {
             let origin = format!("{cluster_id}{}", topic.topic_id);
@@ -302,6 +340,7 @@ impl Pair {
                     origin: origin.into(),
                     options: String::new(),
                     partitions: copy.partitions.len(),
+                    replicas: None,
                     parts: Vec::new(),
                 });
             }
@@ -408,6 +447,7 @@ impl Topic {
             origin,
             options,
             partitions: counted.partitions.len(),
+            replicas: None,
         }
     }
 

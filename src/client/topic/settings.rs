@@ -3,12 +3,17 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
+use kafka_protocol::messages::DescribeConfigsRequest;
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, text};
 use crate::connection::code_of;
 use crate::settings::{Described, Of, SOURCE_TOPIC, describe};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::text::printable;
+
+/// Kafka's number for a topic among the resources that have settings.
+const RESOURCE_TOPIC: i8 = 2;
 
 /// The settings of each topic. `None` if the user may not see them, as most producers and consumers
 /// may not.
@@ -39,4 +44,31 @@ pub fn settings(cluster: &mut Cluster, names: &[String]) -> Result<Settings> {
 pub(crate) fn own_value<'a>(settings: &'a [Described], name: &str) -> Option<&'a str> {
     let found = settings.iter().find(|setting| setting.name.as_str() == name)?;
     found.value.as_deref().filter(|_| found.config_source == SOURCE_TOPIC)
+}
+
+/// Finds the settings among `keys` that each of these topics has of its own, although it would
+/// inherit the same value.
+pub(crate) fn equal_to_defaults(
+    cluster: &mut Cluster,
+    names: &[String],
+    keys: &[&str],
+) -> Result<BTreeMap<String, Vec<String>>> {
+    let resources = names.iter().map(|name| {
+        DescribeConfigsResource::default()
+            .with_resource_type(RESOURCE_TOPIC)
+            .with_resource_name(text(name))
+            .with_configuration_keys(Some(keys.iter().map(|key| text(key)).collect()))
+    });
+    let request = DescribeConfigsRequest::default().with_include_synonyms(true);
+    let answer = cluster.controller()?.send(&request.with_resources(resources.collect()))?;
+    // The synonyms are the value in effect, and then those that it hides.
+    let is_equal = |setting: &&Described| {
+        setting.config_source == SOURCE_TOPIC
+            && setting.synonyms.get(1).is_some_and(|hidden| hidden.value == setting.value)
+    };
+    let each = answer.results.iter().map(|told| {
+        let equal = told.configs.iter().filter(is_equal).map(|setting| setting.name.to_string());
+        (told.resource_name.to_string(), equal.collect())
+    });
+    Ok(each.collect())
 }

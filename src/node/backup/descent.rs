@@ -88,7 +88,7 @@ impl BackupsIn<'_> {
     }
 
     fn kept_records(&self, backup: &ClaimName) -> Result<Vec<KeptRecords>> {
-        let stored = Stored::open_in(self.claims.0.clone(), backup.clone())?;
+        let stored = Stored::open_in(self.claims.0.clone(), backup.clone(), &std::env::temp_dir())?;
         let catalog = stored.checkpoint(CATALOG_GROUP)?.catalog.context("it has no catalog")?;
         let mut all = Vec::new();
         for group in stored.groups()? {

@@ -74,8 +74,8 @@ fn group_and_name(path: &str) -> Option<(RaftGroupId, &str)> {
 }
 
 impl InBucket {
-    pub(super) fn open(bucket: Bucket, name: ClaimName) -> Result<InBucket> {
-        let folder = Scratch::new()?;
+    pub(super) fn open(bucket: Bucket, name: ClaimName, above: &Path) -> Result<InBucket> {
+        let folder = Scratch::below(above)?;
         Ok(InBucket {
             claim: Claim::read(&bucket, &name)?,
             bucket,

@@ -20,7 +20,8 @@
 //! dense files. `stored` opens a complete backup of either kind, `checksums` lists its files, and
 //! `verify` and `restore` read it. `parts` uploads the files of a backup to a bucket, and
 //! `in_bucket` downloads them. Both use a `scratch` folder. `descent` reads the backups in a bucket
-//! for `hutong bucket adopt`.
+//! for `hutong bucket adopt`. `topics` lists the topics of a backup, and `extract` narrows a restore
+//! to some of them.
 
 mod checksums;
 pub mod cluster;
@@ -29,6 +30,7 @@ mod dense_file;
 #[cfg(test)]
 mod dense_tests;
 pub mod descent;
+pub mod extract;
 pub mod first_start;
 pub mod in_bucket;
 mod journal_copy;
@@ -36,13 +38,14 @@ mod live_source;
 mod lost_folders;
 mod parts;
 pub mod restore;
-mod scratch;
+pub mod scratch;
 mod segment_writer;
 pub(crate) mod source;
 pub mod stored;
 mod target;
 #[cfg(test)]
 mod tests;
+pub mod topics;
 mod verify;
 mod whole;
 

@@ -12,6 +12,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 
 use super::dense_copy::DenseCopy;
+use super::extract::{Extract, without_records};
 use super::journal_copy::JournalCopy;
 use super::live_source::Pace;
 use super::source::Directory;
@@ -46,6 +47,8 @@ pub struct Order<'a> {
     pub nodes: &'a [NodeId],
     /// Whether retention is suspended in the restored cluster, so that old records stay.
     pub holds_retention: bool,
+    /// The topics to restore, if the node is only to serve those to one user.
+    pub only: Option<&'a Extract>,
 }
 
 /// A data directory that was restored.
@@ -55,7 +58,8 @@ pub struct Restored {
     pub own_groups: usize,
     /// How many Raft groups the backup has.
     pub all_groups: usize,
-    /// The records and committed offsets in the whole backup that are older than their retention.
+    /// The records and committed offsets that are older than their retention, also in the
+    /// groups of other nodes.
     pub expired: Expired,
     /// Whether retention is suspended, so that the expired records and offsets stay.
     pub holds_retention: bool,
@@ -75,16 +79,18 @@ impl Stored {
         let level = self.level.max(catalog.level());
         let is_own = |group: &RaftGroupId| layout.holders(*group).contains(&order.node);
         let own = Vec::from_iter(all.iter().copied().filter(is_own));
+        let is_read = |group: &RaftGroupId| order.only.is_none_or(|only| only.reads(*group));
         let mut target = Target::at(order.to)?;
         let mut pace = Pace::new(None, progress);
         if self.in_bucket.is_none() {
-            self.verify_groups(&own, &mut pace)?;
+            self.verify_groups(&Vec::from_iter(own.iter().copied().filter(is_read)), &mut pace)?;
         }
         for &group in &own {
-            if let Some(in_bucket) = &self.in_bucket {
-                in_bucket.fetch_group(group, &target, &mut pace)?;
-            }
-            let mut checkpoint = self.copy_group(group, order.node, &first, &target, &mut pace)?;
+            copy_small(&group_dir(&self.dir, group), &target.group(group)?, "vote", &target)?;
+            let mut checkpoint = match is_read(&group) {
+                true => self.copy_group(group, order.node, &first, &target, &mut pace)?,
+                false => without_records(self.checkpoint(group)?),
+            };
             let version = checkpoint.members.version + 1;
             checkpoint.members =
                 Members { version, ..Members::formed(layout.holders(group).to_vec()) };
@@ -94,7 +100,7 @@ impl Stored {
         vote_copies::renew(target.path(), own.iter().copied())
             .map_err(|error| target.failed(&error))?;
         let mut expired = Expired::default();
-        for &group in &all {
+        for group in all.iter().copied().filter(is_read) {
             let dir = if own.contains(&group) { target.path() } else { &self.dir };
             let manifest = Manifest::open(&group_files(dir, group)?, &mut DirSource::new(dir));
             expired.add(&self.checkpoint(group)?, manifest, catalog, now_ms());
@@ -130,10 +136,13 @@ impl Stored {
         {
             hold_retention(catalog).map_err(damaged)?;
         }
+        if let Some((only, catalog)) = order.only.zip(first.catalog.as_mut()) {
+            only.narrow(catalog)?;
+        }
         Ok(first)
     }
 
-    /// Copies all files of a group except its checkpoint. Returns the checkpoint, which the caller
+    /// Copies the journal and the dense files of a group. Returns its checkpoint, which the caller
     /// adapts to the new cluster.
     fn copy_group(
         &self,
@@ -143,6 +152,9 @@ impl Stored {
         target: &Target,
         pace: &mut Pace<'_>,
     ) -> Result<Checkpoint> {
+        if let Some(in_bucket) = &self.in_bucket {
+            in_bucket.fetch_group(group, target, pace)?;
+        }
         let source = Directory::of(&self.dir, node);
         let checkpoint = self.checkpoint(group)?;
         let mut journal =
@@ -154,7 +166,6 @@ impl Stored {
         }
         let mut dense = DenseCopy::new(source, group, target.room());
         dense.catch_up(pace)?;
-        copy_small(&group_dir(&self.dir, group), &target.group(group)?, "vote", target)?;
         let files = group_files(target.path(), group)?;
         whole::check_group(target.path(), &dense.rotten(), &files, &checkpoint, first)
             .map_err(|why| damaged(&self.dir, &why))?;

@@ -1,8 +1,9 @@
-//! The temporary folder of a command that makes or reads a backup in a bucket. The folder may hold
-//! gigabytes, and the users' credentials. So each command removes the folders that killed commands
-//! have left behind.
+//! The temporary folder of a command that makes or reads a backup in a bucket, or restores single
+//! topics. The folder may hold gigabytes, and the users' credentials. So each command removes the
+//! folders that killed commands have left behind.
 
 use std::fs::{self, DirBuilder, File};
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
@@ -16,15 +17,23 @@ const FILES: &str = "files";
 
 /// A private folder below `$TMPDIR`. It is locked while this value exists, and removed when the
 /// value is dropped.
-pub(super) struct Scratch {
+pub struct Scratch {
     dir: PathBuf,
     _lock: File,
 }
 
 impl Scratch {
+    /// Makes the folder.
+    ///
+    /// # Errors
+    /// If the file system refuses.
     pub fn new() -> Result<Scratch> {
-        let above = std::env::temp_dir();
-        let others = names_in(&above).unwrap_or_default().into_iter();
+        Scratch::below(&std::env::temp_dir())
+    }
+
+    /// Like [`Scratch::new`], in another place than `$TMPDIR`.
+    pub(super) fn below(above: &Path) -> Result<Scratch> {
+        let others = names_in(above).unwrap_or_default().into_iter();
         for name in others.filter(|name| name.starts_with(PREFIX)) {
             remove_if_abandoned(&above.join(name));
         }
@@ -39,9 +48,26 @@ impl Scratch {
         Ok(Scratch { dir, _lock: lock })
     }
 
+    /// The path of the whole folder.
+    pub fn path(&self) -> &Path {
+        &self.dir
+    }
+
     /// The path of the subfolder for the backup's files. The caller must create it.
     pub fn files(&self) -> PathBuf {
-        self.dir.join(FILES)
+        Scratch::files_in(&self.dir)
+    }
+
+    /// The same, for the folder of another process.
+    pub fn files_in(dir: &Path) -> PathBuf {
+        dir.join(FILES)
+    }
+
+    /// Removes the folder of another process, if it has the name of such a folder.
+    pub fn remove(dir: &Path) {
+        if dir.file_name().is_some_and(|name| name.as_bytes().starts_with(PREFIX.as_bytes())) {
+            let _ = fs::remove_dir_all(dir);
+        }
     }
 }
 

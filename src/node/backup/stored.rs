@@ -12,7 +12,7 @@ use super::in_bucket::InBucket;
 use super::live_source::Pace;
 use super::target::Final;
 use crate::data_dir::{DirFacts, NEW_COPY, group_dir, known_nodes, read_facts};
-use hutong_core::metadata::legacy;
+use hutong_core::metadata::{Catalog, legacy};
 use hutong_core::packs::claim_names::ClaimName;
 use hutong_core::shard::log::checkpoint::{self, Checkpoint};
 use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, SEGMENT_BYTES_MAX, SEGMENT_BYTES_MIN};
@@ -69,12 +69,31 @@ impl Stored {
         }
     }
 
-    /// Opens a backup in a bucket, and downloads its checkpoints and votes to a scratch folder.
+    /// Finds the newest backup of a cluster in a directory that `is_wanted` accepts. The directory
+    /// may be a backup itself.
+    ///
+    /// # Errors
+    /// If the description of a backup can't be read, and no newer one is wanted.
+    pub fn find(path: &Path, is_wanted: &dyn Fn(&Contents) -> bool) -> Result<Option<PathBuf>> {
+        let mut all = place::backups_in(path)?;
+        if all.is_empty() && !path.join(NEW_COPY).exists() {
+            all.push(path.to_path_buf());
+        }
+        for dir in all.into_iter().rev() {
+            if is_wanted(&read_contents(&dir)?) {
+                return Ok(Some(dir));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Opens a backup in a bucket, and downloads its checkpoints and votes to a scratch folder
+    /// in the directory `above`.
     ///
     /// # Errors
     /// If the backup can't be downloaded, or is damaged.
-    pub fn open_in(bucket: hutong_bucket::Bucket, name: ClaimName) -> Result<Stored> {
-        let found = InBucket::open(bucket, name)?;
+    pub fn open_in(bucket: hutong_bucket::Bucket, name: ClaimName, above: &Path) -> Result<Stored> {
+        let found = InBucket::open(bucket, name, above)?;
         let scratch = &found.scratch;
         let dir = scratch.path().to_path_buf();
         found.download(
@@ -152,11 +171,14 @@ impl Stored {
             .map_err(|why| damaged(&self.dir, &format!("group-{group}/checkpoint {why}")))
     }
 
+    pub(super) fn catalog(&self) -> Result<Catalog> {
+        let catalog = self.checkpoint(CATALOG_GROUP)?.catalog;
+        catalog.ok_or_else(|| damaged(&self.dir, "group-0/checkpoint has no catalog"))
+    }
+
     /// The Raft groups of the cluster, according to the backup's catalog.
     pub(super) fn groups(&self) -> Result<Vec<RaftGroupId>> {
-        let catalog = self.checkpoint(CATALOG_GROUP)?.catalog;
-        let catalog =
-            catalog.ok_or_else(|| damaged(&self.dir, "group-0/checkpoint has no catalog"))?;
+        let catalog = self.catalog()?;
         let layout = catalog.layout();
         Ok(layout.group_ids().filter(|group| !layout.is_given_up(*group)).collect())
     }
