@@ -17,6 +17,7 @@ mod undelete;
 
 use clap::{Args, Subcommand};
 
+use super::mirror::restore;
 use super::nearest;
 use hutong_client::cluster::ConnectArgs;
 
@@ -46,6 +47,7 @@ enum TopicCommand {
     Describe(describe::DescribeArgs),
     Alter(alter::AlterArgs),
     Trim(trim::TrimArgs),
+    Restore(Box<restore::RestoreArgs>),
     Move(relocate::MoveArgs),
     Moves(moves::MovesArgs),
     Delete(delete::DeleteArgs),
@@ -55,6 +57,9 @@ enum TopicCommand {
 
 /// Runs one of the topic commands.
 pub fn run(args: TopicArgs) -> anyhow::Result<()> {
+    if let TopicCommand::Restore(own) = &args.command {
+        return restore::run(&args.connect, own);
+    }
     let leaves_catalog = matches!(
         args.command,
         TopicCommand::List(_)
@@ -64,6 +69,7 @@ pub fn run(args: TopicArgs) -> anyhow::Result<()> {
     );
     let cluster = &mut args.connect.connect_for(!leaves_catalog)?;
     let (outcome, names) = match args.command {
+        TopicCommand::Restore(_) => unreachable!("it connects by itself"),
         TopicCommand::Create(args) => return create::run(cluster, &args),
         TopicCommand::List(args) => return list::run(cluster, &args),
         TopicCommand::Describe(args) => (describe::run(cluster, &args), args.names),

@@ -52,6 +52,7 @@
 //! - `name`: Kafka's rules for topic names
 //! - `access/`: users, ACLs, quotas and their settings: the state, its changes, and their bytes
 //! - `mirrored`: the promoted topics, and which ACLs and quotas were copied
+//! - `extract`: changes the catalog of a backup from which only some topics are read
 //! - `words`: commands in words, for the audit log
 
 pub mod access;
@@ -67,6 +68,7 @@ mod codec;
 pub mod command;
 pub(crate) mod epochs;
 mod error;
+mod extract;
 pub mod first_settings;
 mod group_config;
 mod group_counts;
