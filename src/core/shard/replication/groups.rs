@@ -18,8 +18,9 @@ pub struct GroupIndex(usize);
 pub(super) enum Activity {
     /// It may have changed since its last part.
     Changed,
-    /// It has had its part in the latest turn. The other phases still have to look at the result.
+    /// It has had its part. The other phases still look at the result, and at responses that wait.
     Turned,
+    /// Nothing has changed, and no request waits in it.
     Idle,
 }
 
@@ -89,7 +90,7 @@ impl RaftGroups {
         changed(&mut self.groups[index.0])
     }
 
-    /// The group at an index, for a change that gives Raft, its queue and its journal nothing to do.
+    /// The group at an index, for a change that needs no part in a turn and sets no timer.
     pub(crate) fn at_quietly(&mut self, index: GroupIndex) -> &mut RaftGroup {
         &mut self.groups[index.0]
     }
@@ -98,7 +99,11 @@ impl RaftGroups {
     pub(crate) fn begin_turn(&mut self, index: GroupIndex) -> bool {
         let group = &mut self.groups[index.0];
         if group.activity == Activity::Turned {
-            group.activity = if group.has_work_left() { Activity::Changed } else { Activity::Idle };
+            if group.has_work_left() {
+                group.activity = Activity::Changed;
+            } else if group.log.pending.is_empty() {
+                group.activity = Activity::Idle;
+            }
         }
         group.activity == Activity::Changed
     }
@@ -110,15 +115,10 @@ impl RaftGroups {
         group.activity = if goes_on { Activity::Changed } else { Activity::Turned };
     }
 
-    /// Whether nothing has happened to a group since the turn before the latest one.
-    pub(crate) fn is_idle(&self, index: GroupIndex) -> bool {
-        self.groups[index.0].activity == Activity::Idle
-    }
-
-    /// The groups that aren't idle, for a phase that follows their changes. A group only takes part
-    /// in a turn because of that phase if the phase gives it something to append.
+    /// The groups that aren't idle, for a phase that follows their changes. If that phase gives one
+    /// something to append, the group takes part in the next turn.
     pub(crate) fn active(&mut self) -> impl Iterator<Item = &mut RaftGroup> {
-        self.groups.iter_mut().filter(|group| group.activity != Activity::Idle)
+        self.groups.iter_mut().filter(|group| !group.is_idle())
     }
 
     /// A group, if it runs here.

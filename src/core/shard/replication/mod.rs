@@ -170,6 +170,11 @@ impl RaftGroup {
         self.log.is_drained() && !self.following.is_blocked()
     }
 
+    /// Whether turns may skip this group until it changes.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.activity == Activity::Idle
+    }
+
     /// Whether work waits that the passing of time, or a change outside the group, may let go on.
     fn has_work_left(&self) -> bool {
         let log = &self.log;

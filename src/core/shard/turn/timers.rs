@@ -11,7 +11,10 @@ impl Shard {
         if self.again {
             return Some(Time(0));
         }
-        let groups = self.groups.iter().flat_map(|group| timers_of(&group.log));
+        let groups = self.groups.iter().map(|group| match group.is_idle() {
+            true => group.log.settled.due,
+            false => timers_of(&group.log).into_iter().flatten().min(),
+        });
         groups.chain(self.timers()).flatten().min()
     }
 
@@ -65,7 +68,7 @@ impl Shard {
     }
 }
 
-/// The timers that each group has.
+/// The timers that each group has. An idle group only has that of settling.
 #[inline(always)]
 fn timers_of(log: &Log) -> [Option<Time>; 5] {
     [

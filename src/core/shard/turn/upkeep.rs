@@ -39,6 +39,9 @@ impl Shard {
         }
         for index in self.groups.indexes() {
             let group = self.groups.at_quietly(index);
+            if group.is_idle() {
+                continue;
+            }
             let mut expired = Vec::new();
             group.log.pending.expire(now.time, |response| expired.push(response.answer));
             // Few batches expire in the queue, which moves in every turn unless the disk hangs.
@@ -165,7 +168,7 @@ impl Shard {
 
     pub(crate) fn take_checkpoint(&mut self, index: GroupIndex) {
         let stopping = self.state == State::Stopping;
-        if self.groups.is_idle(index) && self.state == State::Serving {
+        if self.groups.at(index).is_idle() && self.state == State::Serving {
             return;
         }
         let is_unmarked = self.is_unmarked();
