@@ -136,7 +136,7 @@ fn an_old_backup_keeps_a_deleted_topic_and_its_restore_reads_no_pack_and_adopts_
         claims=(bucket/claims/*-backup-*)
         old=${claims[0]##*/} owner=${claims[0]:14:16}
 
-        hutong topic delete events
+        hutong topic delete events --purge
         are_dropped() { [[ -z $(grep -L '"spans":\[\]' bucket/claims/*-cluster-*) ]]; }
         await are_dropped
         hutong cluster backup "$store"
@@ -158,7 +158,7 @@ fn an_old_backup_keeps_a_deleted_topic_and_its_restore_reads_no_pack_and_adopts_
         touch --date '2 days ago' bucket/claims/$owner-*
         await says "owners that have fallen silent: $owner;" cluster status
         hutong bucket adopt "$store" "$owner" --by "$heir"
-        hutong topic delete events
+        hutong topic delete events --purge
         await are_dropped
         hutong cluster backup "$store" --keep 1
         await test ! -e bucket/$owner/0
@@ -182,7 +182,7 @@ fn an_automatic_backup_that_was_cut_off_holds_no_pack_beyond_the_grace_time() {
         hutong topic create events "${tiered[@]}"
         hutong produce events <sent
         await is_freed
-        hutong topic delete events
+        hutong topic delete events --purge
         has_no_pack() { [[ -z $(compgen -G 'bucket/*/0/*') ]]; }
         await has_no_pack
     "#;
@@ -356,7 +356,7 @@ fn an_adoption_needs_the_proof_that_the_heir_has_had_all_records() {
 
         start deletes
         deletes=$owner
-        hutong topic delete events
+        hutong topic delete events --purge
         finish
         is_refused $original 'up to 990 in topic events'
         start trims
@@ -385,7 +385,7 @@ fn an_adoption_needs_the_proof_that_the_heir_has_had_all_records() {
         is_refused $original 'without a backup of its own'
         $(grep -o "hutong cluster backup [^']*" refusal)
         hutong consume events --until-end | cmp - <(seq 1000)
-        hutong topic delete events
+        hutong topic delete events --purge
         finish
         hutong bucket adopt "$store" $original --by $owner
         fall_silent $deletes
@@ -507,7 +507,7 @@ fn a_deleted_topic_leaves_the_automatic_backups_and_its_neighbour_stays_whole() 
         hutong produce events <sent
         await grep -r '/dense-' bucket/claims
         grep -qr PERSONAL bucket
-        hutong topic delete people
+        hutong topic delete people --purge
         is_erased() { grep -qr PERSONAL bucket; (($? == 1)); }
         await is_erased
         stop

@@ -74,7 +74,7 @@ fn a_move_to_a_lost_node_costs_no_topic_and_is_no_success() {
     says("topic moves", "unknown, because its leader hasn't reported");
     ask(&all, "topic move verify --to-nodes 3 --wait 0").ok();
     says("cluster remove 3", "delete these (lost)");
-    ask(&all, "topic delete lost").ok();
+    ask(&all, "topic delete lost --purge").ok();
     says("cluster remove 3", "run 'hutong topic move verify --cancel'");
     ask(&all, "topic move verify --cancel").ok();
 

@@ -106,7 +106,8 @@ fn queue_records(data: &[u8]) -> Vec<Value> {
 fn name(command: &Command) -> String {
     let name = match command {
         Command::CreateTopic { .. } => "create topic",
-        Command::DeleteTopic { .. } => "delete topic",
+        Command::DeleteTopic { .. } => "delete topic for good",
+        Command::Trash(change) => change.name(),
         Command::CreatePartitions { .. } => "create partitions",
         Command::AlterTopicConfig { .. } => "alter topic config",
         Command::AlterBrokerConfig { .. } => "alter broker config",

@@ -14,6 +14,7 @@ use super::move_target::Target;
 use super::placement::{PartitionPlacement, place};
 use super::setting::ConfigChange;
 use super::topic_config::TopicConfig;
+use super::trash::settings::{check_level, check_unlocked};
 use super::{Applied, CatalogError, legacy, name};
 use hutong_protocol::limits::{MOVES_MAX, PARTITIONS_MAX, TOPIC_PARTITIONS_MAX};
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId, TopicId};
@@ -45,7 +46,8 @@ impl Catalog {
             Command::CreateTopic { name, id, partitions, replication_factor, config, down } => self
                 .checked_creation(name, id, *partitions, *replication_factor, config, down)
                 .map(drop),
-            Command::DeleteTopic { id, .. } => self.checked_topic(id).map(drop),
+            Command::DeleteTopic { id, .. } => self.checked_deletion(id).map(drop),
+            Command::Trash(change) => self.check_trash(change),
             Command::CreatePartitions { id, total, .. } => {
                 self.checked_growth(id, *total).map(drop)
             }
@@ -83,6 +85,7 @@ impl Catalog {
     /// The result depends on nothing but the catalog and the command.
     pub fn apply(&mut self, command: &Command) -> Result<Applied, CatalogError> {
         self.version += 1;
+        self.trash.purged.clear();
         legacy::commands::check(command, self.level)?;
         match command {
             Command::CreateTopic { name, id, partitions, replication_factor, config, down } => {
@@ -91,6 +94,7 @@ impl Catalog {
                 Ok(self.create_topic(name, *id, new))
             }
             Command::DeleteTopic { id, terms } => self.delete_topic(id, terms),
+            Command::Trash(change) => self.change_trash(change),
             Command::CreatePartitions { id, total, down } => {
                 let (first, count) = self.checked_growth(id, *total)?;
                 let added = self.place_more(id, count, down);
@@ -288,19 +292,35 @@ impl Catalog {
         }
     }
 
-    fn delete_topic(&mut self, id: &TopicId, terms: &[u32]) -> Result<Applied, CatalogError> {
-        let topic = self.remove(id).ok_or(CatalogError::UnknownTopic(*id))?;
+    pub(super) fn delete_topic(
+        &mut self,
+        id: &TopicId,
+        terms: &[u32],
+    ) -> Result<Applied, CatalogError> {
+        self.checked_deletion(id)?;
+        let topic = self.remove(id).expect("it was checked");
         if legacy::raises_epochs(self.level) {
             self.epoch_floor.pass(&topic.partitions, terms);
         }
-        let copies = self.forget_moves(&topic.partitions);
-        let keys = topic.partitions.iter().map(|partition| partition.key).chain(copies).collect();
+        let keys = self.forget_topic(&topic);
         Ok(Applied::TopicDeleted { id: *id, name: topic.name.to_string(), keys })
     }
 
+    /// Forgets all else that the catalog knows of a topic which is gone for good. Returns the keys
+    /// of its partitions, and then those of their copies.
+    pub(super) fn forget_topic(&mut self, topic: &Topic) -> Vec<PartitionKey> {
+        self.share_groups.forget_topic(topic.id);
+        self.trash.forget(&topic.id);
+        self.forget_moves(&topic.partitions);
+        let keys = topic.keys();
+        let copies = self.drop_copies(&keys);
+        [keys, copies].concat()
+    }
+
     /// Assigns keys to new partitions in these groups. `checked_room` has made sure that there are
-    /// enough.
+    /// enough, and that the partitions fit once the trash has made room.
     pub(super) fn give_keys(&mut self, groups: Vec<RaftGroupId>) -> Vec<PartitionPlacement> {
+        self.make_room(groups.len());
         let mut key = self.next_key;
         let give = |group| {
             let epoch_base = self.epoch_floor.base_in(group);
@@ -317,6 +337,18 @@ impl Catalog {
         self.topic_by_id(id).ok_or(CatalogError::UnknownTopic(*id))
     }
 
+    pub(super) fn checked_deletion(&self, id: &TopicId) -> Result<&Topic, CatalogError> {
+        let topic = self.checked_topic(id)?;
+        check_unlocked(topic).map(|()| topic)
+    }
+
+    pub(super) fn check_new_id(&self, id: &TopicId) -> Result<(), CatalogError> {
+        match id.0 == [0; 16] || self.stored_topic(id).is_some() {
+            true => Err(CatalogError::InvalidTopicId(*id)),
+            false => Ok(()),
+        }
+    }
+
     fn checked_creation(
         &self,
         name: &str,
@@ -327,9 +359,7 @@ impl Catalog {
         down: &Down,
     ) -> Result<NewTopic, CatalogError> {
         self.checked_name(name)?;
-        if id.0 == [0; 16] || self.topic_by_id(id).is_some() {
-            return Err(CatalogError::InvalidTopicId(*id));
-        }
+        self.check_new_id(id)?;
         if !(1..=TOPIC_PARTITIONS_MAX).contains(&partitions) {
             return Err(CatalogError::InvalidPartitions(format!(
                 "A topic has 1 to {TOPIC_PARTITIONS_MAX} partitions, not {partitions}."
@@ -376,7 +406,7 @@ impl Catalog {
         Ok((new, groups, layout))
     }
 
-    fn checked_name(&self, name: &str) -> Result<(), CatalogError> {
+    pub(super) fn checked_name(&self, name: &str) -> Result<(), CatalogError> {
         name::validate(name).map_err(|error| CatalogError::InvalidName(error.to_string()))?;
         if self.topic(name.as_bytes()).is_some() {
             return Err(CatalogError::TopicExists(name.to_owned()));
@@ -474,6 +504,7 @@ impl Catalog {
         replace_all: bool,
     ) -> Result<TopicConfig, CatalogError> {
         let topic = self.checked_topic(id)?;
+        check_level(changes, self.level)?;
         let next = topic.config.changed(changes, replace_all, self.for_all_topics())?;
         Ok(self.keep_letter_settings(topic, next, changes, replace_all)?)
     }
@@ -483,6 +514,7 @@ impl Catalog {
         changes: &[(String, ConfigChange)],
         replace_all: bool,
     ) -> Result<BrokerConfig, CatalogError> {
+        check_level(changes, self.level)?;
         let config = self.broker_config.changed(changes, replace_all, self.level)?;
         Ok(self.following_options(config, &BTreeSet::new()))
     }

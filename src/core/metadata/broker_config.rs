@@ -22,6 +22,7 @@ use super::topic_settings::{
 use super::transaction_config::{
     ID_EXPIRATION, TIMEOUT_MAX, TRANSACTION_SETTINGS, TransactionConfig,
 };
+use super::trash::settings::{TRASH_MS, TRASH_SETTINGS};
 use super::without_effect::OF_BROKERS;
 use crate::metadata::bucket_config::{BUCKET_SETTINGS, BucketConfig, TIERING_DEFAULTS};
 use hutong_protocol::limits::{
@@ -65,11 +66,19 @@ const PER_TOPIC: Rule = Rule::ReadOnly { why: "Set it for each topic instead" };
 
 /// The settings that brokers have at a level of their cluster.
 fn at(level: FeatureLevel) -> Tables<'static> {
-    if level < FeatureLevel::FLOOR { legacy::settings::of_brokers(level) } else { TABLES }
+    if level < FeatureLevel::FLOOR {
+        legacy::settings::of_brokers(level)
+    } else if level < FeatureLevel::TRASH {
+        &TABLES[1..]
+    } else {
+        TABLES
+    }
 }
 
-/// The tables of broker settings. The first table that has a setting counts.
+/// The tables of broker settings. The first table that has a setting counts. The very first one
+/// needs [`FeatureLevel::TRASH`].
 pub(super) const TABLES: Tables<'static> = &[
+    TRASH_SETTINGS,
     ALL_DEFAULT_SIZES,
     REPLICA_SETTINGS,
     GROWTH_SETTINGS,
@@ -429,6 +438,9 @@ impl BrokerConfig {
             .map(|setting| match setting.name {
                 OFFSETS_RETENTION if facts.has_old_defaults => {
                     Setting { default: DefaultValue::Number(OFFSETS_WEEK), ..*setting }
+                }
+                TRASH_MS if facts.has_old_defaults => {
+                    Setting { default: DefaultValue::Number(0), ..*setting }
                 }
                 _ => *setting,
             })

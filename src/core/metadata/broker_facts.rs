@@ -65,7 +65,6 @@ const FACTS: &[Setting] = &[
     number(RETENTION_HOURS, "log.retention.ms in whole hours, or -1 for ever."),
     number(REQUEST_BYTES, "The largest request that is read."),
     fact(IDLE_MS, ConfigKind::Long, "", "How long an idle connection stays open, or -1 for ever."),
-    flag("delete.topic.enable", "true", "Topics can always be deleted."),
     flag("auto.leader.rebalance.enable", "true", "Preferred leaders take over by themselves."),
     flag("unclean.leader.election.enable", "false", "A leader always has all committed records."),
     fact("compression.type", ConfigKind::String, "producer", "Batches are kept as they were sent."),

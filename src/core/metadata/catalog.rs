@@ -3,6 +3,9 @@
 //! Topics are stored in slots, and maps lead to the slots. So a produce request finds its topic
 //! with one hash and no allocation. Which slot a topic is in doesn't matter when catalogs are
 //! compared.
+//!
+//! A topic is *live* if clients see it, and *stored* if it is live or in the trash. The lookups by
+//! name and id only find live topics.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -24,6 +27,7 @@ use super::name::collision_form;
 use super::placement::{PartitionPlacement, coordinator_of};
 use super::share_groups::ShareGroups;
 use super::topic_config::{ForAllTopics, TopicConfig};
+use super::trash::Trash;
 use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId, TopicId};
 use hutong_protocol::model::release::FeatureLevel;
 
@@ -49,6 +53,13 @@ pub struct Topic {
     pub replication_factor: i16,
 }
 
+impl Topic {
+    /// The keys of the topic's partitions, from partition 0.
+    pub fn keys(&self) -> Vec<PartitionKey> {
+        self.partitions.iter().map(|partition| partition.key).collect()
+    }
+}
+
 /// All topics and settings of the cluster after a certain command.
 ///
 /// Every shard has its own catalog.
@@ -71,6 +82,7 @@ pub struct Catalog {
     pub(super) mirrored: Mirrored,
     pub(super) moves: Moves,
     pub(super) assignments: Assignments,
+    pub(super) trash: Trash,
     slots: Vec<Option<Topic>>,
     /// For each slot, how many partitions of its topic each group has.
     group_counts: Vec<GroupCounts>,
@@ -106,6 +118,7 @@ impl Catalog {
             mirrored: Mirrored::default(),
             moves: Moves::default(),
             assignments: Assignments::new(),
+            trash: Trash::default(),
             slots: Vec::new(),
             group_counts: Vec::new(),
             free_slots: Vec::new(),
@@ -158,9 +171,14 @@ impl Catalog {
         self.by_name.values().filter_map(|&slot| self.slot(slot))
     }
 
-    /// The topics whose records the nodes keep.
+    /// The topics whose records the nodes keep: the live ones, and then those in the trash.
     pub fn stored_topics(&self) -> impl Iterator<Item = &Topic> {
-        self.live_topics()
+        self.live_topics().chain(self.trash.iter().map(|trashed| &trashed.topic))
+    }
+
+    /// Finds a topic by its id, even if it is in the trash.
+    pub fn stored_topic(&self, id: &TopicId) -> Option<&Topic> {
+        self.topic_by_id(id).or_else(|| Some(&self.trash.get(id)?.topic))
     }
 
     /// The topics whose names begin with `prefix`, in the order of their names.
@@ -170,7 +188,7 @@ impl Catalog {
         found.filter_map(|(_, &slot)| self.slot(slot))
     }
 
-    /// The number of topics.
+    /// The number of live topics.
     pub(crate) fn topic_count(&self) -> usize {
         self.by_name.len()
     }
@@ -182,20 +200,31 @@ impl Catalog {
         Some((self.slot(slot)?, number))
     }
 
-    /// Like [`Catalog::live_partition`], for all topics whose records the nodes keep.
+    /// Like [`Catalog::live_partition`], even if the topic is in the trash.
     pub fn stored_partition(&self, key: PartitionKey) -> Option<(&Topic, i32)> {
-        self.live_partition(key)
+        match self.by_key.get(&key) {
+            Some(&(slot, number)) => Some((self.slot(slot)?, number)),
+            None => self.trashed_partition(key),
+        }
     }
 
-    /// The Raft group of the partition with this key, and the base of its leader epochs.
+    #[cold]
+    fn trashed_partition(&self, key: PartitionKey) -> Option<(&Topic, i32)> {
+        self.trash.partition(key).map(|(trashed, number)| (&trashed.topic, number))
+    }
+
+    /// The Raft group of the stored partition with this key, and the base of its leader epochs.
     pub fn placement(&self, key: PartitionKey) -> Option<PartitionPlacement> {
         self.stored_partition(key).map(|(topic, number)| topic.partitions[number as usize])
     }
 
-    /// Whether a key's partition was deleted, or has moved on to another key. If it isn't in the
-    /// catalog, it may also be one that is still to come, or the copy of a moving partition.
+    /// Whether a key's partition was deleted for good, or has moved on to another key. If it isn't
+    /// in the catalog, it may also be one that is still to come, or the copy of a moving partition.
     pub fn was_deleted(&self, key: PartitionKey) -> bool {
-        key.0 < self.next_key && !self.by_key.contains_key(&key) && self.move_to(key).is_none()
+        key.0 < self.next_key
+            && !self.by_key.contains_key(&key)
+            && self.trashed_partition(key).is_none()
+            && self.move_to(key).is_none()
     }
 
     /// Never gives out this producer id or this partition key, nor any lower one. Only the catalog
@@ -206,7 +235,7 @@ impl Catalog {
         self.next_key = self.next_key.max(key.map_or(0, |key| key.0.saturating_add(1)));
     }
 
-    /// The number of partitions of all topics together.
+    /// The number of partitions of all live topics together.
     pub fn partition_count(&self) -> usize {
         self.by_key.len()
     }
@@ -246,12 +275,13 @@ impl Catalog {
         self.layout.groups.len() as u32
     }
 
-    /// The number of partitions in a group, including those that are moving there.
+    /// The number of partitions in a group, with those in the trash and those that are moving there.
     pub fn partitions_in(&self, group: RaftGroupId) -> u32 {
         self.loads.get(group.0 as usize).copied().unwrap_or(0)
     }
 
-    /// The topics that have partitions in a group. The copy of a moving partition doesn't count.
+    /// The stored topics that have partitions in a group. The copy of a moving partition doesn't
+    /// count.
     pub fn topics_in(&self, group: RaftGroupId) -> impl Iterator<Item = &Topic> {
         let is_there = move |placement: &PartitionPlacement| placement.group == group;
         self.stored_topics().filter(move |topic| topic.partitions.iter().any(is_there))
@@ -303,6 +333,7 @@ impl Catalog {
         if let Some(form) = collision_form(&topic.name) {
             self.by_collision_form.insert(form, slot);
         }
+        self.trash.note_successor(&topic.name);
         self.by_id.insert(topic.id, slot);
         self.by_name_bytes.insert(Rc::from(Rc::clone(&topic.name)), slot);
         self.by_name.insert(Rc::clone(&topic.name), slot);
@@ -312,11 +343,10 @@ impl Catalog {
         }
     }
 
-    /// Removes a topic.
+    /// Takes a topic out of the live ones.
     pub(super) fn remove(&mut self, id: &TopicId) -> Option<Topic> {
         let slot = self.by_id.remove(id)?;
         let topic = self.slots.get_mut(slot as usize)?.take()?;
-        self.share_groups.forget_topic(*id);
         self.free_slots.push(slot);
         self.group_counts[slot as usize] = GroupCounts::default();
         self.by_name.remove(&topic.name);
@@ -346,7 +376,9 @@ impl Catalog {
     /// Gives the partition that has `key` another placement, whose key must not be in use
     /// otherwise. The partition must not be moving.
     pub(super) fn replace(&mut self, key: PartitionKey, placement: PartitionPlacement) {
-        let Some((slot, number)) = self.by_key.remove(&key) else { return };
+        let Some((slot, number)) = self.by_key.remove(&key) else {
+            return self.trash.replace(key, placement);
+        };
         let Some(Some(topic)) = self.slots.get_mut(slot as usize) else { return };
         let old = std::mem::replace(&mut topic.partitions[number as usize], placement);
         self.by_key.insert(placement.key, (slot, number));
@@ -380,15 +412,18 @@ impl Catalog {
     }
 
     /// Sets for each partition how far its leader epochs are above the terms of its Raft group.
-    /// `bases` is in the order of the topics' names, and then of the partitions' numbers.
+    /// `bases` is in the order of the stored topics, and then of the partitions' numbers.
     pub(super) fn set_epoch_bases(&mut self, bases: Vec<i32>) {
         let mut bases = bases.into_iter();
-        for slot in self.by_name.values() {
-            let topic = self.slots[*slot as usize].iter_mut();
-            for (partition, base) in topic.flat_map(|topic| &mut topic.partitions).zip(&mut bases) {
+        let mut set = |topic: &mut Topic| {
+            for (partition, base) in topic.partitions.iter_mut().zip(&mut bases) {
                 partition.epoch_base = base;
             }
+        };
+        for slot in self.by_name.values() {
+            self.slots[*slot as usize].iter_mut().for_each(&mut set);
         }
+        self.trash.topics_mut().for_each(set);
     }
 
     /// Replaces the settings of an existing topic. The topics for its dead letters follow.
@@ -417,6 +452,8 @@ impl Catalog {
                 self.mirrored.promote(&topic.name, mark, self.version);
             }
             topic.config = config;
+        } else if let Some(topic) = self.trash.topic_mut(id) {
+            topic.config = config;
         }
     }
 
@@ -424,7 +461,7 @@ impl Catalog {
     pub(super) fn configure_all(&mut self) {
         let followers = self.letter_followers(None);
         let all = ForAllTopics { level: self.level, defaults: &self.broker_config.topic_defaults };
-        for topic in self.slots.iter_mut().flatten() {
+        for topic in self.slots.iter_mut().flatten().chain(self.trash.topics_mut()) {
             // Each setting was checked when it was set, so this can't fail.
             if let Ok(config) = TopicConfig::from_map(&topic.config.raw, all) {
                 topic.config = config;
@@ -454,7 +491,8 @@ impl PartialEq for Catalog {
             && self.mirrored == other.mirrored
             && self.moves == other.moves
             && self.assignments == other.assignments
-            && self.stored_topics().eq(other.stored_topics())
+            && self.trash == other.trash
+            && self.live_topics().eq(other.live_topics())
     }
 }
 

@@ -20,6 +20,7 @@ use super::moves::MoveChange;
 use super::origins::FirstSettings;
 use super::setting::{LONG_VALUE_BYTES_MAX, SETTING_NAME_BYTES_MAX, SETTINGS_MAX};
 use super::share_groups::ShareChange;
+use super::trash::TrashChange;
 use hutong_protocol::limits::{
     CONSUMER_GROUP_NAME_BYTES_MAX, MOVES_MAX, NODES_MAX, TOPIC_NAME_BYTES_MAX,
 };
@@ -64,7 +65,7 @@ pub enum Command {
         /// See [`Down`].
         down: Down,
     },
-    /// Deletes a topic and all its partitions.
+    /// Deletes a topic and all its partitions for good.
     DeleteTopic {
         /// The topic.
         id: TopicId,
@@ -72,6 +73,8 @@ pub enum Command {
         /// list is empty below level 5.
         terms: Terms,
     },
+    /// Puts a topic into the trash, restores one, or purges some.
+    Trash(TrashChange),
     /// Gives a topic more partitions.
     CreatePartitions {
         /// The topic.
@@ -267,6 +270,7 @@ impl Command {
             Command::SetLayout { layout } => layout.encode(out),
             Command::Access(change) => change.encode(out),
             Command::Move(change) => change.encode(out),
+            Command::Trash(change) => change.encode(out),
             Command::Assigned { creation, targets } => {
                 put_list(out, targets, |out, target| target.encode(out));
                 creation.encode(out);
@@ -318,6 +322,7 @@ impl Command {
             Command::Move(_) => 19,
             Command::Assigned { .. } => 20,
             Command::NoteOptions { .. } => 21,
+            Command::Trash(_) => 23,
         }
     }
 
@@ -383,6 +388,7 @@ impl Command {
                 options: read_settings(reader)?,
             },
             22 => Command::CreateLetterTopic(NewLetterTopic::decode(reader)?),
+            23 => Command::Trash(TrashChange::decode(reader)?),
             tag => return Err(DecodeError::UnknownTag { what: "command", tag }),
         })
     }

@@ -5,7 +5,8 @@
 //! takes the name of a deleted one lies in other groups, whose terms may be lower. So each deletion
 //! raises a *floor* above the epochs of its partitions, and new partitions begin at that floor. One
 //! floor serves all names, so no deleted name has to be remembered. A partition that moves to
-//! another group raises the floor in the same way, and begins at it there.
+//! another group raises the floor in the same way, and begins at it there. So does one that comes
+//! back from the trash.
 
 use super::placement::PartitionPlacement;
 use hutong_protocol::limits::GROUPS_MAX;
@@ -61,6 +62,25 @@ impl EpochFloor {
     /// partition's epochs equal its group's terms.
     pub(super) fn is_raised(&self) -> bool {
         self.floor > 0
+    }
+
+    /// The lowest leader epoch of new partitions.
+    pub(super) fn get(&self) -> i32 {
+        self.floor as i32
+    }
+
+    /// Gives restored partitions leader epochs above all that clients have seen, and returns the
+    /// first epoch that no earlier topic has had. Even the partitions' oldest terms then stand for
+    /// epochs from that one on, so an epoch always shows whether it is from before the restore.
+    pub(super) fn renew(&mut self, restored: &mut [PartitionPlacement], told: &[u32]) -> i32 {
+        self.pass(restored, told);
+        let first = self.get();
+        let latest = restored.iter().map(|partition| term_in(&self.terms, partition.group)).max();
+        self.floor = self.floor.saturating_add(latest.unwrap_or(0)).min(FLOOR_MAX);
+        for partition in restored {
+            partition.epoch_base = self.base_in(partition.group);
+        }
+        first
     }
 
     /// How far the leader epochs of a new partition in this group must be above the group's terms.

@@ -13,6 +13,12 @@ pub enum CatalogError {
     /// No topic has this id.
     #[error("There is no topic with id {0}. It may have been deleted.")]
     UnknownTopic(TopicId),
+    /// The topic isn't in the trash, or has left it since the command was made.
+    #[error("The topic isn't in the trash: 'hutong topic list --deleted' shows what is there.")]
+    NotInTrash,
+    /// `delete.topic.enable` is off for the topic.
+    #[error("{0}")]
+    DeletionDisabled(String),
     /// The name breaks a rule.
     #[error("{0}")]
     InvalidName(String),

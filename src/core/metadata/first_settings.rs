@@ -10,6 +10,7 @@ use super::keeping::Keeping;
 use super::origins::Origin;
 use super::other_names;
 use super::setting::{ConfigChange, ConfigError, Setting, find};
+use super::trash::settings::is_of_trash;
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::release::FeatureLevel;
 
@@ -130,6 +131,9 @@ impl Catalog {
         let differs = |node: &NodeId| given.get(node).is_none_or(|other| other != value);
         let others = Vec::from_iter(self.layout.staying().filter(differs).map(|id| id.to_string()));
         match config.origins.of(setting.name) {
+            _ if self.level < FeatureLevel::TRASH && is_of_trash(setting.name) => {
+                ", since that needs level 6: run 'hutong cluster upgrade'".to_owned()
+            }
             _ if self.level < FeatureLevel::SAFE_DEFAULTS => format!(": {SET}"),
             Origin::Command => format!(", since a command has set it: {SET}, and {UNSET}"),
             Origin::Unknown if config.raw.contains_key(setting.name) => {

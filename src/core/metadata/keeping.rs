@@ -34,6 +34,7 @@ impl Keeping {
             | "offsets.retention.minutes"
             | "producer.id.expiration.ms"
             | "transactional.id.expiration.ms"
+            | "hutong.trash.ms"
             | "hutong.bucket.grace.ms" => Keeping::Limit,
             "log.cleaner.max.compaction.lag.ms" | "hutong.bucket.erase.ms" => Keeping::Deadline,
             "hutong.retention.hold" | "hutong.remote.storage.enable" | "hutong.backup.enable" => {

@@ -255,9 +255,7 @@ impl Catalog {
         if let Some(topic) = self.automatic_topic(&new.share_group, source) {
             return Err(CatalogError::TopicExists(topic.name.to_string()));
         }
-        if new.id.0 == [0; 16] || self.topic_by_id(&new.id).is_some() {
-            return Err(CatalogError::InvalidTopicId(new.id));
-        }
+        self.check_new_id(&new.id)?;
         if source.partitions.iter().all(|partition| partition.group != new.group) {
             let why = format!("Topic {} has no partition in group {}.", source.name, new.group);
             return Err(CatalogError::InvalidPartitions(why));
@@ -343,24 +341,29 @@ impl Catalog {
     }
 
     /// The source that a topic follows. A promotion changes the bounds of a copy, and must not
-    /// delete letters, so no copy follows or is followed.
+    /// delete letters, so no copy follows or is followed. Either topic may be in the trash, where a
+    /// deadline for erasing still holds.
     fn followed_by(&self, topic: &Topic) -> Option<&Topic> {
-        let source = self.topic(topic.letter_sources().next()?.as_bytes())?;
-        let has_copy = topic.config.is_mirror || source.config.is_mirror;
-        (!has_copy && topic.follows(source)).then_some(source)
+        let name = topic.letter_sources().next()?;
+        let deleted = self.trash.named_from(name).take_while(|source| *source.name == *name);
+        let mut sources = self.topic(name.as_bytes()).into_iter().chain(deleted);
+        sources.find(|source| {
+            !topic.config.is_mirror && !source.config.is_mirror && topic.follows(source)
+        })
     }
 
     /// The automatic topics that follow this source, or any source, each with that source.
     pub(super) fn letter_followers(&self, of: Option<&TopicId>) -> Vec<(TopicId, TopicId)> {
         let name = of.and_then(|id| self.topic_by_id(id)).map(|source| &*source.name);
-        let topics = self.topics_with_prefix(PREFIX.to_owned());
+        let deleted = self.trash.named_from(PREFIX).take_while(|it| it.name.starts_with(PREFIX));
+        let topics = self.topics_with_prefix(PREFIX.to_owned()).chain(deleted);
         let topics = topics.filter(|topic| of.is_none() || topic.letter_sources().next() == name);
         topics.filter_map(|topic| Some((topic.id, self.followed_by(topic)?.id))).collect()
     }
 
     /// The settings of an automatic topic after those of its source have changed.
     pub(super) fn following(&self, id: &TopicId, source: &TopicId) -> Option<TopicConfig> {
-        let (topic, source) = (self.topic_by_id(id)?, self.topic_by_id(source)?);
+        let (topic, source) = (self.stored_topic(id)?, self.stored_topic(source)?);
         let mut raw = topic.config.raw.clone();
         Bounds::of_source(source).fill(&mut raw, &topic.overrides(), topic.config.tiering.is_on);
         TopicConfig::from_map(&raw, self.for_all_topics()).ok()

@@ -20,6 +20,7 @@
 //! - `epochs`: the leader epochs of partitions, which never fall under one topic name
 //! - `moves`, `move_target`: partitions that move to another group, and the choice of that group
 //! - `assignments`: the lists of brokers that operators have named for partitions
+//! - `trash/`: the deleted topics that can still be restored
 //! - `group_counts`: how many partitions of a topic each group has
 //! - `spreading`: plans the moves that spread existing topics over all shards
 //! - `relief`: plans the moves that take traffic off an overloaded shard
@@ -95,6 +96,7 @@ mod spreading;
 pub mod topic_config;
 mod topic_settings;
 mod transaction_config;
+mod trash;
 mod without_effect;
 mod words;
 
@@ -127,6 +129,8 @@ pub use spreading::Proposed;
 pub use topic_config::{Compaction, ForAllTopics, TopicConfig};
 pub use topic_settings::default_of_all;
 pub use transaction_config::TransactionConfig;
+pub(crate) use trash::{Cause, EXPIRIES_PER_COMMAND_MAX, Purged};
+pub use trash::{Expiry, Restoration, Trash, TrashChange, Trashed};
 
 pub use hutong_protocol::model::codec::DecodeError;
 use hutong_protocol::model::ids::{PartitionKey, TopicId};
@@ -141,7 +145,7 @@ pub enum Applied {
         /// The key of each partition, from partition 0.
         keys: Vec<PartitionKey>,
     },
-    /// A topic was deleted with all its partitions.
+    /// A topic was deleted for good, with all its partitions.
     TopicDeleted {
         /// The deleted topic.
         id: TopicId,
@@ -151,6 +155,24 @@ pub enum Applied {
         /// copies in other groups. They are never used again.
         keys: Vec<PartitionKey>,
     },
+    /// A topic has gone into the trash.
+    TopicTrashed {
+        /// How many milliseconds it stays there.
+        ms: i64,
+        /// The keys of its partitions.
+        keys: Vec<PartitionKey>,
+        /// The keys of the copies that its moves had begun. They are never used again.
+        copies: Vec<PartitionKey>,
+    },
+    /// A topic has come back from the trash.
+    TopicRestored {
+        /// The keys of its partitions, and of those of the topic that it has replaced.
+        keys: Vec<PartitionKey>,
+        /// The keys of the copies that the replaced topic's moves had begun.
+        copies: Vec<PartitionKey>,
+    },
+    /// Topics in the trash were purged.
+    TopicsPurged,
     /// A topic has got more partitions.
     PartitionsCreated {
         /// The topic.

@@ -320,18 +320,22 @@ impl Catalog {
         self.end_move(copy)
     }
 
-    /// Forgets the moves of a deleted topic's partitions. Returns the keys of their copies.
-    pub(super) fn forget_moves(&mut self, deleted: &[PartitionPlacement]) -> Vec<PartitionKey> {
-        let mut copies = Vec::new();
+    /// Ends the unfinished moves of a deleted topic's partitions. Returns the keys of their copies.
+    pub(super) fn drop_copies(&mut self, keys: &[PartitionKey]) -> Vec<PartitionKey> {
+        let copies =
+            Vec::from_iter(keys.iter().filter_map(|key| self.moves.copies.get(key)).copied());
+        copies.iter().for_each(|copy| _ = self.drop_copy(*copy));
+        copies
+    }
+
+    /// Forgets the earlier moves of partitions that are gone for good.
+    pub(super) fn forget_moves(&mut self, deleted: &[PartitionPlacement]) {
         for placement in deleted {
             self.moves.present_keys.remove(&placement.first_key);
             self.moves.cancelled.remove(&placement.first_key);
             self.moves.pinned.remove(&placement.first_key);
             self.assignments.remove(&placement.key);
-            let copy = self.moves.copies.get(&placement.key).copied();
-            copies.extend(copy.and_then(|copy| self.drop_copy(copy)).map(|moving| moving.copy));
         }
-        copies
     }
 
     /// Whether the encoded catalog needs a section about moves.
@@ -408,6 +412,7 @@ impl Catalog {
     /// Adds a decoded move. Returns whether the catalog can have it.
     fn restore_move(&mut self, moving: Move) -> bool {
         let fits = self.placement(moving.from).is_some_and(|from| from.group != moving.target)
+            && self.live_partition(moving.from).is_some()
             && self.move_from(moving.from).is_none()
             && self.was_deleted(moving.copy)
             && moving.target.0 < self.groups();

@@ -150,7 +150,8 @@ impl Catalog {
         let staying = present.filter(stays);
         let Some(asked) = asked else { return staying.is_none().then_some(ConfigChange::Delete) };
         let is_given_by_all = origins.given(setting).len() == self.layout.staying().count();
-        let Some(keeping) = keeping.filter(|_| !is_given_by_all && self.topic_count() > 0) else {
+        let has_topics = self.stored_topics().next().is_some();
+        let Some(keeping) = keeping.filter(|_| !is_given_by_all && has_topics) else {
             return Some(ConfigChange::Set(asked));
         };
         let value = keeping.more(&asked, staying.map_or(&*default, String::as_str));

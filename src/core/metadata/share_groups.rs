@@ -108,11 +108,23 @@ impl ShareGroups {
         owners.filter_map(move |(_, id)| Some((id.as_str(), self.subscription(id, topic)?)))
     }
 
-    /// Ends all subscriptions to a topic that was deleted.
+    /// Ends all subscriptions to a topic that is gone for good.
     pub(super) fn forget_topic(&mut self, topic: TopicId) {
         let owners = self.owners.range((topic, 0)..=(topic, u64::MAX));
         for id in owners.map(|(_, id)| id.clone()).collect::<Vec<_>>() {
             self.unsubscribe(&id, topic);
+        }
+    }
+
+    /// Lets all subscriptions to a topic go on under its new id.
+    pub(super) fn pass_on(&mut self, old: TopicId, new: TopicId) {
+        let keys = self.owners.range((old, 0)..=(old, u64::MAX)).map(|((_, key), _)| *key);
+        for key in Vec::from_iter(keys) {
+            let id = self.owners.remove(&(old, key)).expect("it was just seen");
+            let own = &mut self.groups.get_mut(&id).expect("an owner exists").subscriptions;
+            let subscription = own.remove(&old).expect("an owner has its subscription");
+            own.insert(new, subscription);
+            self.owners.insert((new, key), id);
         }
     }
 

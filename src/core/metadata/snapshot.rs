@@ -31,11 +31,21 @@
 //! receipts u32, in order, each: list u64 | receipt u64
 //! ```
 //!
+//! If topics are in the trash, or were restored, this comes before that:
+//!
+//! ```text
+//! 13 u8 | length of the following u32
+//! topics u32, oldest first, each: since version u64 | time i64 | floor of epochs i32
+//!     | whether another topic has had its name u8 | topic, as above
+//! restored topics u32, ascending, each: id 16 bytes | epochs of other topics: from i32 | to i32
+//!     | epoch at the restore i32
+//! ```
+//!
 //! If a deletion has raised the floor of leader epochs, this comes before that:
 //!
 //! ```text
 //! 9 u8 | floor u32 | groups u32, each: term u32
-//! partitions u32, in the order of the topics, each: the base of its epochs i32
+//! partitions u32, of the topics and then of the trash, each: the base of its epochs i32
 //! ```
 //!
 //! If the catalog remembers anything of moves, this comes before that. Behind it, each partition
@@ -116,6 +126,9 @@ const WITH_ASSIGNMENTS: u8 = 11;
 /// The format byte of an encoded catalog's section with the origins of the broker settings. The
 /// rest of the catalog follows with its own format byte.
 const WITH_ORIGINS: u8 = 12;
+/// The format byte of an encoded catalog's section with the trash. The rest of the catalog follows
+/// with its own format byte.
+const WITH_TRASH: u8 = 13;
 
 /// The encoded size of a partition.
 const PARTITION_BYTES: usize = 8;
@@ -138,10 +151,14 @@ impl Catalog {
         if self.epoch_floor.is_raised() {
             out.push(WITH_EPOCHS);
             self.epoch_floor.encode(out);
-            put_count(out, self.partition_count());
+            put_count(out, self.stored_partition_count());
             for partition in self.stored_topics().flat_map(|topic| &topic.partitions) {
                 out.extend_from_slice(&partition.epoch_base.to_le_bytes());
             }
+        }
+        if self.knows_trash() {
+            out.push(WITH_TRASH);
+            self.encode_trash(out);
         }
         if !self.mirrored.is_empty() {
             out.push(WITH_MIRRORED);
@@ -174,7 +191,7 @@ impl Catalog {
         out.extend_from_slice(&self.next_producer_id.to_le_bytes());
         put_settings(out, &self.broker_config.raw);
         put_count(out, self.topic_count());
-        self.stored_topics().for_each(|topic| put_topic(out, topic));
+        self.live_topics().for_each(|topic| put_topic(out, topic));
         if has_features {
             out.extend_from_slice(&transactions.version.to_le_bytes());
             out.extend_from_slice(&transactions.version_changes.to_le_bytes());
@@ -220,8 +237,12 @@ impl Catalog {
         let floor = EpochFloor::decode(&mut reader)?;
         let count = reader.count("bases of epochs", PARTITIONS_MAX)?;
         let bases = (0..count).map(|_| reader.i32()).collect::<Result<Vec<_>, _>>()?;
-        let mut catalog = Catalog::decode_mirrored(reader.rest)?;
-        let fits = count == catalog.partition_count() && bases.iter().all(|at| floor.allows(*at));
+        let mut catalog = match reader.rest {
+            [WITH_TRASH, rest @ ..] => Catalog::decode_trash(rest, Catalog::decode_mirrored)?,
+            rest => Catalog::decode_mirrored(rest)?,
+        };
+        let fits =
+            count == catalog.stored_partition_count() && bases.iter().all(|at| floor.allows(*at));
         if !fits || !legacy::raises_epochs(catalog.level) {
             return inconsistent("its partitions can't have these leader epochs".to_owned());
         }
@@ -318,16 +339,26 @@ impl Catalog {
         if self.topics_end().is_some_and(|last| *last >= *topic.name) {
             return inconsistent(format!("topic {} is out of order", topic.name));
         }
-        if self.topic_by_id(&topic.id).is_some() || self.colliding(&topic.name).is_some() {
+        if self.colliding(&topic.name).is_some() {
             return inconsistent(format!("topic {} collides with another", topic.name));
         }
-        let partitions = topic.partitions.len();
-        if self.partition_count() + partitions > PARTITIONS_MAX {
-            return Err(DecodeError::TooMany {
-                what: "partitions",
-                found: self.partition_count() + partitions,
-                max: PARTITIONS_MAX,
-            });
+        self.check_decoded(&topic)?;
+        self.insert(topic);
+        Ok(())
+    }
+
+    fn stored_partition_count(&self) -> usize {
+        self.partition_count() + self.trash.partition_count()
+    }
+
+    /// Checks that the id and the partitions of a topic fit beside those that were read before.
+    pub(super) fn check_decoded(&self, topic: &Topic) -> Result<(), DecodeError> {
+        if self.stored_topic(&topic.id).is_some() {
+            return inconsistent(format!("topic {} collides with another", topic.name));
+        }
+        let found = self.stored_partition_count() + topic.partitions.len();
+        if found > PARTITIONS_MAX {
+            return Err(DecodeError::TooMany { what: "partitions", found, max: PARTITIONS_MAX });
         }
         // The keys within a topic must be ascending. So this also finds duplicate keys.
         let mut last = PartitionKey(0);
@@ -338,12 +369,11 @@ impl Catalog {
             }
             last = key;
         }
-        self.insert(topic);
         Ok(())
     }
 }
 
-fn put_topic(out: &mut Vec<u8>, topic: &Topic) {
+pub(super) fn put_topic(out: &mut Vec<u8>, topic: &Topic) {
     put_text(out, &topic.name);
     out.extend_from_slice(&topic.id.0);
     out.extend_from_slice(&topic.replication_factor.to_le_bytes());
@@ -354,7 +384,10 @@ fn put_topic(out: &mut Vec<u8>, topic: &Topic) {
     });
 }
 
-fn read_topic(reader: &mut Reader<'_>, all: ForAllTopics<'_>) -> Result<Topic, DecodeError> {
+pub(super) fn read_topic(
+    reader: &mut Reader<'_>,
+    all: ForAllTopics<'_>,
+) -> Result<Topic, DecodeError> {
     let name: Rc<str> = Rc::from(reader.text(TOPIC_NAME_BYTES_MAX)?);
     name::validate(&name).map_err(|error| DecodeError::Inconsistent(error.to_string()))?;
     let id = reader.topic_id()?;

@@ -18,6 +18,7 @@ use super::topic_settings::{
     RETENTION_QUEUES, SEGMENT_BYTES, SEGMENT_MS, TAKES_LETTERS, TIMESTAMP_AFTER_MAX_MS,
     TIMESTAMP_AFTER_MAX_MS_DEFAULT, TIMESTAMP_BEFORE_MAX_MS, TIMESTAMP_TYPE, TOPIC_SETTINGS,
 };
+use super::trash::settings::{DELETE_ENABLE, TRASH_MS, TRASH_MS_DEFAULT, TRASH_SETTINGS};
 use super::without_effect::{HIDDEN, KEPT_LATER, KEPT_WITHOUT_EFFECT};
 use crate::metadata::bucket_config::Tiering;
 use hutong_protocol::limits::{RECORD_BATCH_BYTES_DEFAULT, RECORD_BATCH_BYTES_MAX};
@@ -160,6 +161,10 @@ pub struct TopicConfig {
     pub takes_letters: bool,
     /// Whether the topic is a copy of a topic elsewhere, to which only a mirror may write.
     pub is_mirror: bool,
+    /// How long the topic stays in the trash after its deletion, in milliseconds.
+    pub trash_ms: i64,
+    /// Whether `delete.topic.enable` is off.
+    pub is_locked: bool,
     pub tiering: Tiering,
     /// The topic's own settings, with their values as they were written.
     pub raw: BTreeMap<String, String>,
@@ -189,6 +194,8 @@ impl Default for TopicConfig {
             has_queue_headers: false,
             takes_letters: false,
             is_mirror: false,
+            trash_ms: TRASH_MS_DEFAULT,
+            is_locked: false,
             tiering: Tiering::default(),
             raw: BTreeMap::new(),
         }
@@ -323,7 +330,7 @@ impl TopicConfig {
             |setting: &&Setting| TOPIC_SETTINGS.iter().any(|listed| listed.name == setting.name);
         let more = KEPT_WITHOUT_EFFECT.iter().chain(KEPT_LATER).filter(|setting| !known(setting));
         let of_queues = OF_QUEUES_AND_MIRRORS.iter().filter(|it| it.name != TAKES_LETTERS);
-        let of_level_6 = OF_LETTER_TOPICS.iter().chain(OF_MIRRORED_DEFAULTS);
+        let of_level_6 = OF_LETTER_TOPICS.iter().chain(OF_MIRRORED_DEFAULTS).chain(TRASH_SETTINGS);
         let of_level_6 = of_level_6.filter(|_| all.level >= FeatureLevel::SAFE_DEFAULTS);
         let more = more.chain(of_queues).chain(OF_QUEUE_RETENTION).chain(of_level_6);
         let settings = TOPIC_SETTINGS.iter().chain(more).filter(|setting| setting.name != HIDDEN);
@@ -374,6 +381,8 @@ impl TopicConfig {
             (PRIORITIES, Value::Number(count)) => self.priorities = count as u8,
             (TAKES_LETTERS, Value::Boolean(takes)) => self.takes_letters = takes,
             (MIRROR_SOURCE, Value::Text(source)) => self.is_mirror = !source.is_empty(),
+            (TRASH_MS, Value::Number(ms)) => self.trash_ms = ms,
+            (DELETE_ENABLE, Value::Boolean(allows)) => self.is_locked = !allows,
             // Any other topic setting is for tiered storage, or needs no field here: it belongs to
             // the cleanup policy, or has no effect.
             (name, value) => self.tiering.set(name, value),

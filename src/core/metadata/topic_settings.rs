@@ -6,6 +6,7 @@
 use super::legacy;
 use super::setting::{ConfigKind, DefaultValue, Rule, Setting, Tables, boolean, int, long, text};
 use super::topic_config::Compaction;
+use super::trash::settings::{DELETE_ENABLE, TRASH_MS, TRASH_SETTINGS};
 use super::without_effect::{KEPT_LATER, KEPT_WITHOUT_EFFECT};
 use crate::metadata::bucket_config::{TIERING_DEFAULTS, TIERING_SETTINGS};
 use hutong_protocol::limits::{RECORD_BATCH_BYTES_DEFAULT, RECORD_BATCH_BYTES_MAX};
@@ -65,13 +66,14 @@ pub(super) fn described(level: FeatureLevel) -> Tables<'static> {
 }
 
 /// How many of the first [`TABLES`] only a cluster from [`FeatureLevel::SAFE_DEFAULTS`] on has.
-const TABLES_OF_LEVEL_6: usize = 3;
+const TABLES_OF_LEVEL_6: usize = 4;
 
 /// The tables of topic settings. The first table that has a setting counts.
 pub(super) const TABLES: Tables<'static> = &[
     WITH_SAFE_DEFAULTS,
     OF_MIRRORED_DEFAULTS,
     OF_LETTER_TOPICS,
+    TRASH_SETTINGS,
     ALL_SIZES,
     OF_COMPACTION,
     TIERING_SETTINGS,
@@ -297,6 +299,8 @@ pub(super) fn stands_for(name: &str) -> Option<&'static str> {
         "log.cleaner.max.compaction.lag.ms" => MAX_LAG_MS,
         "log.roll.ms" => SEGMENT_MS,
         "log.segment.bytes" => SEGMENT_BYTES,
+        TRASH_MS => TRASH_MS,
+        DELETE_ENABLE => DELETE_ENABLE,
         _ => {
             TIERING_SETTINGS[TIERING_DEFAULTS.iter().position(|setting| setting.name == name)?].name
         }
@@ -305,7 +309,8 @@ pub(super) fn stands_for(name: &str) -> Option<&'static str> {
 
 /// The broker setting that sets the default of this topic setting.
 pub fn default_of_all(topic_setting: &str) -> Option<&'static str> {
-    let mut names = FOR_ALL_TOPICS.iter().chain(TIERING_DEFAULTS).map(|setting| setting.name);
+    let defaults = FOR_ALL_TOPICS.iter().chain(TIERING_DEFAULTS).chain(TRASH_SETTINGS);
+    let mut names = defaults.map(|setting| setting.name);
     names.find(|name| stands_for(name) == Some(topic_setting))
 }
 

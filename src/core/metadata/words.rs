@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Catalog, Command, ConfigChange, MoveChange};
 use hutong_protocol::model::ids::{PartitionKey, TopicId};
+use hutong_protocol::model::release::FeatureLevel;
 
 impl Catalog {
     /// Describes what a command would do to this catalog. The text has no secret.
@@ -16,6 +17,10 @@ impl Catalog {
                 let settings = config.iter().map(|(name, value)| format!(", set {name}={value}"));
                 let settings: String = settings.collect();
                 format!("create topic {name} with {partitions} partitions{settings}")
+            }
+            Command::Trash(change) => self.trash_change_in_words(change),
+            Command::DeleteTopic { id, .. } if self.level >= FeatureLevel::TRASH => {
+                format!("delete and purge topic {}", topic(id))
             }
             Command::DeleteTopic { id, .. } => format!("delete topic {}", topic(id)),
             Command::CreatePartitions { id, total, .. } => {

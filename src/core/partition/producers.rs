@@ -119,6 +119,15 @@ impl Producers {
         }
     }
 
+    /// If a batch lies ahead of its producer's last one: the offset of that last one.
+    pub(crate) fn jumps_from(&self, sequence: &Sequence) -> Option<Offset> {
+        let producer = self.by_id.get(&sequence.producer_id)?;
+        let last = producer.batches.back()?;
+        // The numbers wrap, so the nearer half of them counts as ahead.
+        let gap = sequence.first.wrapping_sub(last.last) & i32::MAX;
+        (sequence.epoch > producer.epoch || (1..1 << 30).contains(&gap)).then_some(last.base_offset)
+    }
+
     /// Remembers a batch that was appended.
     pub fn appended(&mut self, sequence: &Sequence, base_offset: Offset) {
         self.appended_beside(None, sequence, base_offset);

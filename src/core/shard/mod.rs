@@ -94,6 +94,7 @@ pub struct Shard {
     /// The size of this node's disk, when it was last measured.
     disk_space: Option<input::DiskSpace>,
     upkeep: Upkeep,
+    early_purges: turn::trash::EarlyPurges,
     cache: CacheUpkeep,
     gate: Gate,
     clocks: Clocks,
@@ -193,6 +194,7 @@ impl Shard {
             moves: Moves::default(),
             disk_space: None,
             upkeep: Upkeep::new(now.time, config.retention_interval),
+            early_purges: turn::trash::EarlyPurges::default(),
             cache: CacheUpkeep::new(now.time),
             gate: Gate::new(&config, now.time),
             clocks: Clocks::default(),

@@ -349,6 +349,10 @@ families! {
         "Partitions of a compacted topic on this node, by what their compaction waits for."
     TOPICS_OMITTED "hutong_omitted_topics" Gauge []
         "Topics without lines of their own, as there are too many."
+    TRASH_TOPICS "hutong_trash_topics" Gauge []
+        "Deleted topics of the cluster that can still be restored. Each node tells the same number."
+    TRASH_BYTES "hutong_trash_bytes" Gauge []
+        "Bytes of record batches that this node keeps of those topics."
 
     QUEUE_RECORDS "hutong_queue_records" Gauge ["share_group", "topic", "state"]
         "Unfinished records of a share group in the partitions that this node leads: ready for a \

@@ -16,6 +16,8 @@ use hutong_protocol::limits::METRICS_TOPICS_MAX;
 pub(super) struct Topics {
     largest: Vec<(String, TopicSize)>,
     omitted: usize,
+    /// The number of topics in the trash, and their bytes on this node.
+    trash: Option<(usize, u64)>,
     at: Option<Instant>,
 }
 
@@ -25,7 +27,7 @@ impl Topics {
         if self.at.is_none_or(|at| at.elapsed() >= PERIOD) {
             // If one shard doesn't answer, no topic is reported, since the topics would seem to
             // have lost records.
-            *self = Topics::of(sizes(shards).unwrap_or_default());
+            *self = sizes(shards).unwrap_or_else(|| Topics::of(BTreeMap::new()));
         }
     }
 
@@ -34,7 +36,7 @@ impl Topics {
         let mut largest: Vec<_> = all.into_iter().collect();
         largest.sort_by_key(|(_, size)| Reverse(size.bytes));
         largest.truncate(METRICS_TOPICS_MAX);
-        Topics { largest, omitted, at: Some(Instant::now()) }
+        Topics { largest, omitted, trash: None, at: Some(Instant::now()) }
     }
 
     /// Adds the samples to a page.
@@ -54,13 +56,18 @@ impl Topics {
             }
         }
         page.number(families::TOPICS_OMITTED, [], self.omitted);
+        if let Some((topics, bytes)) = self.trash {
+            page.number(families::TRASH_TOPICS, [], topics);
+            page.number(families::TRASH_BYTES, [], bytes);
+        }
     }
 }
 
 /// The sizes of all topics. `None` if a shard doesn't answer.
-fn sizes(shards: &[Shard<'_>]) -> Option<BTreeMap<String, TopicSize>> {
+fn sizes(shards: &[Shard<'_>]) -> Option<Topics> {
     let by = Instant::now() + TIMEOUT;
     let mut all: BTreeMap<String, TopicSize> = BTreeMap::new();
+    let (mut trash_topics, mut trash_bytes) = (0, 0);
     for &shard in shards {
         let mut from = Some(TopicsFrom::START);
         while let Some(place) = from {
@@ -69,10 +76,12 @@ fn sizes(shards: &[Shard<'_>]) -> Option<BTreeMap<String, TopicSize>> {
             for (topic, size) in part.topics {
                 all.entry(topic).or_default().add(&size);
             }
+            trash_topics = part.trash_topics;
+            trash_bytes += part.trash_bytes;
             from = part.next;
         }
     }
-    Some(all)
+    Some(Topics { trash: Some((trash_topics, trash_bytes)), ..Topics::of(all) })
 }
 
 #[cfg(test)]

@@ -49,7 +49,7 @@ fn described_facts_follow_the_cluster_and_cannot_be_set() {
     assert_eq!(of_broker(cluster, 1)["log.retention.hours"], "168");
     assert_eq!(cluster.set(None, "log.retention.ms", "-1"), Ok(()));
     assert_eq!(cluster.set(None, "min.insync.replicas", "1"), Ok(()));
-    assert_eq!(cluster.set(None, "delete.topic.enable", "false"), Err(ErrorCode::INVALID_CONFIG));
+    assert_eq!(cluster.set(None, "node.id", "7"), Err(ErrorCode::INVALID_CONFIG));
     cluster.run_ms(100);
     let told = of_broker(cluster, 1);
     let names = [

@@ -253,7 +253,7 @@ fn the_packs_of_a_copy_go_if_its_move_is_cancelled_or_its_topic_is_deleted() {
 
     begin(cluster, T, TARGET);
     run_on_small_disks(cluster, is_under_way);
-    cluster.delete_topic(0, "t");
+    cluster.purge_topic(0, "t");
     assert_eq!(groups_with_objects(cluster), []);
 }
 

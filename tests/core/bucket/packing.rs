@@ -92,7 +92,7 @@ fn trap_twenty_changes_of_leader_repeat_few_packs_and_leave_no_orphan() {
     let orphans = cluster.collect_garbage(OWNER);
     assert!((1..=20 * PACKS_IN_FLIGHT_MAX).contains(&orphans), "{orphans}");
     assert_has(cluster, T, 0..1200);
-    cluster.delete_topic(cluster.leader(), "t");
+    cluster.purge_topic(cluster.leader(), "t");
     rest(cluster);
     cluster.collect_garbage(OWNER);
     assert_eq!(Vec::from_iter(cluster.bucket.objects.keys()), [] as [&_; 0]);
@@ -199,7 +199,7 @@ fn a_node_without_the_bucket_has_a_problem_until_the_cluster_has_given_its_bucke
     cluster.set_bucket(0, BucketState::None);
     cluster.configure(None, "hutong.backup.enable", "false");
     assert_eq!(problems(cluster, 0), "the cluster has a bucket: start this node with --bucket");
-    cluster.delete_topic(0, "t");
+    cluster.purge_topic(0, "t");
     rest(cluster);
     assert_eq!(problems(cluster, 0), "");
 }

@@ -30,7 +30,7 @@ fn a_checkpoint_in_steps_has_the_state_of_its_first_step() {
     let at_once = checkpoint::encode(log(&cluster), Some(cluster.catalog()), level);
     assert_eq!(cluster.produce(0, "29", -1), Outcome::At(1));
     cluster.delete_records(0, "28", 1);
-    cluster.delete_topic(0, "27");
+    cluster.purge_topic(0, "27");
     cluster.create_topic("in-the-free-slot", 2);
     for group in ["29", "new"] {
         cluster.call_within(0, 8, &commit(group, &["29"], 2), 100);

@@ -130,7 +130,7 @@ fn on_a_large_disk_only_a_journal_without_partitions_rests() {
     produce(&mut cluster, 0..130);
     cluster.run_coarsely_ms(100_000);
     assert_eq!(used_mib(&mut cluster, 0), 384);
-    cluster.delete_topic(0, "t");
+    cluster.purge_topic(0, "t");
     cluster.run_coarsely_ms(100_000);
     assert!(used_mib(&mut cluster, 0) <= 80, "{}", used_mib(&mut cluster, 0));
 }

@@ -58,7 +58,7 @@ fn late_records_of_a_deleted_topic_are_skipped_after_a_checkpoint_without_it() {
     cluster.run_ms(3000);
 
     cluster.fill(0, -1, 3..5);
-    cluster.delete_topic(0, "t");
+    cluster.purge_topic(0, "t");
     cluster.run_ms(200);
     assert_eq!(cluster.snapshot(1).groups[0].apply, cluster.snapshot(0).groups[0].apply);
     cluster.assert_journals_agree();

@@ -342,7 +342,7 @@ fn a_snapshot_ends_without_the_records_whose_deletion_the_leader_must_commit_aga
 #[test]
 fn a_snapshot_ends_without_the_records_of_a_topic_whose_deletion_the_leader_must_commit_again() {
     let mut cluster = cluster(3, &[]);
-    let delete = |cluster: &mut Cluster, leader| cluster.delete_topic(leader, "t");
+    let delete = |cluster: &mut Cluster, leader| cluster.purge_topic(leader, "t");
     let [_, filled] = forget_a_deletion(&mut cluster, delete);
     cluster.run_ms(30_000);
     cluster.assert_said(filled, "settled records are missing");

@@ -56,7 +56,7 @@ impl AfterCut {
         let old = old.map(|at| cluster.block(0, Position(at))).collect();
         cluster.run_ms(2000);
         cluster.fill(cluster.leader(), -1, 2..RECORDS);
-        cluster.delete_topic(cluster.leader(), "gone");
+        cluster.purge_topic(cluster.leader(), "gone");
         cluster.cut_off(0, false);
         cluster.run_until(|cluster| cluster.leads(0));
         if clue != Clue::RaftsTerms {

@@ -110,7 +110,7 @@ fn offsets_stay_for_years_and_the_shown_retention_can_be_set() {
     node.cluster.configure(None, RETENTION, &shown);
     node.cluster.pass_days(1000);
     assert_eq!(starts(&mut node.cluster, "g"), [7, -1]);
-    node.cluster.delete_topic(0, "t");
+    node.cluster.purge_topic(0, "t");
     node.cluster.pass_days(1);
     let groups = node.cluster.shard(0).unwrap().groups();
     assert!(groups.iter().all(|group| group.log.stores.consumer_groups.is_empty()));

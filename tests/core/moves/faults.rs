@@ -66,7 +66,7 @@ fn a_cancellation_at_any_step_leaves_the_partition_in_one_group() {
 #[test]
 fn a_topic_that_is_deleted_at_any_step_leaves_nothing_behind() {
     at_each_step(Layout::Nodes, |cluster| {
-        cluster.delete_topic(0, "t");
+        cluster.purge_topic(0, "t");
         wait_for_end(cluster);
         let mut groups = cluster.shards().flat_map(|(_, shard)| shard.groups().iter());
         assert!(groups.all(|group| group.log.partitions.iter().next().is_none()));

@@ -1,6 +1,7 @@
 //! Tests transactions whose groups have no node in common, move, or are lost.
 
 use hutong_core::shard::peers::visit::Change;
+use hutong_protocol::kafka::trash_fields::Deletion;
 use hutong_protocol::model::ids::NodeId;
 use hutong_testkit::Cluster;
 use hutong_testkit::requests::{create_topic, delete_topics};
@@ -43,7 +44,7 @@ fn trap_29_a_member_that_is_lost_for_good_holds_up_nobody_once_its_node_is_remov
         let node = cluster.leader_of(lone);
         cluster.kill(node);
         cluster.elect();
-        let delete = delete_topics(5, &["lone"]).with_timeout_ms(5000);
+        let delete = Deletion::Final.tag(delete_topics(5, &["lone"]).with_timeout_ms(5000));
         assert_eq!(cluster.call(COORDINATOR, 5, &delete).responses[0].error_code, 0);
         assert_eq!(
             cluster.change(COORDINATOR, Change::Remove { node: NodeId(node as u32) }),

@@ -7,7 +7,7 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::release::FeatureLevel;
-use hutong_testkit::requests::{delete_topics, produce_request};
+use hutong_testkit::requests::produce_request;
 use hutong_testkit::transactions::{
     ABORT, ALL, COMMIT, FAR, Layout, NEAR, NOTHING, Partition, Producer, Protocol, THIRD, in_each,
     produced,
@@ -171,8 +171,7 @@ fn a_catalog_that_is_behind_a_deletion_brings_back_no_transaction_without_a_mark
             let mut all = (0..3).map(|number| ("doomed", number));
             let doomed = all.find(|it| cluster.group_of(*it) == cluster.group_of(FAR)).unwrap();
             assert_eq!([doomed, FAR].map(|to| producer.send(cluster, to, "a")), [0; 2]);
-            let delete = delete_topics(5, &["doomed"]);
-            assert_eq!(cluster.call(0, 5, &delete).responses[0].error_code, 0);
+            cluster.purge_topic(0, "doomed");
             cluster.run_ms(20);
             producer.abort(cluster);
             let mut older = vec![catalog];

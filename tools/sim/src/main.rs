@@ -12,7 +12,7 @@ use hutong_sim::{Lasting, Options, Report, run};
 const USAGE: &str = "\
 usage: hutong-sim (--seed S | --seeds A..B) [--nodes N] [--jobs N] [--minutes N] [--keep-going]
                   [--trace] [--large-journals] [--transactions] [--queues] [--racks] [--mirror]
-                  [--small-steps] [--bucket] [--moves] [--lasting KINDS]
+                  [--small-steps] [--bucket] [--moves] [--trash] [--lasting KINDS]
 
   --seed S      run the seed S: the same each time
   --seeds A..B  run the seeds from A up to, but without, B
@@ -31,6 +31,7 @@ usage: hutong-sim (--seed S | --seeds A..B) [--nodes N] [--jobs N] [--minutes N]
   --small-steps spread checkpoints, retention and the results of jobs over many turns
   --bucket      move the old records of uncompacted topics to a bucket that has faults
   --moves       move partitions between Raft groups, beside whatever else the run does
+  --trash       delete, restore, replace and purge topics, beside whatever else the run does
   --lasting KINDS
                 add faults that last, and change the settings of topics meanwhile. KINDS is
                 any part of the list links,one-link,clocks,sectors,writes,removals
@@ -147,6 +148,9 @@ fn run_all(arguments: Arguments) -> ExitCode {
     if first.moves {
         println!("{}", total.moves);
     }
+    if first.trash {
+        println!("{}", total.trash);
+    }
     if first.bucket {
         println!("{}", total.bucket);
     }
@@ -215,7 +219,7 @@ fn parse(arguments: &[String]) -> Result<Arguments, String> {
     let mut settles = true;
     let mut bucket = false;
     let [mut transactions, mut queues, mut racks, mut small_steps, mut mirror] = [false; 5];
-    let mut moves = false;
+    let [mut moves, mut trash] = [false; 2];
     let mut lasting = Lasting::default();
     let mut rest = arguments.iter();
     while let Some(argument) = rest.next() {
@@ -229,6 +233,7 @@ fn parse(arguments: &[String]) -> Result<Arguments, String> {
             "--small-steps" => small_steps = true,
             "--mirror" => mirror = true,
             "--moves" => moves = true,
+            "--trash" => trash = true,
             "--bucket" => bucket = true,
             "--lasting" => lasting = value()?.parse()?,
             "--keep-going" => keep_going = true,
@@ -267,6 +272,7 @@ fn parse(arguments: &[String]) -> Result<Arguments, String> {
         small_steps,
         mirror,
         moves,
+        trash,
         bucket,
         lasting,
         print: trace,

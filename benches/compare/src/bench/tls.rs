@@ -134,7 +134,7 @@ impl Bench {
     /// Produces, and deletes the records.
     fn slice(&self, side: &str, words: &str) -> Result<Report> {
         let report = self.load(side, &format!("produce --warmup 100ms {words}"))?;
-        run(&format!("./hutong topic delete load {}", self.to("plain"))).map(|_| report)
+        run(&format!("./hutong topic delete load --purge {}", self.to("plain"))).map(|_| report)
     }
 
     fn full_load(&self, side: &str, (_, options, in_flight): Shape) -> Result<Report> {

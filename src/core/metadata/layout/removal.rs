@@ -15,8 +15,10 @@ const NAMED_MAX: usize = 3;
 /// The facts about a group that a removal needs, besides the layout.
 #[derive(Clone, Debug, Default)]
 pub struct GroupState {
-    /// The topics with partitions in the group.
+    /// The live topics with partitions in the group.
     pub topics: Vec<String>,
+    /// The same for the topics in the trash.
+    pub deleted: Vec<String>,
     /// The nodes that have the group's records now. If the list is empty, they aren't known, and
     /// are taken to be those of the layout.
     pub voters: Vec<NodeId>,
@@ -107,7 +109,7 @@ impl Layout {
         state_of: impl Fn(RaftGroupId) -> GroupState,
     ) -> Result<(), String> {
         for group in self.group_ids() {
-            let GroupState { topics, voters } = state_of(group);
+            let GroupState { topics, deleted, voters } = state_of(group);
             let voters = if voters.is_empty() { self.holders(group) } else { &voters };
             if self.is_given_up(group) || !voters.contains(&id) {
                 continue;
@@ -115,7 +117,7 @@ impl Layout {
             let Err(lost) = check_majority(voters, &is_up) else { continue };
             let why = match is_up(id) {
                 true => Some("Start the others first".to_owned()),
-                false => self.why_kept(group.0 as usize, &topics),
+                false => self.why_kept(group.0 as usize, &topics, &deleted),
             };
             match why {
                 Some(why) => return Err(format!("group {group} lies on {lost}. {why}")),
@@ -188,23 +190,33 @@ impl Layout {
     }
 
     /// Why a group that has lost its majority can't be given up, if it can't.
-    fn why_kept(&self, group: usize, topics: &[String]) -> Option<String> {
+    fn why_kept(&self, group: usize, topics: &[String], deleted: &[String]) -> Option<String> {
         if group < self.formed_groups as usize {
             return Some(
                 "Start them again. It keeps consumer groups, too, and can't be given up".to_owned(),
             );
         }
-        let named = topics[..topics.len().min(NAMED_MAX)].join(", ");
-        let more = match topics.len().saturating_sub(NAMED_MAX) {
-            0 => String::new(),
-            more => format!(" and {more} more"),
+        let cure = match (topics, deleted) {
+            ([], []) => return None,
+            ([], _) => format!(
+                "these are in the trash ({}), so run 'hutong topic purge' for them",
+                named(deleted)
+            ),
+            _ => format!("delete these ({}), or name them with --delete-topics", named(topics)),
         };
-        (!topics.is_empty()).then(|| {
-            format!(
-                "Start them again. If they are gone for good, so are the records that topics have \
-                 there: delete these ({named}{more}), or name them with --delete-topics"
-            )
-        })
+        Some(format!(
+            "Start them again. If they are gone for good, so are the records that topics have \
+             there: {cure}"
+        ))
+    }
+}
+
+/// The first of these topics, and how many follow.
+fn named(topics: &[String]) -> String {
+    let named = topics[..topics.len().min(NAMED_MAX)].join(", ");
+    match topics.len().saturating_sub(NAMED_MAX) {
+        0 => named,
+        more => format!("{named} and {more} more"),
     }
 }
 
@@ -248,7 +260,7 @@ mod tests {
                 .unwrap();
             let topics = ["a", "b", "c", "d", "e"].map(str::to_owned).to_vec();
             let topics_in = |group: RaftGroupId| match group.0 as usize == alone {
-                true => GroupState { topics: topics.clone(), voters: Vec::new() },
+                true => GroupState { topics: topics.clone(), ..GroupState::default() },
                 false => GroupState::default(),
             };
             let refused =

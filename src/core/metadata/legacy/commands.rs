@@ -21,6 +21,7 @@ pub(crate) fn check(command: &Command, level: FeatureLevel) -> Result<(), Catalo
         Command::ChangeReceipts(_) => LEVEL_4,
         Command::Move(_) | Command::Assigned { .. } => LEVEL_5,
         Command::CreateLetterTopic(_) => FeatureLevel::SAFE_DEFAULTS,
+        Command::Trash(_) => FeatureLevel::TRASH,
         _ => return Ok(()),
     };
     if level < needed {

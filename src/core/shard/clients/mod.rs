@@ -23,6 +23,7 @@
 //! - `transactions/post`: carries messages between groups
 //! - `fetch/`: Fetch, ListOffsets and OffsetForLeaderEpoch: reads records, and answers with them
 //! - `admin/topics`: CreateTopics, DeleteTopics and CreatePartitions
+//! - `admin/trash`: lists, restores and purges deleted topics
 //! - `admin/configs`: describes and changes the settings of topics, brokers and consumer groups
 //! - `admin/resets`: refuses an AlterConfigs request whose resets would delete records
 //! - `admin/describe`: requests that only read: Metadata, DescribeCluster, DescribeTopicPartitions

@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 
 use rustc_hash::FxHashMap;
 
-use crate::metadata::{Applied, Catalog, CatalogError, Command, Layout};
+use crate::metadata::{Applied, Catalog, CatalogError, Command, Layout, Purged};
 use crate::replicated::Caller;
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::news::CatalogMark;
@@ -115,9 +115,12 @@ pub struct CatalogControl {
     results: VecDeque<RecentResult>,
     /// Answers to proposals of other nodes.
     answers: Vec<ProposalAnswer>,
-    /// Partitions that were deleted since the last `take_deleted`. Requests may wait for their
-    /// records.
+    /// Partitions that were deleted or restored since the last `take_deleted`. Requests may wait
+    /// for their records.
     deleted: Vec<PartitionKey>,
+    /// The topics that were purged since the shard last took them. Their partitions are in
+    /// `deleted`.
+    pub(crate) purged: Vec<Purged>,
 }
 
 #[derive(Debug)]
@@ -156,6 +159,7 @@ impl CatalogControl {
             results: VecDeque::new(),
             answers: Vec::new(),
             deleted: Vec::new(),
+            purged: Vec::new(),
         }
     }
 
@@ -572,7 +576,7 @@ impl CatalogControl {
         self.done.pop_front()
     }
 
-    /// Takes the partitions that were deleted since the last call.
+    /// Takes the partitions that were deleted or restored since the last call.
     pub(crate) fn take_deleted(&mut self) -> Vec<PartitionKey> {
         std::mem::take(&mut self.deleted)
     }
@@ -585,6 +589,7 @@ impl CatalogControl {
         let result = self.catalog.apply(command);
         if let Ok(applied) = &result {
             follow(&self.catalog, applied, groups, &mut self.deleted);
+            self.purged.extend_from_slice(self.catalog.trash().purged());
         }
         self.repeats.on_applied(command, &result);
         result

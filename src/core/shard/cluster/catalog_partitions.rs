@@ -6,7 +6,7 @@ use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::model::ids::PartitionKey;
 
 /// Creates or removes partitions as a command did in the catalog. The keys of removed partitions
-/// are added to `deleted`.
+/// are added to `deleted`, and so are those of the topics that have entered or left the trash.
 pub(super) fn follow(
     catalog: &Catalog,
     applied: &Applied,
@@ -15,6 +15,9 @@ pub(super) fn follow(
 ) {
     for log in groups.iter_mut().map(|group| &mut group.log) {
         log.settled.erasures.follow_command(catalog, applied, log.id, &log.stores.moves);
+    }
+    for purged in catalog.trash().purged() {
+        delete(&purged.keys, groups, deleted);
     }
     match applied {
         Applied::TopicCreated { id, keys } | Applied::PartitionsCreated { id, keys, .. } => {
@@ -28,6 +31,10 @@ pub(super) fn follow(
             }
         }
         Applied::TopicDeleted { keys, .. } => delete(keys, groups, deleted),
+        Applied::TopicTrashed { keys, copies, .. } | Applied::TopicRestored { keys, copies } => {
+            delete(copies, groups, deleted);
+            deleted.extend(keys);
+        }
         Applied::MoveChanged { added, deleted: key } => {
             delete(key.as_slice(), groups, deleted);
             added.iter().for_each(|copy| add_partition(catalog, *copy, groups));

@@ -125,10 +125,11 @@ impl Repeats {
         let watched = self.watched.get_mut(&request)?;
         let command = Command::decode(&watched.bytes).expect("it was decoded when it was proposed");
         // An applied command with the same bytes may have come from another client, unless it has a
-        // random id, as a new topic does. So any other command is proposed again if the catalog
-        // still accepts it, which leads to the same state.
-        let is_final = matches!(command.unassigned(), Command::CreateTopic { .. })
-            || catalog.check(&command).is_err();
+        // random id, as a new topic does, or a time. So any other command is proposed again if the
+        // catalog still accepts it, which leads to the same state.
+        let is_final =
+            matches!(command.unassigned(), Command::CreateTopic { .. } | Command::Trash(_))
+                || catalog.check(&command).is_err();
         match watched.seen.take() {
             Some(result) if is_final => Some(Resolution::Done(result)),
             _ => Some(Resolution::Repeat(command)),

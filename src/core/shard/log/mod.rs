@@ -6,6 +6,7 @@
 //!
 //! - `request_queue`: checked batches that wait to be appended
 //! - `refused_batches`: batches that their producers will send again, and that none may overtake
+//! - `restored_ends`: the gaps in producers' sequences that a restore from the trash explains
 //! - `append/`: turns the queue into entries. `control` adds what isn't records, `transactions` the
 //!   markers, `own` the broker's own batches, `mirror` and `moves` excerpts, `arrival_times` the
 //!   marks of late records, and `padding` sets compacted runs apart
@@ -81,6 +82,7 @@ pub mod pending_responses;
 pub mod refused_batches;
 pub mod replay;
 pub mod request_queue;
+mod restored_ends;
 pub mod retention;
 pub mod settled;
 pub mod states;

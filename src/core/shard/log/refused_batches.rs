@@ -14,6 +14,7 @@ use crate::metadata::Catalog;
 use crate::partition::producers::Sequence;
 use crate::shard::log::outcome::ProduceOutcome;
 use crate::shard::log::request_queue::{QueuedBatch, RequestQueue};
+use crate::shard::log::restored_ends::RestoredEnds;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::BatchHeader;
 use hutong_protocol::limits::{PRODUCER_BATCHES_REMEMBERED, REFUSED_BATCHES_MAX};
@@ -25,6 +26,8 @@ pub struct RefusedBatches {
     all: FxHashMap<(i64, FirstKey), Refused>,
     /// The keys of `all`, the oldest first.
     order: VecDeque<(i64, FirstKey)>,
+    /// Explains the gaps that no refused batch has left.
+    pub(crate) restored: RestoredEnds,
 }
 
 #[derive(Debug)]

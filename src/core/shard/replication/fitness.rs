@@ -93,7 +93,8 @@ impl Fitness {
         self.others.get(&node).is_none_or(|heard| *heard + UNFIT_FOR <= now)
     }
 
-    pub(super) fn is_full(&self, node: NodeId, now: Time) -> bool {
+    /// Whether another node has just reported a full disk.
+    pub(crate) fn is_full(&self, node: NodeId, now: Time) -> bool {
         self.full.get(&node).is_some_and(|heard| *heard + FULL_FOR > now)
     }
 }

@@ -26,6 +26,10 @@ impl TopicsFrom {
 pub struct TopicsPart {
     /// The names of the topics, with their sums.
     pub topics: Vec<(String, TopicSize)>,
+    /// How many topics the cluster has in the trash.
+    pub trash_topics: usize,
+    /// The bytes of the partitions that are in the trash. `topics` doesn't have them.
+    pub trash_bytes: u64,
     /// Where the next part begins. `None` if there are no more.
     pub next: Option<TopicsFrom>,
 }
@@ -70,12 +74,14 @@ impl Shard {
             (first..group.log.partitions.slot_count() as u32).map(move |slot| (group, slot))
         });
         let mut topics: BTreeMap<&str, TopicSize> = BTreeMap::new();
+        let (trash, mut trash_bytes) = (self.control.catalog.trash(), 0);
         for (group, slot) in places.by_ref().take(METRICS_PART_MAX) {
             let Some(partition) = group.log.partitions.get(PartitionSlot(slot)) else { continue };
+            let kept = group.log.kept(partition);
             let Some((topic, _)) = self.control.catalog.live_partition(partition.key) else {
+                trash_bytes += trash.partition(partition.key).map_or(0, |_| kept.bytes);
                 continue;
             };
-            let kept = group.log.kept(partition);
             let sum = topics.entry(&topic.name).or_default();
             sum.bytes += kept.bytes;
             sum.settled_bytes += kept.settled_bytes;
@@ -87,6 +93,8 @@ impl Shard {
         }
         TopicsPart {
             topics: topics.into_iter().map(|(name, sum)| (name.to_owned(), sum)).collect(),
+            trash_topics: trash.iter().len(),
+            trash_bytes,
             next: places.next().map(|(group, slot)| TopicsFrom { group: group.log.id, slot }),
         }
     }

@@ -46,9 +46,12 @@ impl Expired {
                 let timestamp = limit.ms.map(|ms| now.saturating_sub(ms));
                 Retention { timestamp, bytes: limit.bytes }
             });
-            let counts = self.topics.entry(topic.name.to_string()).or_default();
+            let counts = self.topics.entry(catalog.name_in_lists(topic)).or_default();
             let start = partition.log_start();
-            counts.expired += cut.start.0 - start.0;
+            let trashed = catalog.trash().get(&topic.id);
+            let is_purged = trashed.is_some_and(|trashed| trashed.expires_at() <= now);
+            let end = if is_purged { partition.log_end() } else { cut.start };
+            counts.expired += end.0 - start.0;
             counts.all += partition.log_end().0 - start.0;
         }
         let kept = catalog.broker_config().offsets_retention_ms(catalog.level());

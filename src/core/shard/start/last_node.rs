@@ -328,10 +328,10 @@ impl Alone {
                 .filter(|(_, placement)| new.contains(&placement.group));
             let lost: Vec<i32> = lost.map(|(number, _)| number).collect();
             if !lost.is_empty() {
-                emptied.push(topic.name.to_string());
+                emptied.push(catalog.name_in_lists(topic));
             }
             if (1..topic.partitions.len()).contains(&lost.len()) {
-                emptied_in_part.insert(topic.name.to_string(), lost);
+                emptied_in_part.insert(catalog.name_in_lists(topic), lost);
             }
         }
         let topics = catalog.topic_count();

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::metadata::Layout;
 use crate::metadata::layout::loads::Loads;
 use crate::metadata::layout::room::DiskUse;
 use crate::metadata::layout::{GroupState, STILL_NEEDED};
+use crate::metadata::{Layout, Topic};
 use crate::shard::boundary::input::DiskSpace;
 use crate::shard::peers::visit::Change;
 use crate::shard::{Shard, State};
@@ -33,7 +33,8 @@ impl Shard {
     /// # Errors
     /// Why the removal would be refused even without them.
     pub(super) fn topics_lost_with(&self, node: NodeId) -> Result<BTreeSet<String>, String> {
-        let emptied = |group| GroupState { topics: Vec::new(), ..self.state_of(group) };
+        let emptied =
+            |group| GroupState { voters: self.state_of(group).voters, ..GroupState::default() };
         let next = self.planned(&Change::Remove { node }, emptied)?;
         let lost = next.group_ids().filter(|group| next.is_given_up(*group));
         Ok(lost.flat_map(|group| self.state_of(group).topics).collect())
@@ -87,12 +88,15 @@ impl Shard {
     }
 
     fn state_of(&self, group: RaftGroupId) -> GroupState {
-        let topics = self.control.catalog.topics_in(group).map(|topic| topic.name.to_string());
+        let catalog = &self.control.catalog;
+        let (deleted, topics): (Vec<_>, Vec<_>) =
+            catalog.topics_in(group).partition(|topic| catalog.trash().get(&topic.id).is_some());
+        let names = |all: Vec<&Topic>| all.iter().map(|topic| topic.name.to_string()).collect();
         let voters = match self.cluster.members_of(group) {
             Some(members) => members.voters.clone(),
             None => self.missing_voters(group),
         };
-        GroupState { topics: topics.collect(), voters }
+        GroupState { topics: names(topics), deleted: names(deleted), voters }
     }
 
     /// For a group that has had no leader since this node's start: the dead nodes that are being

@@ -122,6 +122,7 @@ impl Shard {
     pub(crate) fn admin(&mut self, now: Now) -> Admin<'_> {
         Admin {
             now,
+            date: self.clocks.for_dates(now).wallclock,
             gate: &self.gate,
             config: &self.config,
             control: &mut self.control,

@@ -65,6 +65,7 @@ impl Shard {
             }
             Input::DiskMeasured { space } => {
                 self.disk_space = space;
+                self.give_way(now);
                 self.admin(now).disk_measured(space);
             }
             Input::FilesRead { reply, result } => {

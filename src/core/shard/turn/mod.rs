@@ -19,6 +19,7 @@
 //!   need the whole shard
 //! - `bucket`: the results of requests to the bucket, and news of it
 //! - `upkeep`: time-outs, retention, checkpoints and new segments
+//! - `trash`: purges deleted topics that have had their time, or whose space is needed
 //! - `evidence`: gets the confirmations that deletions need
 //! - `steps`: spreads large upkeep over many turns
 //! - `timers`: the table of deadlines, which says when the next turn is due
@@ -76,6 +77,7 @@ mod stepping_back;
 pub mod steps;
 mod timers;
 mod transactions;
+pub mod trash;
 mod upkeep;
 pub mod visits;
 

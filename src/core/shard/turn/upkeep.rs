@@ -83,6 +83,7 @@ impl Shard {
         // So must the arrivals of deleted partitions.
         self.moves.is_used |= self.groups.iter().any(|group| !group.log.stores.moves.is_empty());
         self.check_for_lost_segments(now);
+        self.tend_trash(now);
         // In a cluster, the check of the disks writes the flushed position to the vote files. A
         // node that is alone does it here.
         if !self.cluster.has_others() {
@@ -235,6 +236,9 @@ impl Shard {
     ) {
         if result.is_ok() {
             self.on_journal_grown(group, now);
+        }
+        if result == Err(IoFailure::NoSpace) {
+            self.empty_trash(now);
         }
         let Some(created) = self.groups.get_mut(group) else { return };
         let is_news = created.log.space_deadline().is_none() && !created.has_told_of_room();

@@ -218,6 +218,16 @@ pub enum Lie {
     ForgetsVoter,
     /// The same with a patient operator. A leaving node then loses the catalog too early.
     TakesCatalogFromLeaver,
+    /// A deletion skips the trash.
+    PurgesAtDeletion,
+    /// A topic stays in the trash for a tenth of its time.
+    ExpiresEarly,
+    /// Some shards drop the partitions of a topic that goes into the trash.
+    DropsTrashedPartitions,
+    /// The encoded catalog lacks the trash.
+    EncodesNoTrash,
+    /// A restored topic keeps its old leader epochs.
+    RestoresOldEpochs,
 }
 
 impl Lie {

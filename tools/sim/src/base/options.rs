@@ -25,6 +25,8 @@ pub struct Options {
     pub mirror: bool,
     /// Whether partitions move between Raft groups. It goes with all other options.
     pub moves: bool,
+    /// Whether topics go into the trash and come back. It goes with all other options.
+    pub trash: bool,
     /// Whether tiered storage moves old records to a simulated bucket. It requires `settles`.
     pub bucket: bool,
     /// The kinds of lasting faults to inject, such as links that stay down.
@@ -48,6 +50,7 @@ impl Options {
             small_steps,
             mirror,
             moves,
+            trash: false,
             bucket: false,
             lasting: Lasting::default(),
             print,
@@ -66,6 +69,7 @@ impl Options {
             (self.small_steps, " --small-steps"),
             (self.mirror, " --mirror"),
             (self.moves, " --moves"),
+            (self.trash, " --trash"),
             (self.bucket, " --bucket"),
             (self.lasting.is_on(), lasting.as_str()),
         ];

@@ -17,6 +17,7 @@ pub struct Report {
     pub racks: RackCounts,
     pub mirror: MirrorCounts,
     pub moves: MoveCounts,
+    pub trash: TrashCounts,
     pub bucket: BucketCounts,
     pub lasting: LastingCounts,
 }
@@ -34,6 +35,7 @@ impl Report {
         self.racks.add(other.racks);
         self.mirror.add(other.mirror);
         self.moves.add(other.moves);
+        self.trash.add(other.trash);
         self.bucket.add(other.bucket);
         self.lasting.add(other.lasting);
     }
@@ -249,6 +251,18 @@ counts! {
         /// Their consumers have waited for a round of compaction.
         outdated: "copies with removed values",
         by_load: "moves by load",
+    }
+}
+
+counts! {
+    /// What has happened to topics in the trash.
+    TrashCounts {
+        deleted: "topics deleted into the trash",
+        restored: "restored",
+        replaced: "in place of another",
+        purged: "purged",
+        expired: "expired",
+        gave_way: "purged for a full disk",
     }
 }
 

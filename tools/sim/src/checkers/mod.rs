@@ -12,7 +12,7 @@
 //! `service` checks what clients get while a fault lasts, and `epochs` the leader epochs of a name
 //! that is used again. `moves` compares the copy of a moving partition with its source, and
 //! `balancer` checks why it moves. `replicas` compares the replicas that clients are told with the
-//! voters of their groups.
+//! voters of their groups. `trash` checks that a deleted topic is either purged or whole.
 
 pub mod access;
 pub mod balancer;
@@ -44,6 +44,7 @@ pub mod retention;
 pub mod service;
 pub mod shares;
 pub mod transactions;
+pub mod trash;
 pub mod visibility;
 
 use std::collections::BTreeMap;
@@ -77,6 +78,7 @@ pub struct Checks {
     pub serves_since: BTreeMap<(usize, u32), u64>,
     pub traffic: balancer::Traffic,
     pub transactions: transactions::Transactions,
+    pub trash: trash::Trash,
     /// The time at which a process, a link or a clock last changed, or at which a brief network cut
     /// ends. The checks of progress count their deadlines from here.
     pub upset_until: u64,

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::base::PartitionId;
 use hutong_core::journal::format::{Entry, EntryHead, RunKind};
 use hutong_core::metadata::{
-    Applied, Catalog, Command, Layout, MoveChange, PartitionPlacement, Target,
+    Applied, Catalog, Command, Layout, MoveChange, PartitionPlacement, Target, TrashChange,
 };
 use hutong_protocol::model::ids::{NodeId, PartitionKey};
 use hutong_protocol::model::position::Position;
@@ -42,6 +42,17 @@ pub struct Placement {
     /// How many moves were cancelled, and how many attempts were given up.
     pub cancelled: u64,
     pub reopened: u64,
+    /// The commands that have deleted, restored or purged topics, and weren't checked yet.
+    pub removals: Vec<Removal>,
+}
+
+/// A command that has changed the trash, or has deleted a topic for good.
+#[derive(Clone, Debug)]
+pub struct Removal {
+    /// `None` for a deletion that skips the trash.
+    pub change: Option<TrashChange>,
+    /// The topics whose partitions it has deleted for good.
+    pub gone: Vec<[u8; 16]>,
 }
 
 /// Where a partition was before its move, and where it is afterwards.
@@ -126,7 +137,24 @@ impl Placement {
                     _ => None,
                 };
                 let from = finishes.and_then(|moving| catalog.placement(moving.from));
+                let removes = matches!(command, Command::DeleteTopic { .. } | Command::Trash(_));
+                let stored = catalog.stored_topics().take_while(|_| removes);
+                let stored = Vec::from_iter(stored.map(|it| (it.id.0, it.partitions[0].key)));
                 let applied = catalog.apply(&command);
+                if removes && applied.is_ok() {
+                    let gone = stored.iter().filter(|(_, key)| catalog.was_deleted(*key));
+                    let change = match &command {
+                        Command::Trash(change) => Some(change.clone()),
+                        _ => None,
+                    };
+                    self.removals.push(Removal { change, gone: gone.map(|(id, _)| *id).collect() });
+                }
+                if let Ok(
+                    Applied::TopicTrashed { copies, .. } | Applied::TopicRestored { copies, .. },
+                ) = &applied
+                {
+                    self.discarded.extend(copies);
+                }
                 changed |= applied.is_ok();
                 if let Ok(Applied::MoveChanged { deleted, .. }) = applied {
                     self.discarded.extend(deleted);

@@ -13,6 +13,7 @@ use crate::clients::behaviour::{Behaviour, Link, Next};
 use crate::clients::requests::{BROKER, GROUP, alter, create_topic, topic_of};
 use crate::kafka::{Policies, Policy, What, text};
 use crate::world::World;
+use hutong_protocol::kafka::trash_fields::Deletion;
 
 /// The default of `retention.ms`, one week. It applies to the topics for which only
 /// `retention.bytes` is set.
@@ -99,7 +100,7 @@ impl Admin {
         let timeout_ms = world.random.pick(&[1, 5000]);
         let request =
             DeleteTopicsRequest::default().with_topics(vec![state]).with_timeout_ms(timeout_ms);
-        let what = What::DeleteTopic { name };
+        let (request, what) = (Deletion::Final.tag(request), What::DeleteTopic { name });
         world.ask(id, 6, what, Some(timeout_ms as u64 * MS), &request);
     }
 

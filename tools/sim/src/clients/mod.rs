@@ -4,7 +4,7 @@
 //! `behaviour` has what they have in common, and `requests` the requests that several of them send.
 //! Each other file or folder is a kind of client: `admin`, `operator`, `warden`, `producer`,
 //! `consumer`, `member`, `keyed`, `transactions`, `shares`, `mirror`, `vandal`, `auditor`,
-//! `offset_auditor`, `grower`, `mover`, `prober`, `steward` and `tenant`.
+//! `offset_auditor`, `grower`, `mover`, `prober`, `steward`, `tenant`, `undoer` and `swapper`.
 
 mod admin;
 mod auditor;
@@ -22,8 +22,10 @@ mod producer;
 mod requests;
 mod shares;
 mod steward;
+mod swapper;
 mod tenant;
 pub mod transactions;
+mod undoer;
 mod vandal;
 mod warden;
 
@@ -46,8 +48,10 @@ use crate::clients::prober::Prober;
 use crate::clients::producer::Producer;
 use crate::clients::shares::{Subscriber, Worker};
 use crate::clients::steward::Steward;
+use crate::clients::swapper::Swapper;
 use crate::clients::tenant::Tenant;
 use crate::clients::transactions::{Job, Transactor};
+use crate::clients::undoer::Undoer;
 use crate::clients::vandal::Vandal;
 use crate::clients::warden::Warden;
 use crate::kafka::shares::ShareGroup;
@@ -176,6 +180,13 @@ impl Clients {
     /// Adds the operator who moves partitions.
     pub fn begin_moves(&mut self, world: &mut World) {
         self.add(Mover::new(&mut world.random), world);
+    }
+
+    /// Adds the clients that delete topics into the trash, and bring them back.
+    pub fn begin_trash(&mut self, world: &mut World) {
+        world.checks.trash.is_on = true;
+        self.add(Undoer::default(), world);
+        self.add(Swapper::default(), world);
     }
 
     /// The faults have stopped. Each transactional id must be able to commit again.

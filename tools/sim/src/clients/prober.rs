@@ -41,6 +41,7 @@ struct Target {
 fn owes_progress(world: &mut World, partition: &PartitionId) -> bool {
     let group = world.checks.consensus.group_of(partition).map(RaftGroupId);
     world.topics.is_live(&partition.0)
+        && !world.checks.trash.was_hidden(&partition.0, world.now.saturating_sub(SECOND))
         && group.is_some_and(|group| world.plan.lasting.removals || world.copies_at_rest(group) > 0)
         && world.checker().owes_progress(partition)
 }

@@ -1,6 +1,7 @@
 //! The requests that several kinds of clients send.
 
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
@@ -11,9 +12,9 @@ use kafka_protocol::messages::offset_fetch_request::{
 };
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
-    BrokerId, CreateTopicsRequest, FetchRequest, FindCoordinatorRequest, GroupId,
-    IncrementalAlterConfigsRequest, ListOffsetsRequest, OffsetFetchRequest, ProduceRequest,
-    TopicName,
+    BrokerId, CreateTopicsRequest, DeleteTopicsRequest, FetchRequest, FindCoordinatorRequest,
+    GroupId, IncrementalAlterConfigsRequest, ListOffsetsRequest, OffsetFetchRequest,
+    ProduceRequest, TopicName,
 };
 use uuid::Uuid;
 
@@ -21,6 +22,7 @@ use crate::base::{MS, PartitionId, lie};
 use crate::kafka::{Batch, FetchSession, Policy, RecordId, SentBatch, Topic, What, text, wire};
 use crate::world::World;
 use hutong_protocol::kafka::record_batch::Producer;
+use hutong_protocol::kafka::trash_fields::{Deletion, Restore};
 
 /// Kafka's resource types, in ACLs and settings.
 pub const TOPIC: i8 = 2;
@@ -206,6 +208,18 @@ pub fn new_topic(
         .with_replication_factor(-1)
         .with_configs(configs.collect());
     CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(timeout_ms)
+}
+
+/// A request that deletes or purges a topic. It is for version 6.
+pub fn delete_by_id(id: [u8; 16], deletion: Deletion, timeout_ms: i32) -> DeleteTopicsRequest {
+    let state = DeleteTopicState::default().with_name(None).with_topic_id(Uuid::from_bytes(id));
+    deletion
+        .tag(DeleteTopicsRequest::default().with_topics(vec![state]).with_timeout_ms(timeout_ms))
+}
+
+/// A request that takes a topic out of the trash.
+pub fn restore(asked: &Restore, name: &str, timeout_ms: i32) -> CreateTopicsRequest {
+    CreateTopicsRequest::default().with_topics(vec![asked.named(name)]).with_timeout_ms(timeout_ms)
 }
 
 /// A request that changes settings of a topic, or of all nodes.

@@ -4,20 +4,18 @@
 //! Other clients leave these topics alone, because a request by name may reach any of them.
 
 use bytes::Bytes;
-use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::{
-    CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse, MetadataRequest,
-    MetadataResponse, ProduceResponse,
+    CreateTopicsResponse, DeleteTopicsResponse, MetadataRequest, MetadataResponse, ProduceResponse,
 };
-use uuid::Uuid;
 
 use crate::base::{Lie, MS, SECOND, ShardAddress};
 use crate::checkers::service::Taken;
 use crate::clients::behaviour::{Behaviour, Link, Next};
-use crate::clients::requests::{Fetch, lone_record, new_topic, produce_request};
+use crate::clients::requests::{Fetch, delete_by_id, lone_record, new_topic, produce_request};
 use crate::kafka::{Policies, Policy, RecordId, Reply, Topic, What, response, wire};
 use crate::world::World;
 use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::trash_fields::Deletion;
 
 const NAME: &str = "reused";
 const PARTITIONS: usize = 3;
@@ -77,10 +75,8 @@ impl Tenant {
             self.deleted(world, id);
             return None;
         }
-        let state = DeleteTopicState::default().with_name(None).with_topic_id(Uuid::from_bytes(id));
-        let request =
-            DeleteTopicsRequest::default().with_topics(vec![state]).with_timeout_ms(TIMEOUT_MS);
-        world.ask(connection, 6, What::Reuse, None, &request);
+        let deletion = if world.checks.trash.is_on { Deletion::Usual } else { Deletion::Final };
+        world.ask(connection, 6, What::Reuse, None, &delete_by_id(id, deletion, TIMEOUT_MS));
         Some(Request::Delete(id))
     }
 

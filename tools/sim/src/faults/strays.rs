@@ -3,7 +3,7 @@
 
 use crate::base::lie::Lie;
 use crate::base::move_lies::{self, Receiver};
-use crate::base::{MS, SECOND, ShardAddress, ShardEvent, lie};
+use crate::base::{MS, SECOND, ShardAddress, ShardEvent, lie, trash_lies};
 use crate::machine::replicas;
 use crate::world::World;
 use hutong_core::moves;
@@ -80,6 +80,7 @@ impl World {
         let (shards, catalog) =
             (process.shards.len() as u16, process.shards[usize::from(to.0)].shard.catalog());
         move_lies::falsified(self.lie, &message, &Receiver { shard: to, shards, catalog })
+            .or_else(|| trash_lies::falsified(self.lie, &message))
             .unwrap_or(message)
     }
 

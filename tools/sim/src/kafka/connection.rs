@@ -65,8 +65,8 @@ pub enum What {
     },
     /// Makes a mirror topic an ordinary one.
     Promote,
-    /// A request of the `tenant` client, which deletes a topic and creates another of the same
-    /// name, or of the `grower`. They read the responses themselves.
+    /// A request of the `tenant`, the `swapper`, the `undoer` or the `grower`. They read the
+    /// responses themselves, or look at the catalog.
     Reuse,
     /// A request to move a partition, or to switch its uploads. The catalog shows what has come of
     /// it.

@@ -31,6 +31,10 @@ pub struct Topic {
     /// The version of the catalog when the topic's deletion was confirmed. Only `clients/tenant`
     /// sets it.
     pub deleted_by_version: u64,
+    /// When a client first asked to put it into the trash. It keeps all its records there.
+    pub trashed_at: Option<u64>,
+    /// Its `hutong.trash.ms`, if a client has asked for a short one.
+    pub trash_ms: Option<u64>,
 }
 
 /// The settings of a topic whose records have keys.
@@ -53,9 +57,11 @@ impl Topic {
 #[derive(Debug, Default)]
 pub struct Topics {
     pub by_name: BTreeMap<String, Topic>,
-    /// The topics that `clients/tenant` has created, which all have the same name. No other name is
-    /// used twice.
+    /// The topics that `clients/tenant` has created, which all have the same name. No name in `by_name`
+    /// is used twice.
     pub reused: Vec<Topic>,
+    /// The topics that `clients/swapper` has created, which take each other's names.
+    pub swapped: Vec<Topic>,
     /// A client has learned that its list of leaders is outdated.
     pub stale: bool,
 }
@@ -103,7 +109,14 @@ impl Topics {
 
     /// Finds a topic by its id.
     pub fn by_id(&self, id: &[u8; 16]) -> Option<&Topic> {
-        self.by_name.values().chain(&self.reused).find(|topic| topic.id.as_ref() == Some(id))
+        let mut all = self.by_name.values().chain(&self.reused).chain(&self.swapped);
+        all.find(|topic| topic.id.as_ref() == Some(id))
+    }
+
+    /// The same for a change.
+    pub fn by_id_mut(&mut self, id: &[u8; 16]) -> Option<&mut Topic> {
+        let mut all = self.by_name.values_mut().chain(&mut self.reused).chain(&mut self.swapped);
+        all.find(|topic| topic.id.as_ref() == Some(id))
     }
 
     /// The shard that leads a partition, if it is known.

@@ -81,6 +81,9 @@ impl Run {
         if options.moves && options.lie != Lie::ReportsOldLoads {
             clients.begin_moves(&mut world);
         }
+        if options.trash {
+            clients.begin_trash(&mut world);
+        }
         if let Some(tiers) = plan.bucket {
             world.events.push(0, Event::Bucket(BucketStep::Tick));
             world.after(tiers.outage_every, Event::Bucket(BucketStep::Outage));

@@ -67,6 +67,9 @@ impl Run {
                 if let Err(why) = world.members_at_rest() {
                     return self.check_again("a change's coming into force", healed_at, &why);
                 }
+                if let Some(why) = world.checker().trash_unfinished() {
+                    return self.check_again("undoing the deletions", healed_at, &why);
+                }
                 liveness::serving(&world.hosts, |node| world.belongs(node))?;
                 liveness::all_answered(&world.connections, world.now)?;
                 let views: Vec<_> = self.clients.all().filter_map(Member::view).collect();
@@ -184,6 +187,7 @@ fn is_brief_run_at_rest(world: &mut World) -> bool {
         request.sent_at <= world.healed_at && !matches!(request.what, What::Join { .. })
     }) && liveness::serving(&world.hosts, |node| world.belongs(node)).is_ok()
         && (!world.plan.has_changes() || world.members_at_rest().is_ok())
+        && world.checker().trash_unfinished().is_none()
         && world.checker().replicas_have_caught_up()
         && world.checker().transactions_at_rest().is_ok()
 }

@@ -58,6 +58,7 @@ impl Run {
         });
         let deadline = running.shard.next_deadline().unwrap_or(Time::NEVER).0;
         let elected = world.checks.turned(place, &running.shard, world.now)?;
+        world.follow_trash(place)?;
         world.check_level()?;
         world.check_forgotten()?;
         world.checker().check_moves()?;

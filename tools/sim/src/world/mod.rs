@@ -6,7 +6,8 @@
 //! `membership` follows the cluster's nodes and groups, `racks` where they are, and `releases` its
 //! level. `bucket` answers the requests to the bucket, and `shelf` shows it to the collector.
 //! `lost_bucket` replaces it, and `succession` tries restores and adoptions in it.
-//! `circumstances` notes how things stand when a read arrives.
+//! `circumstances` notes how things stand when a read arrives. `trash` follows the topics that
+//! are purged.
 
 mod bucket;
 mod circumstances;
@@ -23,6 +24,7 @@ mod replies;
 mod shelf;
 mod storage;
 mod succession;
+mod trash;
 
 use std::collections::BTreeMap;
 

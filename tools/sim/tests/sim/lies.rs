@@ -31,7 +31,7 @@ fn large_journals(count: usize) -> Options {
 /// The seed `known` is tried first. A change of the core may change its run. Then the test prints
 /// the seed to write in its place.
 #[track_caller]
-fn breaks(options: Options, lie: Lie, known: u64, rule: &str) {
+pub fn breaks(options: Options, lie: Lie, known: u64, rule: &str) {
     for seed in once(known).chain((1..=200).filter(|seed| *seed != known)) {
         let Err(why) = run(&Options { seed, lie, ..options }) else { continue };
         println!("{lie:?}, seed {seed}: {why:.300}");

@@ -2,6 +2,7 @@
 
 mod lies;
 mod seeds;
+mod trash;
 
 use hutong_sim::Options;
 

@@ -2,7 +2,7 @@
 
 use std::marker::PhantomData;
 
-use kafka_protocol::messages::{FetchRequest, FetchResponse, ProduceResponse};
+use kafka_protocol::messages::{DeleteTopicsRequest, FetchRequest, FetchResponse, ProduceResponse};
 use kafka_protocol::protocol::Request;
 
 use super::Cluster;
@@ -14,6 +14,7 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::{self, Producer};
 use hutong_protocol::kafka::replica_lag::ReplicaLag;
 use hutong_protocol::kafka::snapshot_progress::SnapshotProgress;
+use hutong_protocol::kafka::trash_fields::Deletion;
 use hutong_protocol::model::ids::ConnectionId;
 
 /// Longer than a broker holds any request of a transaction.
@@ -128,8 +129,18 @@ impl Cluster {
         Some(ErrorCode(call.within(self, 100)?.topics[0].error_code))
     }
 
+    /// Deletes a topic as Kafka's clients do, so it goes into the trash.
     pub fn delete_topic(&mut self, node: usize, name: &str) {
-        let answer = self.call_within(node, 6, &delete_topics(6, &[name]), 1000);
+        self.delete_by(node, &delete_topics(6, &[name]));
+    }
+
+    /// Deletes a topic for good.
+    pub fn purge_topic(&mut self, node: usize, name: &str) {
+        self.delete_by(node, &Deletion::Final.tag(delete_topics(6, &[name])));
+    }
+
+    fn delete_by(&mut self, node: usize, request: &DeleteTopicsRequest) {
+        let answer = self.call_within(node, 6, request, 1000);
         assert_eq!(ErrorCode(answer.responses[0].error_code), ErrorCode::NONE);
     }
 

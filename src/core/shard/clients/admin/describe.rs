@@ -37,6 +37,7 @@ use hutong_protocol::kafka::mirror::SOURCE_TAG;
 use hutong_protocol::kafka::mirror_fields::{MIRROR_TAG, Memory};
 use hutong_protocol::kafka::partition_group::with_group;
 use hutong_protocol::kafka::replica_fields::{REASSIGNMENT_TAG, rack_of_node, reassignment_fields};
+use hutong_protocol::kafka::trash_fields::Trash;
 use hutong_protocol::model::ids::{
     CATALOG_GROUP, ConnectionId, ListenerId, TopicId, node_and_shard_of,
 };
@@ -170,6 +171,9 @@ impl Admin<'_> {
                 self.cluster_operations(request.include_cluster_authorized_operations),
             );
         self.tell_if_up_to_date(&request, &mut response);
+        if Trash::is_asked(&request) {
+            self.list_trash().tag(&mut response);
+        }
         if request.unknown_tagged_fields.contains_key(&MIRROR_TAG) {
             let memory = self.memory(named.is_none());
             response.unknown_tagged_fields.insert(MIRROR_TAG, memory.encode().into());

@@ -42,7 +42,7 @@ use hutong_protocol::kafka::bucket_fields::BucketHealth;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::text;
 use hutong_protocol::limits::ACCESS_CHANGES_PER_REQUEST_MAX;
-use hutong_protocol::model::time::{Now, Time};
+use hutong_protocol::model::time::{Now, Time, Wallclock};
 
 pub mod acls;
 pub mod bucket_health;
@@ -59,11 +59,14 @@ pub mod records;
 mod resets;
 mod share_offsets;
 pub mod topics;
+mod trash;
 pub mod users;
 
 /// The parts of the shard that admin handlers need.
 pub struct Admin<'a> {
     pub now: Now,
+    /// The time by which a deletion is dated. While the nodes' clocks disagree, it errs late.
+    pub(crate) date: Wallclock,
     pub config: &'a ShardConfig,
     pub control: &'a mut CatalogControl,
     pub cluster: &'a Cluster,
@@ -180,6 +183,7 @@ impl AdminRequests {
     ) {
         self.done(id, connections, |response| match response {
             Response::CreateTopics(response) => topics::fill_created(response, part, result),
+            Response::DeleteTopics(response) => topics::fill_deleted(response, part, result),
             response => response.fill(part, result),
         });
     }
@@ -445,6 +449,8 @@ pub fn error_code(error: &CatalogError) -> ErrorCode {
     match error {
         CatalogError::TopicExists(_) => ErrorCode::TOPIC_ALREADY_EXISTS,
         CatalogError::UnknownTopic(_) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+        CatalogError::NotInTrash => ErrorCode::UNKNOWN_TOPIC_ID,
+        CatalogError::DeletionDisabled(_) => ErrorCode::TOPIC_DELETION_DISABLED,
         CatalogError::InvalidName(_) | CatalogError::CollidingName(_) => {
             ErrorCode::INVALID_TOPIC_EXCEPTION
         }

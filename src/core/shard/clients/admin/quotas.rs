@@ -12,7 +12,7 @@ use crate::metadata::access::AccessChange;
 use crate::metadata::access::quota::{
     ENTITY_TYPES, Entity, Name, QuotaKey, Rate, canonical_address,
 };
-use crate::metadata::{CatalogError, Command};
+use crate::metadata::{CatalogError, Command, TrashChange};
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::admin::{
     Admin, Refusal, Response, each_once, named_twice, split, text, within_limit,
@@ -108,7 +108,9 @@ impl Admin<'_> {
         let partitions = match command.unassigned() {
             Command::CreateTopic { partitions, .. } => *partitions as usize,
             Command::CreatePartitions { id, total, .. } => *total as usize - count(id),
-            Command::DeleteTopic { id, .. } => count(id),
+            Command::DeleteTopic { id, .. } | Command::Trash(TrashChange::Put { id, .. }) => {
+                count(id)
+            }
             _ => return Ok(()),
         };
         let (key, now) = (QuotaKey::Partitions, self.connections.now());

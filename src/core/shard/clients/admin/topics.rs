@@ -17,7 +17,9 @@ use uuid::Uuid;
 
 use crate::metadata::legacy;
 use crate::metadata::name::is_reserved;
-use crate::metadata::{Applied, Asked, CatalogError, Command, ForAllTopics, TopicConfig};
+use crate::metadata::{
+    Applied, Asked, CatalogError, Command, ForAllTopics, TopicConfig, TrashChange,
+};
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::admin::configs::{no_value, source_number};
@@ -25,7 +27,9 @@ use crate::shard::clients::admin::{
     Admin, NAMED_TWICE, Refusal, Response, each_once, named_twice, outcome, text,
 };
 use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::trash_fields::{Deletion, Fate, Restore};
 use hutong_protocol::model::ids::TopicId;
+use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::security::acl::ResourceKind;
 
 /// The first version of CreateTopics whose response has the topic's settings.
@@ -39,14 +43,19 @@ impl Admin<'_> {
         let mut results = Vec::new();
         let mut commands = Vec::new();
         for (topic, again) in each_once(&request.topics, |topic| topic.name.as_str()) {
-            let command = match again {
-                true => Err(named_twice()),
-                false => self.create_command(topic),
+            let command = match Restore::of(topic) {
+                _ if again => Err(named_twice()),
+                Some(asked) => self.restore_command(&topic.name, asked),
+                None => self.create_command(topic),
             };
             let mut result = CreatableTopicResult::default()
                 .with_name(topic.name.clone())
                 .with_error_code(ErrorCode::REQUEST_TIMED_OUT.code());
             match command {
+                Ok(Command::Trash(TrashChange::Restore(restoration))) => {
+                    self.describe_restored(&mut result, &restoration);
+                    commands.push(Some(Command::Trash(TrashChange::Restore(restoration))));
+                }
                 Ok(command) => {
                     if !request.validate_only {
                         self.log_other_copies(topic, &command);
@@ -84,12 +93,18 @@ impl Admin<'_> {
         self.run(ticket, deadline, response, commands, request.validate_only);
     }
 
-    fn create_command(&mut self, topic: &CreatableTopic) -> Result<Command, Refusal> {
-        self.allowed(self.rights().topic(&topic.name))?;
-        if is_reserved(&topic.name) && self.control.catalog.topic(topic.name.as_bytes()).is_none() {
+    /// Checks that the client of a CreateTopics request may give a topic this name.
+    pub(super) fn may_name(&self, name: &str) -> Result<(), Refusal> {
+        self.allowed(self.rights().topic(name))?;
+        if is_reserved(name) && self.control.catalog.topic(name.as_bytes()).is_none() {
             let why = "Kafka's clients take this name for an internal topic: choose another one";
             return Err((ErrorCode::INVALID_REQUEST, why.to_owned()));
         }
+        Ok(())
+    }
+
+    fn create_command(&mut self, topic: &CreatableTopic) -> Result<Command, Refusal> {
+        self.may_name(&topic.name)?;
         let config = topic.configs.iter().map(|config| {
             let value = config.value.as_ref();
             let value = value.ok_or_else(|| (ErrorCode::INVALID_CONFIG, no_value(&config.name)))?;
@@ -234,6 +249,11 @@ impl Admin<'_> {
 
     /// Handles a DeleteTopics request.
     pub fn delete_topics(&mut self, ticket: Ticket, request: DeleteTopicsRequest) {
+        let deletion = Deletion::of(&request);
+        if deletion == Some(Deletion::Purge) {
+            return self.purge_topics(ticket, &request);
+        }
+        let has_trash = self.control.catalog.level() >= FeatureLevel::TRASH;
         let by_name = |name: &TopicName| (Some(name.clone()), TopicId(*Uuid::nil().as_bytes()));
         let wanted: Vec<(Option<TopicName>, TopicId)> = if ticket.version() >= DELETE_BY_ID_FROM {
             let states = request.topics.iter();
@@ -272,17 +292,22 @@ impl Admin<'_> {
             };
             let id = topic.map_or(id, |topic| topic.id);
             let name = topic.map(|topic| TopicName(text(&topic.name))).or(name);
-            results.push(
-                DeletableTopicResult::default()
-                    .with_name(name)
-                    .with_topic_id(Uuid::from_bytes(id.0))
-                    .with_error_code(code.code())
-                    .with_error_message(message),
-            );
-            let topic = if is_allowed && !again { topic } else { None };
-            commands.push(
-                topic.map(|topic| Command::DeleteTopic { id: topic.id, terms: terms.clone() }),
-            );
+            let mut result = DeletableTopicResult::default()
+                .with_name(name)
+                .with_topic_id(Uuid::from_bytes(id.0))
+                .with_error_code(code.code())
+                .with_error_message(message);
+            if deletion.is_some() {
+                (if has_trash { Fate::Gone } else { Fate::NoTrash }).tag(&mut result);
+            }
+            results.push(result);
+            commands.push((topic.is_some() && is_allowed && !again).then(|| {
+                let terms = terms.clone();
+                match has_trash && deletion != Some(Deletion::Final) {
+                    true => Command::Trash(TrashChange::Put { id, terms, at: self.date }),
+                    false => Command::DeleteTopic { id, terms },
+                }
+            }));
         }
         let response = DeleteTopicsResponse::default().with_responses(results);
         let response = Response::DeleteTopics(response);
@@ -372,5 +397,20 @@ pub(crate) fn fill_created(
         topic.num_partitions = -1;
         topic.replication_factor = -1;
         topic.configs = Some(Vec::new());
+    }
+}
+
+/// Fills in the result of a command, and tells a client that has asked whether the topic is kept.
+pub(super) fn fill_deleted(
+    response: &mut DeleteTopicsResponse,
+    part: usize,
+    result: &Result<Applied, CatalogError>,
+) {
+    let topic = &mut response.responses[part];
+    (topic.error_code, topic.error_message) = outcome(result);
+    if let Ok(Applied::TopicTrashed { ms, .. }) = result
+        && Fate::of(topic).is_some()
+    {
+        Fate::Kept { ms: *ms }.tag(topic);
     }
 }

@@ -204,7 +204,18 @@ pub(crate) fn on_leader_epoch(
             let (Some((group, partition)), true) = (found, error.is_none()) else {
                 return answer.with_error_code(error.code());
             };
-            match group.log.epochs_of(partition, placement).end_of(wanted.leader_epoch) {
+            let epoch = wanted.leader_epoch;
+            let found = match topic.and_then(|topic| context.catalog.trash().comeback(&topic.id)) {
+                // Consumers only see committed records, and the trash has cut none of them off.
+                Some(back) if (0..back.foreign.start).contains(&epoch) => {
+                    Some((epoch, partition.log_end()))
+                }
+                // An offset in another topic means nothing here, and going on there could skip
+                // records.
+                Some(back) if back.foreign.contains(&epoch) => Some((epoch, partition.log_start())),
+                _ => group.log.epochs_of(partition, placement).end_of(epoch),
+            };
+            match found {
                 Some((epoch, end)) => answer.with_leader_epoch(epoch).with_end_offset(end.0),
                 None => answer,
             }

@@ -19,7 +19,7 @@
 //!
 //! - `job`: a request, with the partitions and the budget that follow from it
 //! - `long_poll`: a fetch that found too few records waits
-//! - `letters`: a fetch that has waited needs the rights for the dead letters that came meanwhile
+//! - `catalog_changes`: checks a fetch again whose topic may have changed while it waited
 //! - `beyond_end`: a fetch from beyond the log's end waits until the leader knows that it leads
 //! - `incremental`, `session`, `session_cache`: the fetches of a session only name what has changed
 //! - `racks`: consumers read from a follower in their own rack
@@ -63,6 +63,7 @@ use hutong_protocol::model::time::{Now, Time};
 mod behind;
 mod beyond_end;
 pub mod blocks;
+mod catalog_changes;
 mod chunks;
 mod context;
 mod disk_readers;
@@ -71,7 +72,6 @@ mod ids;
 mod incremental;
 mod job;
 mod known_readers;
-mod letters;
 pub mod list_offsets;
 mod long_poll;
 mod lookups;
@@ -236,7 +236,7 @@ impl Fetches {
 
     /// Continues a job until it is answered, or waits for more records or for the disk.
     fn run(&mut self, id: JobId, now: Time, context: &mut FetchContext<'_>) {
-        self.jobs[id].guard_letters(context);
+        self.jobs[id].follow_catalog(context);
         let (is_crowded, progress) = (self.is_crowded(context.memory), &mut self.jobs[id].progress);
         if self.source.read(id, progress, is_crowded, &mut context.for_reading())
             && !(progress.reads.has_packed && self.waits_for_bucket(id, now, context))

@@ -9,7 +9,7 @@
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use crate::metadata::{Catalog, Command};
+use crate::metadata::{Catalog, Command, TrashChange};
 use hutong_protocol::limits::DELETED_TOPICS_REMEMBERED;
 
 /// The names of the topics that were deleted last, since this node started.
@@ -19,7 +19,8 @@ pub struct DeletedTopics(VecDeque<Rc<str>>);
 impl DeletedTopics {
     /// Looks at a command before it changes the catalog.
     pub fn note(&mut self, command: &Command, catalog: &Catalog) {
-        if let Command::DeleteTopic { id, .. } = command
+        if let Command::DeleteTopic { id, .. } | Command::Trash(TrashChange::Put { id, .. }) =
+            command
             && let Some(topic) = catalog.topic_by_id(id)
             && !self.has(&topic.name)
         {

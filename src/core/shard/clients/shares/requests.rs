@@ -200,7 +200,7 @@ impl Sharing<'_> {
         }
         session.partitions.iter().for_each(|named| self.state.lines.leave(*named, &session.group));
         let member = is_lost.then_some(session.claimant);
-        for spot in session.held.iter().filter_map(|id| Spot::of_queue(self.catalog, *id)) {
+        for spot in session.held.iter().filter_map(|id| Spot::of_stored_queue(self.catalog, *id)) {
             spot.unlock(self.groups, self.now, |live, env| match member {
                 Some(member) if session.renews => live.keep_for(env, owner, member),
                 _ => live.release_all(env, owner, member),

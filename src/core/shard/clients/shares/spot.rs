@@ -58,7 +58,15 @@ impl<'a> Spot<'a> {
     /// group has subscribed to its topic.
     pub(super) fn find(catalog: &'a Catalog, group: &'a str, named: Named) -> Option<Spot<'a>> {
         let (topic_id, partition) = named;
-        let topic = catalog.topic_by_id(&topic_id)?;
+        Spot::in_topic(catalog, group, catalog.topic_by_id(&topic_id)?, partition)
+    }
+
+    fn in_topic(
+        catalog: &'a Catalog,
+        group: &'a str,
+        topic: &'a Topic,
+        partition: i32,
+    ) -> Option<Spot<'a>> {
         let subscription = catalog.share_groups().subscription(group, topic.id)?;
         let place = place(topic, partition)?;
         let id = QueueId { partition: place.key, subscription: subscription.key };
@@ -82,12 +90,25 @@ impl<'a> Spot<'a> {
         })
     }
 
-    /// Looks up a queue by its id. `None` if the subscription has ended, or the catalog doesn't
-    /// have it yet.
+    /// Looks up a queue by its id. `None` if the subscription has ended, the catalog doesn't have
+    /// it yet, or its topic is in the trash.
     pub(crate) fn of_queue(catalog: &'a Catalog, id: QueueId) -> Option<Spot<'a>> {
-        let (topic, partition) = catalog.stored_partition(id.partition)?;
+        Spot::of_partition(catalog, catalog.live_partition(id.partition)?, id)
+    }
+
+    /// Like [`Spot::of_queue`], even if the topic is in the trash. Nothing is delivered from there,
+    /// and no dead letter is written, but the queue stays and its locks end.
+    pub(super) fn of_stored_queue(catalog: &'a Catalog, id: QueueId) -> Option<Spot<'a>> {
+        Spot::of_partition(catalog, catalog.stored_partition(id.partition)?, id)
+    }
+
+    fn of_partition(
+        catalog: &'a Catalog,
+        (topic, partition): (&'a Topic, i32),
+        id: QueueId,
+    ) -> Option<Spot<'a>> {
         let group = catalog.share_groups().owner(topic.id, id.subscription)?;
-        Spot::find(catalog, group, (topic.id, partition))
+        Spot::in_topic(catalog, group, topic, partition)
     }
 
     pub(super) fn named(&self) -> Named {

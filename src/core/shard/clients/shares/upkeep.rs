@@ -63,7 +63,7 @@ impl Sharing<'_> {
             // their records.
             self.state.opened = Opened::default();
             self.state.subscribing.retain(|_, again| *again > self.now.time);
-            self.state.sessions.retain_held(|id| Spot::of_queue(self.catalog, id).is_some());
+            self.state.sessions.retain_held(|id| Spot::of_stored_queue(self.catalog, id).is_some());
         }
         let mut has_more = false;
         for at in 0..self.state.led.len() {
@@ -126,7 +126,7 @@ impl Sharing<'_> {
         while let Some(leader) = self.leader(raft_group)
             && let Some((_, id)) = leader.next_expiry().filter(|(at, _)| *at <= now.time)
         {
-            match Spot::of_queue(self.catalog, id) {
+            match Spot::of_stored_queue(self.catalog, id) {
                 Some(spot) => {
                     spot.unlock(self.groups, now, |live, env| live.expire(env));
                     self.state.lines.wake(spot.named(), spot.group);
@@ -152,7 +152,7 @@ impl Sharing<'_> {
         let next =
             SweepCursor { queue: ids.get(STEP_ITEMS).copied(), slot: slots.min(slot + STEP_ITEMS) };
         for id in ids.into_iter().take(STEP_ITEMS) {
-            let Some(spot) = Spot::of_queue(self.catalog, id) else {
+            let Some(spot) = Spot::of_stored_queue(self.catalog, id) else {
                 // This node's catalog may be behind the journal, so a queue is only deleted if the
                 // catalog is known to have had it.
                 let is_known = self.catalog.was_deleted(id.partition)
@@ -162,8 +162,10 @@ impl Sharing<'_> {
                 }
                 continue;
             };
-            self.expect_letters(&spot);
-            self.state.survey.add(id);
+            if self.catalog.trash().get(&spot.topic.id).is_none() {
+                self.expect_letters(&spot);
+                self.state.survey.add(id);
+            }
         }
         self.begin_unasked(raft_group, slot.min(slots)..next.slot);
         let has_more = next.queue.is_some() || next.slot != slots;

@@ -313,7 +313,9 @@ fn place(
                 let why = "an earlier batch was refused: send both again in their order";
                 return Fate::Refused(ProduceOutcome::Refused(code, why));
             }
-            if verdict == SequenceCheck::OutOfOrder {
+            if verdict == SequenceCheck::OutOfOrder
+                && !sequence.is_some_and(|it| refused.restored.allows_gap(partition, it, catalog))
+            {
                 return Fate::Refused(ProduceOutcome::OutOfOrder);
             }
         }

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use crate::dense::jobs::copy::Parcel;
-use crate::metadata::Command;
+use crate::metadata::{Applied, Catalog, Command};
 use crate::shard::log::entry::ControlItem;
 use crate::shard::peers::settled_wire::Wanted;
 use crate::shard::settle::context::Context;
@@ -33,6 +33,7 @@ impl PendingDeletions {
         if !log.replica.is_leader() || log.is_serving() || !is_voter {
             return PendingDeletions(deleted_until);
         }
+        let mut commands = Vec::new();
         for item in log.unapplied_items() {
             match item {
                 ControlItem::LogStart { partition, offset, .. } => {
@@ -41,14 +42,12 @@ impl PendingDeletions {
                 }
                 // Only the journal of Raft group 0 has commands that delete topics. Other groups
                 // hear of such a deletion once group 0 can commit again.
-                ControlItem::Command { command: Command::DeleteTopic { id, .. }, .. } => {
-                    let topic = context.catalog.topic_by_id(id);
-                    let partitions = topic.into_iter().flat_map(|topic| &topic.partitions);
-                    deleted_until.extend(partitions.map(|each| (each.key, Offset(i64::MAX))));
-                }
+                ControlItem::Command { command, .. } => commands.push(command),
                 _ => {}
             }
         }
+        let gone = deleted_by(&commands, context.catalog);
+        deleted_until.extend(gone.into_iter().map(|key| (key, Offset(i64::MAX))));
         PendingDeletions(deleted_until)
     }
 
@@ -68,6 +67,24 @@ impl PendingDeletions {
             gaps.map(|gap| gap.start.max(offsets.start)..gap.end.min(offsets.end).min(*until));
         gaps.filter(|gap| !gap.is_empty()).map(|gap| Parcel::being_deleted(key, gap)).collect()
     }
+}
+
+/// The partitions that these commands delete for good. Whether a command purges a topic may depend
+/// on those before it, so all are tried on a copy of the catalog.
+fn deleted_by(commands: &[&Command], catalog: &Catalog) -> Vec<PartitionKey> {
+    let deletes =
+        |command: &&Command| matches!(command, Command::DeleteTopic { .. } | Command::Trash(_));
+    let mut gone = Vec::new();
+    if commands.iter().any(deletes) || !(commands.is_empty() || catalog.trash().is_empty()) {
+        let mut catalog = catalog.clone();
+        for command in commands {
+            if let Ok(Applied::TopicDeleted { keys, .. }) = catalog.apply(command) {
+                gone.extend(keys);
+            }
+            gone.extend(catalog.trash().purged().iter().flat_map(|purged| &purged.keys));
+        }
+    }
+    gone
 }
 
 /// Whether all records that the receiver of a snapshot is `missing` are among those that the leader

@@ -218,6 +218,10 @@ impl World {
         if code.is_none() && found.len() != wanted.len() {
             return Err(format!("responses: {} parts for {asked:?}", found.len()));
         }
+        // A topic in the trash has no offsets, as if it didn't exist. The client asks again.
+        if wanted.iter().any(|((id, _), _)| self.checks.trash.was_hidden(id, asked.sent_at)) {
+            return told(asked, code).map(|_| Reply::Told { code: ErrorCode::NOT_COORDINATOR });
+        }
         let leads = self.still_leads(asked, group);
         for (&(partition, at_least), offset) in wanted.iter().zip(found) {
             if code.is_none() && self.topics.is_live(&partition.0) {

@@ -170,9 +170,12 @@ impl World {
     fn allowed(&mut self, asked: &Asked, id: &[u8; 16], code: ErrorCode) -> Result<(), String> {
         // Another node's catalog may be behind.
         let lags = !self.is_calm_since(asked.sent_at);
-        let missing = self.topics.by_id(id).is_none_or(|topic| {
-            lags || topic.doomed || topic.created_at.is_none_or(|created| created > asked.sent_at)
-        });
+        let is_hidden = self.checks.trash.was_hidden(id, asked.sent_at);
+        let missing = is_hidden
+            || self.topics.by_id(id).is_none_or(|topic| {
+                lags || topic.doomed
+                    || topic.created_at.is_none_or(|created| created > asked.sent_at)
+            });
         let unknown = [ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, ErrorCode::UNKNOWN_TOPIC_ID];
         let unknown: &[ErrorCode] = if missing { &unknown } else { &[] };
         self.topics.stale |= code == ErrorCode::NOT_LEADER_OR_FOLLOWER;
@@ -504,7 +507,9 @@ impl World {
             let found = response.topics.iter().find(|listed| {
                 listed.name.as_ref().is_some_and(|name| name.as_str() == topic.name)
             });
-            let created = topic.created_at.is_some_and(|at| at < asked.sent_at) && !topic.doomed;
+            let created = topic.created_at.is_some_and(|at| at < asked.sent_at)
+                && !topic.doomed
+                && !topic.id.is_some_and(|id| self.checks.trash.was_hidden(&id, asked.sent_at));
             let deleted = topic.deleted_at.is_some_and(|at| at < asked.sent_at);
             if knows && ((created && found.is_none()) || (deleted && found.is_some())) {
                 return Err(format!("durability: the catalog is wrong about {topic:?}"));

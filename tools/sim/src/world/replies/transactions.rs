@@ -42,8 +42,10 @@ impl World {
         self.report.transactions.unstable +=
             u64::from(codes.contains(&ErrorCode::UNSTABLE_OFFSET_COMMIT));
         // A former coordinator may have old offsets. A real member asks the one that it has joined.
+        // And a topic in the trash has none.
         if let Step::Read(source) = &question.step
-            && !self.still_leads(asked, &source.who.group)
+            && (!self.still_leads(asked, &source.who.group)
+                || self.checks.trash.was_hidden(&source.partition.0, asked.sent_at))
         {
             verdict = verdict.max(Reaction::Retry);
         }

@@ -1,39 +1,42 @@
-//! A topic for dead letters may get another source while a fetch waits for its records. The client
-//! then needs the right to read that source, too.
+//! Checks a fetch again if the catalog has changed while it waited. Its topic may have gone into
+//! the trash, where its partitions still exist. Or a topic for dead letters may have got another
+//! source, which the client then needs the right to read.
 
-use crate::shard::clients::fetch::FetchContext;
 use crate::shard::clients::fetch::job::{Job, Named, Purpose};
+use crate::shard::clients::fetch::{FetchContext, place};
+use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::security::acl::{CLUSTER_NAME, ResourceKind};
 
 impl Job {
-    /// Checks the rights on topics for dead letters again, if the catalog has changed since the
-    /// request came.
+    /// Checks the topics again, if the catalog has changed since the request came.
     #[inline]
-    pub(super) fn guard_letters(&mut self, context: &FetchContext<'_>) {
+    pub(super) fn follow_catalog(&mut self, context: &FetchContext<'_>) {
         if let Purpose::Fetch(fetch) = &self.purpose
             && fetch.catalog_version != context.catalog.version
         {
-            self.refuse_letters(context);
+            self.check_again(context);
         }
     }
 
     #[cold]
-    fn refuse_letters(&mut self, context: &FetchContext<'_>) {
+    fn check_again(&mut self, context: &FetchContext<'_>) {
         let Purpose::Fetch(fetch) = &self.purpose else { return };
         let rights = context.sessions.rights(context.catalog).of(fetch.ticket.into());
         // With the right of Kafka's followers, a client may fetch from every topic.
-        if rights.has(ResourceKind::Cluster, CLUSTER_NAME) {
-            return;
-        }
+        let reads_all = rights.has(ResourceKind::Cluster, CLUSTER_NAME);
         let mut parts = self.progress.parts.iter_mut();
         for (named, count) in &fetch.topics {
             let topic = match named {
                 Named::Name(name) => context.catalog.topic(name.as_bytes()),
                 Named::Id(id) => context.catalog.topic_by_id(id),
             };
-            let denial = topic.and_then(|topic| rights.letters(topic).err());
+            let denial = topic.filter(|_| !reads_all).and_then(|topic| rights.letters(topic).err());
             // A part that has begun to read ends before the letters of a new source.
             for part in parts.by_ref().take(*count).filter(|part| part.reader.is_none()) {
+                let placement = topic.and_then(|topic| place(topic, part.partition));
+                if part.error.is_none() && placement.is_none_or(|at| at.key != part.asked.key) {
+                    part.error = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
+                }
                 part.error = denial.unwrap_or(part.error);
             }
         }

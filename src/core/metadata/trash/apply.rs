@@ -1,0 +1,206 @@
+//! Checks the commands about the trash, and carries them out.
+
+use std::rc::Rc;
+
+use super::settings::{self, TRASH_MS};
+use super::{Cause, Comeback, Expiry, Purged, Restoration, TrashChange, Trashed};
+use crate::metadata::{Applied, Catalog, CatalogError, Topic};
+use hutong_protocol::limits::{PARTITIONS_MAX, TRASH_PARTITIONS_MAX};
+use hutong_protocol::model::ids::{PartitionKey, TopicId};
+use hutong_protocol::model::letters::PREFIX;
+use hutong_protocol::model::time::Wallclock;
+
+/// A topic that clients no longer see, and the keys of the copies that its moves had begun.
+type Withdrawn = (Topic, Vec<PartitionKey>);
+
+impl Catalog {
+    pub(in crate::metadata) fn check_trash(
+        &self,
+        change: &TrashChange,
+    ) -> Result<(), CatalogError> {
+        match change {
+            TrashChange::Put { id, .. } => self.checked_deletion(id).map(drop),
+            TrashChange::Restore(restoration) => self.checked_restore(restoration).map(drop),
+            _ => self.checked_purge(change).map(drop),
+        }
+    }
+
+    pub(in crate::metadata) fn change_trash(
+        &mut self,
+        change: &TrashChange,
+    ) -> Result<Applied, CatalogError> {
+        match change {
+            TrashChange::Put { id, terms, at } => {
+                let ms = self.checked_deletion(id)?.config.trash_ms;
+                if ms == 0 {
+                    return self.delete_topic(id, terms);
+                }
+                let (topic, copies) = self.withdraw(id, terms);
+                let keys = topic.keys();
+                self.put_in_trash(topic, *at);
+                Ok(Applied::TopicTrashed { ms, keys, copies })
+            }
+            TrashChange::Restore(restoration) => self.restore(restoration),
+            _ => {
+                let (stays, cause) = self.checked_purge(change)?;
+                stays.into_iter().for_each(|since| self.purge(since, cause));
+                Ok(Applied::TopicsPurged)
+            }
+        }
+    }
+
+    /// Purges the oldest topics until the cluster has room for `count` more partitions.
+    pub(in crate::metadata) fn make_room(&mut self, count: usize) {
+        self.shrink_trash(PARTITIONS_MAX.saturating_sub(self.partition_count() + count));
+    }
+
+    /// The versions since which the topics that a command purges have been in the trash.
+    fn checked_purge(&self, change: &TrashChange) -> Result<(Vec<u64>, Cause), CatalogError> {
+        let (stays, cause) = match change {
+            TrashChange::Purge { id, since } => {
+                let trashed = self.trash.get(id).filter(|trashed| trashed.since == *since);
+                settings::check_unlocked(&trashed.ok_or(CatalogError::NotInTrash)?.topic)?;
+                (vec![*since], Cause::Asked)
+            }
+            TrashChange::Expire(expiries) if !self.broker_config.holds_retention => {
+                let has_expired = |Expiry { since, ms }: &&Expiry| {
+                    let trashed = self.trash.topics.get(since);
+                    trashed.is_some_and(|trashed| trashed.topic.config.trash_ms <= *ms)
+                };
+                (expiries.iter().filter(has_expired).map(|at| at.since).collect(), Cause::Expired)
+            }
+            TrashChange::GiveWay { node, until } => {
+                let stays = self.trash_on(*node).map(|trashed| trashed.since);
+                (stays.take_while(|since| since <= until).collect(), Cause::Disk(*node))
+            }
+            _ => return Err(CatalogError::NotInTrash),
+        };
+        if stays.is_empty() { Err(CatalogError::NotInTrash) } else { Ok((stays, cause)) }
+    }
+
+    /// Returns the version since which the topic has been in the trash, and the topic that gives
+    /// its name up. That one may be gone already.
+    fn checked_restore(
+        &self,
+        Restoration { asked, name, new_ids, .. }: &Restoration,
+    ) -> Result<(u64, Option<TopicId>), CatalogError> {
+        let trashed = self.trash.get(&asked.id).ok_or(CatalogError::NotInTrash)?;
+        check_other_name(&trashed.topic, name)?;
+        new_ids.iter().try_for_each(|id| self.check_new_id(id))?;
+        if new_ids[0] == new_ids[1] {
+            return Err(CatalogError::InvalidTopicId(new_ids[0]));
+        }
+        let owner = self.topic(name.as_bytes()).zip(asked.replaces.as_ref());
+        let Some((owner, replaced)) = owner.filter(|(owner, asked)| owner.id == asked.id) else {
+            return self.checked_name(name).map(|()| (trashed.since, None));
+        };
+        match &replaced.new_name {
+            Some(new_name) => {
+                self.checked_name(new_name)?;
+                check_other_name(owner, new_name)?;
+                // A lock on the whole cluster is often the first answer to a mass deletion, and
+                // must not keep that from being undone.
+                if settings::has_own_lock(owner) {
+                    settings::check_unlocked(owner)?;
+                }
+            }
+            None if owner.config.trash_ms == 0 => {
+                return Err(CatalogError::InvalidConfig(format!(
+                    "Topic {name} has {TRASH_MS}=0, so replacing it would lose its records: let \
+                     it have another name."
+                )));
+            }
+            None => settings::check_unlocked(owner)?,
+        }
+        Ok((trashed.since, Some(owner.id)))
+    }
+
+    fn restore(&mut self, restoration: &Restoration) -> Result<Applied, CatalogError> {
+        let (since, owner) = self.checked_restore(restoration)?;
+        let Restoration { asked, name, new_ids: [new_id, other_id], terms, at } = restoration;
+        let Trashed { topic, floor, has_successor, .. } =
+            self.remove_trashed(since).expect("it was checked");
+        let foreign_from = (has_successor || *topic.name != **name).then_some(floor);
+        let mut keys = topic.keys();
+        let (replaced, copies) = owner.map(|id| self.withdraw(&id, terms)).unzip();
+        keys.extend(replaced.iter().flat_map(Topic::keys));
+        self.bring_back(topic, name, *new_id, foreign_from, terms);
+        let other_name = asked.replaces.as_ref().and_then(|asked| asked.new_name.as_ref());
+        match (replaced, other_name) {
+            (Some(topic), Some(name)) => self.bring_back(topic, name, *other_id, None, terms),
+            (Some(topic), None) => self.put_in_trash(topic, *at),
+            (None, _) => {}
+        }
+        Ok(Applied::TopicRestored { keys, copies: copies.unwrap_or_default() })
+    }
+
+    /// Takes a topic away from clients, and cancels its moves. The topic must exist.
+    fn withdraw(&mut self, id: &TopicId, terms: &[u32]) -> Withdrawn {
+        let topic = self.topic_by_id(id).expect("it was checked");
+        let copies = self.drop_copies(&topic.keys());
+        let topic = self.remove(id).expect("it was checked");
+        self.epoch_floor.pass(&topic.partitions, terms);
+        (topic, copies)
+    }
+
+    fn put_in_trash(&mut self, topic: Topic, at: Wallclock) {
+        self.shrink_trash(TRASH_PARTITIONS_MAX - topic.partitions.len());
+        let (since, floor) = (self.version, self.epoch_floor.get());
+        let has_successor = self.topic(topic.name.as_bytes()).is_some();
+        self.insert_trashed(Trashed { topic, since, at, floor, has_successor });
+    }
+
+    /// Shows a topic to clients again. If they may have known another topic under the name, that
+    /// one's leader epochs begin at `foreign_from`.
+    fn bring_back(
+        &mut self,
+        mut topic: Topic,
+        name: &str,
+        id: TopicId,
+        foreign_from: Option<i32>,
+        terms: &[u32],
+    ) {
+        if *topic.name != *name {
+            self.share_groups.pass_on(topic.id, id);
+            self.trash.forget(&topic.id);
+            topic = Topic { name: Rc::from(name), id, id_bytes: Rc::from(id.0), ..topic };
+        }
+        if topic.config.is_mirror {
+            self.mirrored.forget(name);
+        }
+        let first = self.epoch_floor.renew(&mut topic.partitions, terms);
+        let foreign = foreign_from.unwrap_or(first)..first;
+        self.trash.comebacks.insert(topic.id, Comeback { foreign, epoch: self.epoch_floor.get() });
+        self.insert(topic);
+    }
+
+    /// Purges the oldest topics until the trash has at most so many partitions.
+    fn shrink_trash(&mut self, partitions: usize) {
+        while self.trash.partition_count() > partitions
+            && let Some(&since) = self.trash.topics.keys().next()
+        {
+            self.purge(since, Cause::Limit);
+        }
+    }
+
+    fn purge(&mut self, since: u64, cause: Cause) {
+        let Some(Trashed { topic, .. }) = self.remove_trashed(since) else { return };
+        let keys = self.forget_topic(&topic);
+        self.trash.purged.push(Purged { name: topic.name, keys, cause });
+    }
+}
+
+/// Refuses a name under which a topic would lose what protects it.
+fn check_other_name(topic: &Topic, name: &str) -> Result<(), CatalogError> {
+    let old = &topic.name;
+    let why = if **old == *name {
+        return Ok(());
+    } else if topic.config.is_mirror {
+        format!("Topic {old} is a mirror's copy, which only fits under that name: keep it.")
+    } else if topic.letter_sources().next().is_some() && !name.starts_with(PREFIX) {
+        format!("Topic {old} has dead letters: choose a name that begins with '{PREFIX}'.")
+    } else {
+        return Ok(());
+    };
+    Err(CatalogError::InvalidName(why))
+}

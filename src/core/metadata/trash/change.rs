@@ -1,0 +1,158 @@
+//! The commands about the trash, with their bytes and their words for the audit log.
+//!
+//! A purge names a topic's stay in the trash, and not only the topic. So a purge that is under way
+//! can't destroy a topic that has been restored meanwhile, even if it was deleted again.
+
+use crate::metadata::Catalog;
+use crate::metadata::epochs::{Terms, put_terms, read_terms};
+use hutong_protocol::kafka::trash_fields::{Replaced, Restore};
+use hutong_protocol::limits::TOPIC_NAME_BYTES_MAX;
+use hutong_protocol::model::codec::{DecodeError, Reader, put_list, put_text, read_list};
+use hutong_protocol::model::ids::{NodeId, TopicId};
+use hutong_protocol::model::time::Wallclock;
+
+/// How many expired topics one command purges.
+pub(crate) const EXPIRIES_PER_COMMAND_MAX: usize = 4096;
+
+/// A command about the trash.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TrashChange {
+    /// Deletes a topic into the trash, or for good if its `hutong.trash.ms` is 0. `terms` are as in
+    /// `Command::DeleteTopic`.
+    Put { id: TopicId, terms: Terms, at: Wallclock },
+    /// Gives a topic in the trash a name again.
+    Restore(Box<Restoration>),
+    /// Purges a topic for a client, if it has been in the trash since the version `since`.
+    Purge { id: TopicId, since: u64 },
+    /// Purges the topics that have had their time.
+    Expire(Vec<Expiry>),
+    /// Makes room on a node's disk. It purges the topics with a replica there that went into the
+    /// trash up to the version `until`.
+    GiveWay { node: NodeId, until: u64 },
+}
+
+/// The restore of a topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Restoration {
+    /// The topic, and the one that gives its name up for it. That happens in the same command,
+    /// since a running producer would take the name again between two.
+    pub asked: Restore,
+    pub name: String,
+    /// Random ids for the restored and the replaced topic. Each is only used if its topic gets
+    /// another name. Clients that produce or fetch by id would otherwise follow it unawares.
+    pub new_ids: [TopicId; 2],
+    /// As in `Command::DeleteTopic`.
+    pub terms: Terms,
+    /// The time at which the replaced topic is deleted, unless it gets another name.
+    pub at: Wallclock,
+}
+
+/// A topic that has been in the trash for `ms` milliseconds. It stays if its setting has been
+/// raised above that meanwhile.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Expiry {
+    pub since: u64,
+    pub ms: i64,
+}
+
+impl TrashChange {
+    /// The kind of the command, in a few words.
+    pub fn name(&self) -> &'static str {
+        match self {
+            TrashChange::Put { .. } => "delete topic",
+            TrashChange::Restore(_) => "undelete topic",
+            TrashChange::Purge { .. } => "purge topic",
+            TrashChange::Expire(_) => "purge expired topics",
+            TrashChange::GiveWay { .. } => "purge topics for a full disk",
+        }
+    }
+
+    pub(in crate::metadata) fn encode(&self, out: &mut Vec<u8>) {
+        match self {
+            TrashChange::Put { id, terms, at } => {
+                out.push(1);
+                out.extend(id.0);
+                put_terms(out, terms);
+                out.extend(at.0.to_le_bytes());
+            }
+            TrashChange::Restore(restoration) => {
+                let Restoration { asked, name, new_ids, terms, at } = &**restoration;
+                out.push(2);
+                asked.encode(out);
+                put_text(out, name);
+                out.extend(new_ids.map(|id| id.0).as_flattened());
+                put_terms(out, terms);
+                out.extend(at.0.to_le_bytes());
+            }
+            TrashChange::Purge { id, since } => {
+                out.push(3);
+                out.extend(id.0);
+                out.extend(since.to_le_bytes());
+            }
+            TrashChange::Expire(expiries) => {
+                out.push(4);
+                put_list(out, expiries, |out, Expiry { since, ms }| {
+                    out.extend(since.to_le_bytes());
+                    out.extend(ms.to_le_bytes());
+                });
+            }
+            TrashChange::GiveWay { node, until } => {
+                out.push(5);
+                out.extend(node.0.to_le_bytes());
+                out.extend(until.to_le_bytes());
+            }
+        }
+    }
+
+    pub(in crate::metadata) fn decode(reader: &mut Reader<'_>) -> Result<TrashChange, DecodeError> {
+        Ok(match reader.u8()? {
+            1 => TrashChange::Put {
+                id: reader.topic_id()?,
+                terms: read_terms(reader)?,
+                at: Wallclock(reader.i64()?),
+            },
+            2 => TrashChange::Restore(Box::new(Restoration {
+                asked: Restore::decode(reader)?,
+                name: reader.text(TOPIC_NAME_BYTES_MAX)?.to_owned(),
+                new_ids: [reader.topic_id()?, reader.topic_id()?],
+                terms: read_terms(reader)?,
+                at: Wallclock(reader.i64()?),
+            })),
+            3 => TrashChange::Purge { id: reader.topic_id()?, since: reader.u64()? },
+            4 => TrashChange::Expire(read_list(reader, EXPIRIES_PER_COMMAND_MAX, |reader| {
+                Ok(Expiry { since: reader.u64()?, ms: reader.i64()? })
+            })?),
+            5 => TrashChange::GiveWay { node: NodeId(reader.u32()?), until: reader.u64()? },
+            tag => return Err(DecodeError::UnknownTag { what: "change of the trash", tag }),
+        })
+    }
+}
+
+impl Catalog {
+    /// Describes what a command about the trash would do to this catalog. Several topics there may
+    /// have one name, so their ids are told, too.
+    pub(in crate::metadata) fn trash_change_in_words(&self, change: &TrashChange) -> String {
+        let name = |id: &TopicId| {
+            self.stored_topic(id).map_or_else(|| id.to_string(), |topic| topic.name.to_string())
+        };
+        let what = change.name();
+        match change {
+            TrashChange::Put { id, .. } => format!("{what} {}", name(id)),
+            TrashChange::Purge { id, .. } => format!("{what} {} with id {id}", name(id)),
+            TrashChange::Restore(restoration) => {
+                let Restoration { asked: Restore { id, replaces }, name: new, .. } = &**restoration;
+                let old = name(id);
+                let renamed = if old == *new { String::new() } else { format!(" as {new}") };
+                let replaced = match replaces {
+                    None => String::new(),
+                    Some(Replaced { new_name: None, .. }) => format!(", delete topic {new}"),
+                    Some(Replaced { new_name: Some(other), .. }) => {
+                        format!(", rename topic {new} to {other}")
+                    }
+                };
+                format!("{what} {old} with id {id}{renamed}{replaced}")
+            }
+            TrashChange::Expire(_) | TrashChange::GiveWay { .. } => what.to_owned(),
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! Lets idempotent producers go on in a topic that has come back from the trash.
+//!
+//! A producer may have used up sequence numbers in the topic that had the name meanwhile. The
+//! restored partition then sees a gap, and the error for that ends some clients. So the first batch
+//! of each producer after a restore may jump ahead, unless no other topic has had the name.
+
+use rustc_hash::FxHashMap;
+
+use crate::metadata::Catalog;
+use crate::partition::Partition;
+use crate::partition::producers::Sequence;
+use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::position::Offset;
+
+/// The log ends that this shard's partitions had when it saw their restore.
+#[derive(Debug, Default)]
+pub(crate) struct RestoredEnds(FxHashMap<PartitionKey, Offset>);
+
+impl RestoredEnds {
+    /// Notes the log end of a partition that was just restored, or with `None` that it is gone.
+    pub fn note(&mut self, key: PartitionKey, end: Option<Offset>) {
+        match end {
+            Some(end) => self.0.insert(key, end),
+            None => self.0.remove(&key),
+        };
+    }
+
+    /// Whether a batch may be appended although it doesn't follow its producer's last one.
+    #[cold]
+    #[inline(never)]
+    pub fn allows_gap(&self, partition: &Partition, batch: Sequence, catalog: &Catalog) -> bool {
+        let Some((topic, number)) = catalog.stored_partition(partition.key) else { return false };
+        let comeback = catalog.trash().comeback(&topic.id);
+        let Some(comeback) = comeback.filter(|it| !it.foreign.is_empty()) else { return false };
+        let Some(last) = partition.producers.jumps_from(&batch) else { return partition.is_new() };
+        match self.0.get(&partition.key) {
+            Some(end) => last < *end,
+            // The shard has started since, and only knows the term in which the restore fell.
+            None => {
+                partition.epoch_at(last)
+                    <= topic.partitions[number as usize].term_of(comeback.epoch)
+            }
+        }
+    }
+}

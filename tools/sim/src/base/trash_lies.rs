@@ -1,0 +1,27 @@
+//! The planted bugs of the trash that falsify the messages between the shards of one node.
+
+use crate::base::lie::Lie;
+use hutong_core::metadata::{Catalog, Command, TrashChange};
+use hutong_core::shard::message::ShardMessage;
+
+/// The message that a shard gets in place of this one, if it is falsified.
+pub fn falsified(lie: Lie, message: &ShardMessage) -> Option<ShardMessage> {
+    match (lie, message) {
+        (Lie::DropsTrashedPartitions, ShardMessage::Applied { version, command }) => {
+            let Command::Trash(TrashChange::Put { id, terms, .. }) = command else { return None };
+            let command = Command::DeleteTopic { id: *id, terms: terms.clone() };
+            Some(ShardMessage::Applied { version: *version, command })
+        }
+        (Lie::EncodesNoTrash, ShardMessage::Catalog { snapshot }) => {
+            let mut catalog = Catalog::decode(snapshot).ok()?;
+            let (version, oldest) = (catalog.version, catalog.trash().iter().next()?);
+            let purge = TrashChange::Purge { id: oldest.topic.id, since: oldest.since };
+            catalog.apply(&Command::Trash(purge)).ok()?;
+            catalog.version = version;
+            let mut snapshot = Vec::new();
+            catalog.encode(&mut snapshot);
+            Some(ShardMessage::Catalog { snapshot })
+        }
+        _ => None,
+    }
+}

@@ -1,0 +1,54 @@
+//! Follows the commands that purge topics. Nodes do that by themselves, so the clients and the
+//! checks must learn from the catalog that the records may vanish.
+
+use crate::base::ShardAddress;
+use crate::checkers::placement::Removal;
+use crate::world::World;
+use hutong_core::metadata::TrashChange;
+use hutong_protocol::model::release::FeatureLevel;
+
+impl World {
+    /// Checks the commands that were committed in a shard's turn, and then the shard's own trash.
+    pub fn follow_trash(&mut self, place: ShardAddress) -> Result<(), String> {
+        let removals = std::mem::take(&mut self.checks.consensus.placement.removals);
+        if !self.checks.trash.is_on {
+            return Ok(());
+        }
+        for Removal { change, gone } in removals {
+            self.trace.event(self.now, &[25], || format!("the catalog has {change:?}"));
+            for id in &gone {
+                self.checker().check_purge(id, change.as_ref())?;
+                self.give_up_topic(id);
+            }
+            let (counts, gone) = (&mut self.report.trash, gone.len() as u64);
+            match change {
+                Some(TrashChange::Put { .. }) => counts.deleted += 1,
+                Some(TrashChange::Restore(restoration)) => {
+                    counts.restored += 1;
+                    counts.replaced += u64::from(restoration.asked.replaces.is_some());
+                    self.topics.stale = true;
+                }
+                Some(TrashChange::Purge { .. }) => counts.purged += gone,
+                Some(TrashChange::Expire(_)) => counts.expired += gone,
+                Some(TrashChange::GiveWay { .. }) => counts.gave_way += gone,
+                None => {}
+            }
+        }
+        self.checker().check_trash(place)
+    }
+
+    /// Lets a topic's records vanish.
+    pub fn give_up_topic(&mut self, id: &[u8; 16]) {
+        self.checks.forget(id);
+        if let Some(topic) = self.topics.by_id_mut(id) {
+            topic.doomed = true;
+        }
+    }
+
+    /// Whether a deletion by this connection goes into the trash. Its shard may not have heard of
+    /// the cluster's level yet.
+    pub fn has_trash(&mut self, connection: u64) -> bool {
+        let running = self.running(self.connections[&connection].place);
+        running.is_some_and(|running| running.shard.catalog().level() >= FeatureLevel::TRASH)
+    }
+}
