@@ -7,7 +7,7 @@ use hutong_protocol::kafka::admin_fields::{Cause, Certainty, LOSSES_TAG, Loss};
 use hutong_protocol::kafka::record_batch::{self, NewRecord, build_full_batch};
 use hutong_testkit::admin::{ALTER_CONFIGS, On, allow, replace, set};
 use hutong_testkit::node::Node;
-use hutong_testkit::requests::{create_topic, list_offsets_at, produce, produce_batch};
+use hutong_testkit::requests::{create_topic, list_offsets_at, produce_batch};
 use hutong_testkit::shares::{Worker, alter_start};
 use hutong_testkit::transactions::{Layout, Partition, produced};
 use hutong_testkit::{Cluster, Outcome, errors};
@@ -165,14 +165,13 @@ fn unfinished_jobs_only_count_if_the_new_retention_does_not_wait_for_them() {
 }
 
 #[test]
-fn alter_configs_is_refused_if_its_reset_ends_the_wait_for_jobs() {
+fn alter_configs_is_refused_if_its_reset_deletes_jobs_that_retention_waits_for() {
     let cluster = &mut with_jobs();
-    let name = "hutong.retention.queues";
-    change(cluster, &[(On::Cluster, name, "ignore"), (TOPIC, name, "auto")]);
+    change(cluster, &[(TOPIC, "retention.bytes", "-1"), (On::Cluster, "log.retention.bytes", "0")]);
     cluster.pass_days(8);
     assert_eq!(start(cluster), 2);
     let told = cluster.call(0, 2, &replace(TOPIC, "segment.ms", "1000")).responses.remove(0);
-    assert!(told.error_message.unwrap().contains("resets hutong.retention.queues=auto"));
+    assert!(told.error_message.unwrap().contains("resets retention.bytes=-1"));
     assert_eq!(start(cluster), 2);
 }
 
@@ -196,6 +195,27 @@ fn compaction_and_the_gaps_that_it_leaves_make_the_count_a_bound() {
 }
 
 #[test]
+fn a_topic_in_the_trash_counts_if_it_would_be_purged_or_lose_records() {
+    let (cluster, hold) = (&mut Layout::OneGroup.start(), "hutong.retention.hold");
+    let told = |cluster: &mut Cluster, name, value| {
+        let loss = losses(cluster, 0, &[(On::Cluster, name, value)]).pop();
+        loss.inspect(|loss| assert_eq!(loss.cause, Cause::InTrash)).map(|loss| loss.records)
+    };
+    put(cluster, 3, 0);
+    cluster.delete_topic(0, "t");
+    assert_eq!(told(cluster, "hutong.trash.ms", "3600000"), None);
+    assert_eq!(told(cluster, "hutong.trash.ms", "0"), Some(3));
+    assert_eq!(told(cluster, "log.retention.ms", "1"), Some(3));
+    change(cluster, &[(On::Cluster, hold, "true")]);
+    assert_eq!(told(cluster, hold, UNSET), None);
+    cluster.pass_days(2);
+    assert_eq!(told(cluster, hold, UNSET), Some(3));
+    change(cluster, &[(On::Cluster, hold, UNSET)]);
+    cluster.run_ms(21_000);
+    assert!(cluster.catalog().trash().is_empty());
+}
+
+#[test]
 fn a_partition_without_a_leader_is_no_sign_that_nothing_is_lost() {
     let cluster = &mut Cluster::start(3);
     cluster.change(0, Change::AddGroups { count: 3, copies: 1 }).expect("they are added");
@@ -214,11 +234,10 @@ fn a_partition_without_a_leader_is_no_sign_that_nothing_is_lost() {
 
 #[test]
 fn the_count_names_no_topic_that_the_client_may_not_describe() {
-    let mut node = Node::guarded().with_topic("secret");
-    node.must(&produce(&["secret"], 10));
+    let mut node = Node::guarded();
     node.grant(&[allow("ann", ALTER_CONFIGS, On::Cluster)]);
     let mut told = |user, on, name| Loss::all_of(&node.ask_as(user, &counting(&[(on, name, "1")])));
-    assert_eq!(told("ann", On::Topic("secret"), "retention.ms"), Ok(Vec::new()));
+    assert_eq!(told("ann", On::Topic("hidden"), "retention.ms"), Ok(Vec::new()));
     assert_eq!(told("ann", On::Cluster, "log.retention.ms").unwrap()[0].topic, None);
     assert!(told("root", On::Cluster, "log.retention.ms").unwrap()[0].topic.is_some());
 }

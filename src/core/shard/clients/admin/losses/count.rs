@@ -41,7 +41,12 @@ impl Admin<'_> {
             applied.iter().flat_map(|it| it.stored_topics().map(move |one| (it, one)))
         {
             let Some((old, _)) = before.stored_partition(topic.partitions[0].key) else { continue };
-            let Some((cause, subject)) = threat((before, old), (after, topic)) else { continue };
+            let threat = match (self.purges(before, old), self.purges(after, topic)) {
+                (false, true) => Some((Cause::InTrash, Subject::AllRecords)),
+                (false, false) => threat((before, old), (after, topic)),
+                (true, _) => None,
+            };
+            let Some((cause, subject)) = threat else { continue };
             for placement in &topic.partitions {
                 let question = (losses.len(), placement.group, subject);
                 questions.entry(question).or_default().push(placement.key);
@@ -81,12 +86,12 @@ impl Admin<'_> {
 /// What would delete a topic's records after a change, and the question that finds out how many.
 fn threat(before: (&Catalog, &Topic), after: (&Catalog, &Topic)) -> Option<(Cause, Subject)> {
     let ((catalog, topic), old) = (after, before.1.config.compaction);
+    let rules = [before.0.retention_rules(before.1), catalog.retention_rules(topic)];
     // Records that retention deletes anyway are no loss to compaction.
-    let is_ahead =
-        |new: &Compaction| topic.config.retention_ms.is_none_or(|ms| new.min_lag_ms < ms);
+    let is_ahead = |new: &Compaction| rules[1].limit.ms.is_none_or(|ms| new.min_lag_ms < ms);
     if topic.config.compaction.filter(is_ahead).is_some_and(|new| new.may_keep_less_than(old)) {
         return Some((Cause::Compaction, Subject::AllRecords));
     }
-    let rules @ [old, new] = [before.0.retention_rules(before.1), catalog.retention_rules(topic)];
+    let [old, new] = rules;
     catalog.may_keep_less(topic, old, new).then_some((Cause::Retention, Subject::Expiring(rules)))
 }

@@ -1,14 +1,16 @@
-//! Counts the records of a partition that retention would delete under other rules.
+//! Foresees what the next check of retention would delete under other settings.
 
 use std::ops::Range;
 
 use super::Figure;
 use crate::metadata::retention_rules::{Limit, RetentionRules};
+use crate::metadata::{Catalog, Topic};
 use crate::partition::Partition;
 use crate::partition::index::Retention;
 use crate::shard::clients::admin::Admin;
 use crate::shard::log::Log;
 use crate::shard::log::retention::Stored;
+use hutong_protocol::model::ids::FirstKey;
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::{Now, Wallclock};
 
@@ -23,15 +25,12 @@ impl Admin<'_> {
     ) -> Option<Figure> {
         let (catalog, clock) = (&self.control.catalog, &self.gate.clock);
         let stored = Stored::of(log, partition, catalog)?;
-        let is_restored =
-            clock.spared().is_some_and(|spared| stored.first_key() <= spared.last_key);
-        let interval = self.config.retention_interval;
-        let wallclock = Wallclock(self.now.wallclock.0 + interval.as_millis() as i64);
-        let then = Now { time: self.now.time + interval, wallclock };
+        let (is_restored, then) = (self.spares(stored.first_key()), self.next_retention());
+        let newest = partition.largest_timestamp_of_producers();
         let start_under = |rules: RetentionRules| {
             let ago = |ms: i64| match rules.has_deadline {
-                true => Some(wallclock.0.saturating_sub(ms)),
-                false => (!is_restored).then(|| clock.ago(then, ms)),
+                true => Some(then.wallclock.0.saturating_sub(ms)),
+                false => (!is_restored).then(|| clock.ago_for_records(then, ms, newest)),
             };
             let measure = |Limit { ms, bytes }| Retention { timestamp: ms.and_then(ago), bytes };
             stored.cut(rules, measure).start
@@ -45,6 +44,26 @@ impl Admin<'_> {
             });
         }
         Some(records_in(partition, from..to))
+    }
+
+    /// Whether a topic is in the trash of this catalog, and the next check of retention purges it.
+    pub(super) fn purges(&self, catalog: &Catalog, topic: &Topic) -> bool {
+        let Some(trashed) = catalog.trash().get(&topic.id) else { return false };
+        !catalog.broker_config().holds_retention
+            && !self.spares(topic.partitions[0].first_key)
+            && trashed.at.0 <= self.gate.clock.ago(self.next_retention(), topic.config.trash_ms)
+    }
+
+    /// Whether nothing of a partition is deleted for its age, since it was restored lately.
+    fn spares(&self, key: FirstKey) -> bool {
+        self.gate.clock.spared().is_some_and(|spared| key <= spared.last_key)
+    }
+
+    /// The time by which retention will have been checked again.
+    fn next_retention(&self) -> Now {
+        let interval = self.config.retention_interval;
+        let wallclock = Wallclock(self.now.wallclock.0 + interval.as_millis() as i64);
+        Now { time: self.now.time + interval, wallclock }
     }
 }
 

@@ -4,7 +4,7 @@
 //! that runs the group, and from there to the group's leader. Only the leader knows all committed
 //! records and those in the bucket. If it can't be asked, a current replica answers.
 //!
-//! - `expiring`: counts the records of a partition that other rules of retention would delete
+//! - `expiring`: foresees what the next check of retention would delete under other settings
 //! - `count`: tells a command how many records a change of settings would delete
 //! - `queue_starts`: writes the offsets of a share group to the audit log before they change
 //!
