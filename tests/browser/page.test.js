@@ -103,7 +103,7 @@ test("the list of topics marks a mirror", async () => {
   await open("topics");
   await see("mirror", "tr:has-text('copy')");
   assert.equal(await page.locator("main").getByText("mirror").count(), 1);
-  node.run("topic delete copy");
+  node.run("topic delete copy --purge");
   await page.goto("about:blank");
 });
 
@@ -272,6 +272,16 @@ test("a topic is made, written, watched, altered and deleted", async () => {
   await click("button", "Alter");
   await submit({ Settings: "retention.ms=2h", "to confirm": "new" });
   await see("7200000 2h");
+  await click("button", "Alter");
+  await submit({ Settings: "retention.ms=1", "to confirm": "new" });
+  await see("The change deletes 1 record of topic new at once.", "dialog");
+  await see("Alter topic, and delete the records", "dialog");
+  await look("loss");
+  // Another setting needs another confirmation.
+  await submit({ Settings: "retention.ms=2" });
+  await see("The change deletes 1 record of topic new at once.", "dialog");
+  await click("button", "Close");
+  assert.match(String(node.run("topic describe new")), /retention.ms +7200000 /);
   await open("group?group=readers");
   await click("button", "Reset offsets");
   await submit({});
@@ -288,6 +298,34 @@ test("a topic is made, written, watched, altered and deleted", async () => {
   await submit({ "to confirm": "new" });
   await page.waitForURL(/topics$/);
   assert.doesNotMatch(String(node.run("topic list")), /^new /m);
+});
+
+test("a deleted topic comes back by its button, also if its name is taken", async () => {
+  for (const name of ["gone", "taken"]) {
+    node.run(`produce ${name}`, "old\n");
+    node.run(`topic delete ${name}`);
+  }
+  node.run("produce taken", "new\nnewer\n");
+  await open("topics");
+  await page.getByRole("button", { name: "Undelete gone" }).waitFor();
+  await look("trash");
+  await click("button", "Undelete gone");
+  await submit({});
+  await page.waitForURL(/topic=gone$/);
+
+  await open("topics");
+  await click("button", "Undelete taken");
+  await submit({});
+  await see("A new topic has the name taken, with 2 records", "dialog");
+  await click("button", "Undelete, and replace the new topic");
+  await page.waitForURL(/topic=taken$/);
+  const records = (name) => String(node.run(`consume ${name} --until-end`));
+  assert.deepEqual(["gone", "taken", "taken.replaced"].map(records), [
+    "old\n",
+    "old\n",
+    "new\nnewer\n",
+  ]);
+  node.run("topic delete gone taken taken.replaced --purge");
 });
 
 test("a topic with 10,000 partitions can be paged, sorted, filtered and read", async () => {
