@@ -12,10 +12,10 @@ use kafka_protocol::messages::{
     DescribeConfigsRequest, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
     ListConfigResourcesRequest,
 };
-use kafka_protocol::protocol::StrBytes;
 
 use crate::cluster::{Cluster, text};
 use crate::connection::check;
+use hutong_protocol::kafka::admin_fields::ONLY_SET_TAG;
 use hutong_protocol::model::units::setting_with_unit;
 
 /// The operations of `IncrementalAlterConfigs` that are used here.
@@ -129,7 +129,15 @@ pub fn describe(
     cluster: &mut Cluster,
     all: &[Of<'_>],
 ) -> Result<Vec<(String, Result<Vec<Described>>)>> {
-    ask(cluster, all, None, true)
+    ask(cluster, all, None, Wanted::WithEffect)
+}
+
+/// Like [`describe`], but only for the settings that somebody has set. That costs far less.
+pub(crate) fn describe_set(
+    cluster: &mut Cluster,
+    all: &[Of<'_>],
+) -> Result<Vec<(String, Result<Vec<Described>>)>> {
+    ask(cluster, all, None, Wanted::Set)
 }
 
 /// Reads the settings that each resource has of its own, and doesn't inherit. All resources must be
@@ -139,7 +147,7 @@ pub fn own(
     all: &[Of<'_>],
 ) -> Result<BTreeMap<String, BTreeMap<String, String>>> {
     let kind = all.first().copied().unwrap_or(Of::Cluster);
-    let found = values(cluster, all, None)?.into_iter().map(|(name, told)| {
+    let found = describe_set(cluster, all)?.into_iter().map(|(name, told)| {
         let set = told?.into_iter().filter(|setting| is_own(kind, setting));
         Ok((
             name,
@@ -188,27 +196,39 @@ pub(crate) fn values(
     all: &[Of<'_>],
     names: Option<&[&str]>,
 ) -> Result<BTreeMap<String, Result<Vec<Described>>>> {
-    ask(cluster, all, names, false).map(BTreeMap::from_iter)
+    ask(cluster, all, names, Wanted::All).map(BTreeMap::from_iter)
+}
+
+/// Which settings of a resource are read.
+#[derive(Clone, Copy, PartialEq)]
+enum Wanted {
+    All,
+    /// Those that have an effect, or are set.
+    WithEffect,
+    Set,
 }
 
 fn ask(
     cluster: &mut Cluster,
     all: &[Of<'_>],
     names: Option<&[&str]>,
-    documented: bool,
+    wanted: Wanted,
 ) -> Result<Vec<(String, Result<Vec<Described>>)>> {
     let keys = names.map(|names| Vec::from_iter(names.iter().map(|name| text(name))));
     let mut found = Vec::new();
     // The documentation says which settings have no effect. It is most of a response, and the same
     // for all resources of a kind, so it is only requested until one has been described.
-    let (mut idle, mut needs_documentation) = (BTreeSet::new(), documented);
+    let (mut idle, mut needs_documentation) = (BTreeSet::new(), wanted == Wanted::WithEffect);
     for some in all.chunks(RESOURCES_PER_REQUEST) {
         let resources = some.iter().map(|of| of.resource()).map(|(kind, name)| {
             let resource = DescribeConfigsResource::default().with_configuration_keys(keys.clone());
             resource.with_resource_type(kind).with_resource_name(text(name))
         });
-        let request =
+        let mut request =
             DescribeConfigsRequest::default().with_include_documentation(needs_documentation);
+        if wanted == Wanted::Set {
+            request.unknown_tagged_fields.insert(ONLY_SET_TAG, bytes::Bytes::new());
+        }
         // Kafka's brokers only describe themselves.
         let connection = match some[0] {
             Of::Broker(id) => cluster.broker(id.parse()?)?,
@@ -220,9 +240,12 @@ fn ask(
                 let without_effect = told.configs.iter().filter(|setting| is_idle(setting));
                 idle.extend(without_effect.map(|setting| text(&setting.name)));
             }
+            let is_wanted = |setting: &Described| {
+                is_set(setting) || wanted != Wanted::Set && !idle.contains(&setting.name)
+            };
             found.push((
                 told.resource_name.to_string(),
-                settings.map(|()| with_effect(told.configs, &idle)),
+                settings.map(|()| kept(told.configs, is_wanted)),
             ));
         }
     }
@@ -269,7 +292,8 @@ fn is_idle(setting: &Described) -> bool {
     setting.documentation.as_ref().is_some_and(|text| text.starts_with(WITHOUT_EFFECT))
 }
 
-fn with_effect(all: Vec<Described>, idle: &BTreeSet<StrBytes>) -> Vec<Described> {
+/// The wanted settings, in the order of their names.
+fn kept(all: Vec<Described>, is_wanted: impl Fn(&Described) -> bool) -> Vec<Described> {
     // The strings are copied, because slices of the response would keep all of it in memory.
     let copy = |setting: Described| {
         let copy = Described::default()
@@ -278,11 +302,7 @@ fn with_effect(all: Vec<Described>, idle: &BTreeSet<StrBytes>) -> Vec<Described>
         let copy = copy.with_is_sensitive(setting.is_sensitive).with_read_only(setting.read_only);
         copy.with_value(setting.value.as_deref().map(text))
     };
-    let mut kept = Vec::from_iter(
-        all.into_iter()
-            .filter(|setting| is_set(setting) || !idle.contains(&setting.name))
-            .map(copy),
-    );
+    let mut kept = Vec::from_iter(all.into_iter().filter(is_wanted).map(copy));
     kept.sort_by(|left, right| left.name.cmp(&right.name));
     kept
 }

@@ -21,10 +21,18 @@ pub type Settings = BTreeMap<String, Option<Vec<Described>>>;
 
 /// The settings of those of these topics that exist.
 pub fn settings(cluster: &mut Cluster, names: &[String]) -> Result<Settings> {
+    by_topic(describe(cluster, &Vec::from_iter(names.iter().map(|name| Of::Topic(name))))?)
+}
+
+/// Like [`settings`], but only those that somebody has set.
+pub fn settings_without_defaults(cluster: &mut Cluster, names: &[String]) -> Result<Settings> {
+    let topics = Vec::from_iter(names.iter().map(|name| Of::Topic(name)));
+    by_topic(crate::settings::describe_set(cluster, &topics)?)
+}
+
+fn by_topic(described: Vec<(String, Result<Vec<Described>>)>) -> Result<Settings> {
     let mut found = Settings::new();
-    for (name, told) in
-        describe(cluster, &Vec::from_iter(names.iter().map(|name| Of::Topic(name))))?
-    {
+    for (name, told) in described {
         let topic = printable(&name);
         match told.as_ref().err().and_then(code_of) {
             Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => None,

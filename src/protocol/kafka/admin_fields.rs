@@ -1,6 +1,6 @@
 //! The tagged fields by which Hutong's commands make sure that they read current data, may change
-//! ACLs that are off, and learn what a change of settings would delete. Kafka's brokers skip tags
-//! that they don't know.
+//! ACLs that are off, read only the settings that are set, and learn what a change of settings
+//! would delete. Kafka's brokers skip tags that they don't know.
 
 use kafka_protocol::messages::IncrementalAlterConfigsResponse;
 
@@ -15,6 +15,10 @@ pub const UP_TO_DATE_TAG: i32 = 10_002;
 /// An empty field with this tag makes DescribeAcls, CreateAcls and DeleteAcls work while ACLs are
 /// off, so that a super user can prepare them before they are enforced.
 pub const EVEN_IF_OFF_TAG: i32 = 10_002;
+
+/// An empty field with this tag in a DescribeConfigs request leaves out the settings that have
+/// their defaults. Those are most of a response.
+pub const ONLY_SET_TAG: i32 = 10_002;
 
 /// An empty field with this tag in an OffsetCommit request says that an operator resets the
 /// offsets. The audit log then has a line for it in any case.

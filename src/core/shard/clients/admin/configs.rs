@@ -25,7 +25,7 @@ use crate::metadata::{
 use crate::shard::boundary::bucket::BucketState;
 use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::admin::{Admin, Refusal, Response, each_once, named_twice, split, text};
-use hutong_protocol::kafka::admin_fields::LOSSES_TAG;
+use hutong_protocol::kafka::admin_fields::{LOSSES_TAG, ONLY_SET_TAG};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::security::names::PeerSecurity;
@@ -52,6 +52,7 @@ impl Admin<'_> {
             .resources
             .iter()
             .filter(|resource| told.insert((resource.resource_type, &resource.resource_name)));
+        let has_defaults = !request.unknown_tagged_fields.contains_key(&ONLY_SET_TAG);
         let results = once.map(|resource| {
             let result = DescribeConfigsResult::default()
                 .with_resource_type(resource.resource_type)
@@ -61,7 +62,9 @@ impl Admin<'_> {
                     // An empty list asks for all settings, and so does a missing one.
                     let wanted = resource.configuration_keys.as_deref().unwrap_or_default();
                     let configs = configs.into_iter().filter(|config| {
-                        wanted.is_empty() || wanted.iter().any(|name| **name == *config.name)
+                        (has_defaults || config.source != ConfigSource::Default)
+                            && (wanted.is_empty()
+                                || wanted.iter().any(|name| **name == *config.name))
                     });
                     let topic = resource.resource_type == TOPIC;
                     let configs = configs.map(|config| describe_config(config, topic, request));
