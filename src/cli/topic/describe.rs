@@ -20,7 +20,7 @@ use hutong_client::group::standing::{Standing, standings};
 use hutong_client::settings::{Described, is_set};
 use hutong_client::topic::metadata::{more_replicas, name, replicas};
 use hutong_client::topic::offsets::{Ends, Offsets, offsets};
-use hutong_client::topic::settings::settings;
+use hutong_client::topic::settings::{settings, settings_without_defaults};
 use hutong_client::topic::sizes::{Size, Sizes};
 use hutong_protocol::model::text::printable;
 
@@ -71,14 +71,15 @@ pub fn run(cluster: &mut Cluster, args: &DescribeArgs) -> anyhow::Result<()> {
             consumers.entry(topic).or_default().push(group);
         }
     }
-    let told = Told { offsets, sizes, consumers, has_defaults: asked.is_some() };
+    let told = Told { offsets, sizes, consumers };
+    let has_defaults = args.json || asked.is_some();
     if topics.is_empty() && !args.json {
         return print("there are no topics\n");
     }
     let mut failure = None;
-    let parts = topics
-        .chunks(TOPICS_AT_ONCE)
-        .map_while(|some| with_settings(cluster, some).map_err(|why| failure = Some(why)).ok());
+    let parts = topics.chunks(TOPICS_AT_ONCE).map_while(|some| {
+        with_settings(cluster, some, has_defaults).map_err(|why| failure = Some(why)).ok()
+    });
     print_each(
         parts.flatten().map(Ok),
         args.json,
@@ -94,8 +95,10 @@ type WithSettings<'a> = (&'a MetadataResponseTopic, Option<Vec<Described>>);
 fn with_settings<'a>(
     cluster: &mut Cluster,
     topics: &'a [MetadataResponseTopic],
+    has_defaults: bool,
 ) -> anyhow::Result<Vec<WithSettings<'a>>> {
-    let mut found = settings(cluster, &Vec::from_iter(topics.iter().map(name)))?;
+    let ask = if has_defaults { settings } else { settings_without_defaults };
+    let mut found = ask(cluster, &Vec::from_iter(topics.iter().map(name)))?;
     for all in found.values_mut().flatten() {
         all.sort_by_key(|setting| !is_set(setting));
     }
@@ -113,8 +116,6 @@ struct Told<'a> {
     offsets: Offsets,
     sizes: Sizes,
     consumers: BTreeMap<&'a str, Vec<&'a Standing>>,
-    /// Whether the text shows the settings that nobody has set.
-    has_defaults: bool,
 }
 
 impl Told<'_> {
@@ -164,8 +165,7 @@ fn to_text(topic: &MetadataResponseTopic, all: Option<&[Described]>, told: &Told
         text += &table(2, &["GROUP", "STATE", "TYPE", "LAG"], rows);
     }
     match all {
-        Some(all) if told.has_defaults => text + &settings::to_text(all),
-        Some(all) => text + &settings::to_text(only_set(all)),
+        Some(all) => text + &settings::to_text(all),
         None => text + "  its settings need the right DESCRIBE_CONFIGS\n",
     }
 }

@@ -45,7 +45,13 @@ fn many_topics_take_few_requests_and_bytes() {
     assert_eq!(days_40, "3456000000");
     // Most of the response about one topic is the documentation of its settings.
     assert!(bytes < bytes_of_one * TOPICS as f64 / 2.0, "{bytes} bytes, {bytes_of_one} for one");
-    let text = run(at, "topic describe");
+
+    // These two need no defaults. Each of the dozens of defaults would take over 25 bytes.
+    let (exported, bytes) = counted("export", SENT, &[]);
+    assert_eq!(exported.matches("retention.ms").count(), 2, "{exported}");
+    assert!(bytes < 400.0 * TOPICS as f64, "{bytes} bytes for the export");
+    let (text, bytes) = counted("topic describe", SENT, &[]);
+    assert!(bytes < 400.0 * TOPICS as f64, "{bytes} bytes for the text");
     let with_settings = text.split("\n\n").filter(|topic| topic.contains("retention.ms"));
     assert_eq!(Vec::from_iter(with_settings.map(|topic| &topic[..5])), ["t0000", "t1099"]);
 }
