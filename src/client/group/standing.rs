@@ -1,7 +1,7 @@
 //! The state and the offsets of many groups. Each coordinator is asked about many groups at once,
 //! so that a list of ten thousand takes few requests.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, btree_map};
 
 use anyhow::Result;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
@@ -9,7 +9,7 @@ use kafka_protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsReque
 
 use super::consumer_group::{CONSUMER, of_classic, of_modern};
 use super::coordinator::{commits_of, group_id};
-use crate::cluster::{Cluster, Key};
+use crate::cluster::{Cluster, Key, topic};
 use crate::queue::describe::{Queues, SHARE, queues_of, queues_request, sum};
 use crate::topic::offsets::{Ends, Offsets};
 
@@ -74,16 +74,23 @@ impl Standing {
     /// How many records of one topic, or of all, the group has yet to read. `None` without a
     /// commit, or if an end offset is unknown, since a partial sum would look like progress.
     pub fn lag(&self, ends: &Offsets, topic: Option<&str>) -> Option<i64> {
-        let is_included = |(name, _): &Key| topic.is_none_or(|topic| name.as_str() == topic);
-        let queues = self.queues.iter().filter(|(key, _)| is_included(key)).map(|(_, queue)| queue);
-        let commits = self.places.iter().filter_map(|(key, committed)| Some((key, (*committed)?)));
-        let mut lags = commits
-            .filter(|(key, _)| is_included(key))
+        let queues = of_topic(&self.queues, topic).map(|(_, queue)| queue);
+        let mut lags = of_topic(&self.places, topic)
+            .filter_map(|(key, committed)| Some((key, (*committed)?)))
             .map(|(key, committed)| Some(lag(*ends.get(key)?.as_ref().ok()?, committed)));
         match lags.next() {
             Some(first) => lags.try_fold(first?, |sum, lag| Some(sum.saturating_add(lag?))),
             None => sum(queues).map(|state| state.lag),
         }
+    }
+}
+
+/// The partitions of one topic, or of all. The others aren't visited, since a group may read
+/// thousands of topics, and is asked about each.
+fn of_topic<'a, T>(all: &'a BTreeMap<Key, T>, name: Option<&str>) -> btree_map::Range<'a, Key, T> {
+    match name.map(topic) {
+        Some(name) => all.range((name.clone(), i32::MIN)..=(name, i32::MAX)),
+        None => all.range::<Key, _>(..),
     }
 }
 
