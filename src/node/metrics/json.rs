@@ -6,32 +6,47 @@
 //! base64, which its libraries in other languages can read as well. Durations in it are
 //! nanoseconds.
 
+use std::collections::BTreeMap;
+
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use hdrhistogram::Histogram;
 use hdrhistogram::serialization::{Deserializer, Serializer, V2Serializer};
-use serde_json::{Map, Value as Json, json};
+use serde::Serialize;
 
-use super::collect::{Page, Sample, Value};
+use super::collect::{Number, Page, Sample, Value};
 use super::families::FAMILIES;
+
+/// A metric as it is written. A tree of JSON values would copy each label several times.
+#[derive(Serialize)]
+struct Metric<'a> {
+    samples: Vec<Written<'a>>,
+    r#type: &'static str,
+}
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Written<'a> {
+    Number { labels: BTreeMap<&'a str, &'a str>, value: Number },
+    Histogram { hdr: String, labels: BTreeMap<&'a str, &'a str> },
+}
 
 /// Renders all samples of the metrics as JSON.
 pub fn render(page: &Page) -> String {
     let metrics = FAMILIES.iter().map(|family| {
-        let samples: Vec<Json> = page.of(family).map(sample).collect();
-        (family.name.to_string(), json!({ "type": family.kind.name(), "samples": samples }))
+        let samples = page.of(family).map(written).collect();
+        (family.name, Metric { samples, r#type: family.kind.name() })
     });
-    json!({ "metrics": metrics.collect::<Map<_, _>>() }).to_string()
+    let all = BTreeMap::from([("metrics", BTreeMap::from_iter(metrics))]);
+    serde_json::to_string(&all).expect("all keys are strings")
 }
 
-fn sample(sample: &Sample) -> Json {
-    let names = sample.family.labels.iter();
-    let labels = names.zip(&sample.labels);
-    let labels: Map<_, _> =
-        labels.map(|(name, value)| (name.to_string(), value.clone().into())).collect();
+fn written(sample: &Sample) -> Written<'_> {
+    let names = sample.family.labels.iter().copied();
+    let labels = names.zip(sample.labels.iter().map(String::as_str)).collect();
     match &sample.value {
-        Value::Number(number) => json!({ "labels": labels, "value": number }),
-        Value::Histogram(histogram) => json!({ "labels": labels, "hdr": encode(histogram) }),
+        Value::Number(number) => Written::Number { labels, value: *number },
+        Value::Histogram(histogram) => Written::Histogram { hdr: encode(histogram), labels },
     }
 }
 
@@ -51,6 +66,8 @@ pub fn decode(text: &str) -> Option<Histogram<u64>> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value as Json, json};
+
     use super::*;
     use crate::metrics::families::{REQUESTS, STAGE};
     use hutong_core::shard::counters::durations;
