@@ -163,8 +163,8 @@ pub struct RawConfig {
     pub compaction_memory: Option<ByteSize>,
 
     /// Memory of each shard for the newest part of its journals, from which consumers and
-    /// followers are served [default: the last 5 minutes, in up to a quarter of the machine's
-    /// memory for all shards together, or in what a memory limit leaves]
+    /// followers are served [default: what is still needed of the last 5 minutes, in up to a
+    /// quarter of the machine's memory for all shards together, or in what a memory limit leaves]
     #[arg(long, value_name = "SIZE")]
     pub journal_cache: Option<ByteSize>,
 
