@@ -76,7 +76,7 @@ pub struct Load {
     /// The volume takes them from the memory that the broker's cache could use.
     pub room: Option<u64>,
     pub nodes: usize,
-    /// Whether all nodes run on the broker's CPU. Otherwise several nodes use the clients' CPU, too.
+    /// Whether all nodes run on the broker's CPU. Otherwise several also use the clients' CPU.
     pub has_one_cpu: bool,
     /// Options of `hutong serve`.
     pub serve: &'static str,

@@ -5,24 +5,13 @@
 
 use crate::coordinator::Coordinator;
 use crate::shard::log::request_queue::Backlog;
-use crate::shard::replication::RaftGroup;
+use crate::shard::replication::{Activity, RaftGroup};
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId, ShardId, shard_of_group};
 
 /// The place of a group among those of its shard. It changes when a group comes or goes, so it must
 /// not outlast a phase of the turn. A `RaftGroupId` does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct GroupIndex(usize);
-
-/// Whether a group needs its part of a turn.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Activity {
-    /// It may have changed since its last part.
-    Changed,
-    /// It has had its part. The other phases still look at the result, and at responses that wait.
-    Turned,
-    /// Nothing has changed, and no request waits in it.
-    Idle,
-}
 
 /// The groups that run on this shard.
 pub struct RaftGroups {

@@ -4,7 +4,7 @@
 //! behind. It sends entries from its journal (`catch_up`), or a snapshot if the journal no longer
 //! has them (`snapshot_transfer`).
 //!
-//! - `groups`: the groups of a shard
+//! - `groups`: the groups of a shard, and which of them take part in a turn
 //! - `follow`: handles the leader's messages, and carries out what Raft asks for
 //! - `lineage`: tells the entries of the log from stale ones that the disk returns
 //! - `feed`: reads the journal for a member that is behind
@@ -30,7 +30,6 @@ use crate::shard::replication::counting::Lag;
 use crate::shard::replication::fitness::Fitness;
 use crate::shard::replication::follow::Following;
 use crate::shard::replication::gains::Gains;
-use crate::shard::replication::groups::Activity;
 use crate::shard::replication::lineage::{Judge, Lineage};
 use crate::shard::replication::snapshot_transfer::fill::Filling;
 use crate::shard::replication::snapshot_transfer::transfers::Snapshots;
@@ -62,6 +61,17 @@ struct Readers {
     next_note: Time,
     /// Until when the leader takes each follower for alive.
     heard_until: BTreeMap<NodeId, Time>,
+}
+
+/// Whether a group needs its part of a turn.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Activity {
+    /// It may have changed since its last part.
+    Changed,
+    /// It has had its part. The other phases still look at the result, and at responses that wait.
+    Turned,
+    /// Nothing has changed, and no request waits in it.
+    Idle,
 }
 
 /// One group of this shard.
