@@ -100,7 +100,7 @@ fn deleted_records_leave_a_cache_of_a_given_size() {
     cluster.delete_records(0, "a", count as i64 / 2);
     cluster.pass_until(12_000, |_| false);
     assert!(cluster.cache_use(0).older_bytes > all / 10 * 9, "the other topic has these entries");
-    cluster.delete_topic(0, "b");
+    cluster.purge_topic(0, "b");
     cluster.pass_until(12_000, |_| false);
     assert!((all / 3..all / 2).contains(&cluster.cache_use(0).older_bytes));
 }
