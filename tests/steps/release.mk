@@ -42,6 +42,7 @@ $(call script,clients-moves,tests/interop/moves)
 $(call each,clients-transactions,tests/interop/transactions --nodes 3,java confluent-kafka franz-go kafkajs aiokafka \
     platformatic)
 $(call each,clients-queues,tests/interop/queues --nodes 3,java confluent-kafka franz-go)
+$(call each,clients-undelete,tests/interop/undelete --nodes 3,java confluent-kafka franz-go)
 # Each client logs in with one mechanism. Half of them reach three nodes through one port.
 login = $(call script,clients-login-$1,tests/interop/security $3 --only $1 --mechanism $2)
 $(call login,java,OAUTHBEARER,--one-port)

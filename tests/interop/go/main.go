@@ -50,6 +50,9 @@ func main() {
 		fmt.Fprintln(os.Stderr, runWorker(os.Args[2], os.Args[3], os.Args[4]))
 		os.Exit(1)
 	}
+	if os.Args[1] == "steady" {
+		runSteady(os.Args[2], os.Args[3], os.Args[4])
+	}
 	if os.Args[1] == "admin" {
 		if err := runAdmin(os.Args[2], os.Args[3], os.Args[4], os.Args[5:]); err != nil {
 			fmt.Fprintln(os.Stderr, err)
