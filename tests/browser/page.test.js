@@ -311,7 +311,7 @@ test("a deleted topic comes back by its button, also if its name is taken", asyn
   await look("trash");
   await click("button", "Undelete gone");
   await submit({});
-  await page.waitForURL(/topic=gone$/);
+  await page.getByRole("heading", { name: "gone" }).waitFor();
 
   await open("topics");
   await click("button", "Undelete taken");

@@ -17,7 +17,7 @@ export const size = (bytes) => scaled(bytes, 1024, ["B", "KiB", "MiB", "GiB", "T
 export const speed = (bytes) => (bytes == null ? UNKNOWN : `${size(bytes)}/s`);
 export const duration = (micros) => scaled(micros, 1000, ["µs", "ms", "s"]);
 export const sentence = (text) =>
-  text ? `${text[0].toUpperCase()}${text.slice(1).trim()}.`.replace(/([.?])\.$/, "$1") : "";
+  text ? `${text[0].toUpperCase()}${text.slice(1).trimEnd()}.`.replace(/([.?])\.$/, "$1") : "";
 
 /** An age in the largest unit of which it has two. An empty queue has the age 0. */
 export function age(millis) {

@@ -1,6 +1,7 @@
 // The deleted topics that can come back.
 
 import { get, poll } from "../api.js";
+import { h } from "../dom.js";
 import { count, size, time, visible } from "../format.js";
 import { numbers, Table } from "../table.js";
 import { undeleteTopic } from "./changes.js";
@@ -12,7 +13,7 @@ function undelete(row) {
   // A table keeps a button that looks the same, so the id must tell those of two topics apart.
   button.dataset.id = row.id;
   button.ariaLabel = `Undelete ${visible(row.name)}`;
-  return button;
+  return h("div", { class: "tools" }, button);
 }
 
 const TRASH = {
