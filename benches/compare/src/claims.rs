@@ -119,7 +119,7 @@ const fn of_writes(load: &'static str, most: f64) -> Aim {
 
 impl Aim {
     /// The same aim for the ratio to Hutong's figure under another load.
-    const fn to_that_of(self, load: &'static str) -> Aim {
+    const fn against_load(self, load: &'static str) -> Aim {
         Aim { base: Some((self.system, self.figure)), base_load: Some(load), ..self }
     }
 }
@@ -142,13 +142,13 @@ pub const AIMS: &[Aim] = {
         of_kafka("the p50, to Kafka's", "defaults", P50, AtMost(1.0)),
         of_hutong("the most memory", "keeping-up", Memory, AtMost(512.0)),
         of_hutong("CPU time, to that with a cache of 48 MiB", "keeping-up", Cpu, AtMost(1.15))
-            .to_that_of("small-cache"),
+            .against_load("small-cache"),
         of_hutong("CPU seconds of all nodes for a GB", "three-rented", Cpu, AtMost(5.0)),
         of_hutong("requests a second", "three-single", Rate, AtLeast(1.5 * 1.65e6)),
         of_hutong("the p99, to that with 100 partitions", "wide", P99, AtMost(1.5))
-            .to_that_of("narrow"),
+            .against_load("narrow"),
         of_hutong("the rate, to that of seconds 41 to 48", "opening", Rate, AtLeast(0.9))
-            .to_that_of("lasting"),
+            .against_load("lasting"),
         of_start("the rate, to that of the first 8 seconds", Rate, FirstRate, AtLeast(0.9)),
         of_start("the p99, to that of the first 8 seconds", P99, FirstP99, AtMost(1.5)),
         of_hutong("requests a second", "lasting", Rate, AtLeast(2.5e6)),
