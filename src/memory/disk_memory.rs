@@ -165,7 +165,8 @@ pub fn reserve_regions(count: usize) {
 }
 
 /// Lets the regions drain that neither the [reserved](reserve_regions) memory nor the buffers in
-/// use need. The owner of a lasting buffer then replaces it if it [drains](DiskBuffer::is_draining).
+/// use need. The owner of a lasting buffer then replaces it if it
+/// [drains](DiskBuffer::is_draining).
 pub fn drain_surplus_regions() {
     POOL.with_borrow(|pool| {
         let in_use = |region: &Rc<Region>| region.state.borrow().units.in_use();

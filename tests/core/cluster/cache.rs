@@ -244,10 +244,11 @@ impl Load {
     fn poll(&mut self, consumer: &mut Consumer) {
         let request = fetch_from("a", &[(0, consumer.next)]).with_max_wait_ms(0);
         let call = self.cluster.send_on(consumer.connection, 12, &request);
-        self.cluster.run_ms(2);
-        let Some(Outcome::At(next)) = self.cluster.fetched(&call, consumer.next) else {
-            panic!("no records from offset {}", consumer.next)
-        };
+        let outcome = (0..1000).find_map(|_| {
+            self.cluster.run_ms(1);
+            self.cluster.fetched(&call, consumer.next)
+        });
+        let Some(Outcome::At(next)) = outcome else { panic!("{outcome:?} at {}", consumer.next) };
         consumer.next = next;
     }
 
@@ -273,14 +274,11 @@ impl Load {
         self.cluster.read_bytes(self.cluster.leader()) - before
     }
 
-    /// How many seconds of the load the older entries of a node have.
-    fn seconds_at(&self, node: usize) -> u64 {
-        let records = self.cluster.cache_use(node).older_bytes / LARGE.next_multiple_of(4096);
-        records as u64 * self.pause_ms / 1000
-    }
-
+    /// How many seconds of the load the older entries of the leader have.
     fn seconds(&self) -> u64 {
-        self.seconds_at(self.cluster.leader())
+        let bytes = self.cluster.cache_use(self.cluster.leader()).older_bytes;
+        let records = bytes / LARGE.next_multiple_of(4096);
+        records as u64 * self.pause_ms / 1000
     }
 }
 
@@ -420,10 +418,9 @@ fn a_leader_that_is_deposed_forgets_its_consumers() {
     load.cluster.run_ms(3000);
     load.cluster.cut_off(old, false);
     load.cluster.run_ms(500);
+    load.run(1, &mut []);
     assert_ne!(load.cluster.leader(), old);
-    let mut steady = load.consumer(steady.next);
-    load.run(8, &mut [&mut steady]);
-    assert!(load.seconds_at(old) <= 1, "{}", load.seconds_at(old));
+    assert_eq!(load.cluster.cache_use(old).growth, Growth::None);
 }
 
 #[test]

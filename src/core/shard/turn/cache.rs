@@ -35,7 +35,7 @@ const DRAIN_AGAIN_AFTER: Duration = Duration::from_secs(1);
 pub(crate) struct CacheUpkeep {
     pub limit: CacheLimit,
     pub due: Option<Time>,
-    pub(super) needs: Needs,
+    needs: Needs,
     /// The limit at the last check.
     checked_bytes: usize,
     /// When the surplus regions are drained, the latest time first.
@@ -95,6 +95,43 @@ impl Shard {
         let next_step = if is_within_limit { self.drain_regions(now) } else { Some(now) };
         let loans = has_loans.then(|| now + CHECK_INTERVAL);
         self.cache.due = [review, next_step, loans].into_iter().flatten().min();
+    }
+
+    /// Takes the next step of a round of `cache_needs`, if it may begin. Returns when one is due at
+    /// the latest.
+    fn review_cache(&mut self, now: Now) -> Option<Time> {
+        let has_age = self.cache.limit.age.is_some();
+        let has_older = self.groups.iter().any(|group| group.log.journal.older_start().is_some());
+        if !has_age && !has_older && !self.cache.needs.is_in_round() {
+            return None;
+        }
+        if self.cache.needs.not_before <= now.time {
+            self.take_review_step(now);
+        }
+        Some(self.cache.needs.deadline(has_age && has_older))
+    }
+
+    fn take_review_step(&mut self, now: Now) {
+        let mut budget = self.config.step_items;
+        while let Some((id, slots)) =
+            self.cache.needs.next_slots(&self.groups, &mut budget, now.time)
+        {
+            let of_files = self.settle(id, now, |_, context| {
+                (context.first_to_upload(slots.clone()), context.journal_size())
+            });
+            let (Some((to_upload, size)), Some(group)) = (of_files, self.groups.get_mut(id)) else {
+                continue;
+            };
+            let (needs, readers) = (&mut self.cache.needs, &mut self.fetches.known_readers);
+            needs.review(&group.log, slots, readers, &self.connections, now.time);
+            let age = self.cache.limit.age;
+            if let Some(wanted) = needs.conclude(group, to_upload, size, age, now.time) {
+                group.log.journal.want(wanted);
+            }
+        }
+        if !self.cache.needs.is_in_round() {
+            self.fetches.known_readers.end_round(&self.connections);
+        }
     }
 
     /// Returns false if more must be evicted in the next turn.

@@ -20,12 +20,15 @@ use std::time::Duration;
 
 use crate::journal::Journal;
 use crate::journal::cache::Wanted;
-use crate::shard::Shard;
+use crate::shard::clients::connections::Connections;
+use crate::shard::clients::fetch::KnownReaders;
+use crate::shard::log::Log;
 use crate::shard::replication::RaftGroup;
+use crate::shard::replication::groups::RaftGroups;
 use hutong_protocol::limits::{JOURNAL_CACHE_AGE, SMALL_RUN_BYTES};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::position::Position;
-use hutong_protocol::model::time::{Now, Time};
+use hutong_protocol::model::time::Time;
 
 /// The pauses between two steps of a round, and at least between two rounds.
 const STEP_PAUSE: Duration = Duration::from_millis(20);
@@ -74,6 +77,8 @@ struct Visit {
     group: RaftGroupId,
     /// The next partition.
     slot: usize,
+    /// Whether the last partitions were named.
+    is_over: bool,
     /// Whether this node has lost the lead since the last round.
     is_deposed: bool,
     has_readers: bool,
@@ -103,16 +108,55 @@ struct History {
 }
 
 impl Needs {
+    /// When the next step is due at the latest. `are_entries_waiting` says whether older entries
+    /// wait for their readers.
+    pub fn deadline(&self, are_entries_waiting: bool) -> Time {
+        let interval = if are_entries_waiting { WAITING_INTERVAL } else { IDLE_INTERVAL };
+        if self.visit.is_some() { self.not_before } else { self.not_before + interval }
+    }
+
+    /// The next partitions of the round, which are charged to the step's `budget`. Begins a round
+    /// if none runs. `None` if the step or the round is over.
+    pub fn next_slots(
+        &mut self,
+        groups: &RaftGroups,
+        budget: &mut usize,
+        now: Time,
+    ) -> Option<(RaftGroupId, Range<usize>)> {
+        self.not_before = now + STEP_PAUSE;
+        let slot_count = |id| groups.get(id).map(|group| group.log.partitions.slot_count());
+        if self.visit.as_ref().is_none_or(|it| it.is_over || slot_count(it.group).is_none()) {
+            self.visit_next(groups);
+        }
+        let Some(visit) = &mut self.visit else {
+            self.not_before = now + ROUND_PAUSE;
+            self.histories.retain(|id, _| groups.get(*id).is_some());
+            return None;
+        };
+        let count = slot_count(visit.group).filter(|_| *budget > 0)?;
+        let first = visit.slot.min(count);
+        visit.slot = count.min(first.saturating_add(*budget));
+        visit.is_over = visit.slot == count;
+        *budget -= visit.slot - first;
+        Some((visit.group, first..visit.slot))
+    }
+
+    /// Whether a round has begun and not ended.
+    pub fn is_in_round(&self) -> bool {
+        self.visit.is_some()
+    }
+
     /// Begins to visit the next group in the order of their ids, if there is one.
-    fn visit_next<'a>(&mut self, groups: impl Iterator<Item = &'a RaftGroup>) {
+    fn visit_next(&mut self, groups: &RaftGroups) {
         let last = self.visit.take().map(|visit| visit.group);
-        let later = groups.filter(|group| Some(group.log.id) > last);
+        let later = groups.iter().filter(|group| Some(group.log.id) > last);
         let Some(RaftGroup { log, .. }) = later.min_by_key(|group| group.log.id) else { return };
         let (history, leads) = (self.histories.entry(log.id).or_default(), log.replica.is_leader());
         let end = log.applied().end;
         self.visit = Some(Visit {
             group: log.id,
             slot: 0,
+            is_over: false,
             is_deposed: std::mem::replace(&mut history.leads, leads) && !leads,
             has_readers: false,
             end,
@@ -124,57 +168,18 @@ impl Needs {
             small_bytes: 0,
         });
     }
-}
 
-impl Shard {
-    /// Takes the next step of a round, if it may begin. Returns when one is due at the latest.
-    pub(super) fn review_cache(&mut self, now: Now) -> Option<Time> {
-        let has_age = self.cache.limit.age.is_some();
-        let has_older = self.groups.iter().any(|group| group.log.journal.older_start().is_some());
-        if !has_age && !has_older {
-            self.cache.needs.visit = None;
-            return None;
-        }
-        if self.cache.needs.not_before <= now.time {
-            self.take_review_step(now);
-        }
-        let interval = if has_age && has_older { WAITING_INTERVAL } else { IDLE_INTERVAL };
-        let Needs { not_before, visit, .. } = &self.cache.needs;
-        Some(if visit.is_some() { *not_before } else { *not_before + interval })
-    }
-
-    fn take_review_step(&mut self, now: Now) {
-        if self.cache.needs.visit.is_none() {
-            self.cache.needs.visit_next(self.groups.iter());
-        }
-        let mut budget = self.config.step_items;
-        while let Some(mut visit) = self.cache.needs.visit.take() {
-            if let Some(group) = self.groups.get(visit.group) {
-                let count = group.log.partitions.slot_count();
-                let first = visit.slot.min(count);
-                visit.slot = count.min(first.saturating_add(budget));
-                budget -= visit.slot - first;
-                let slots = first..visit.slot;
-                self.review_partitions(&mut visit, slots, now);
-                if visit.slot < count {
-                    self.cache.needs.visit = Some(visit);
-                    self.cache.needs.not_before = now.time + STEP_PAUSE;
-                    return;
-                }
-                self.end_visit(&visit, now);
-            }
-            self.cache.needs.visit = Some(visit);
-            self.cache.needs.visit_next(self.groups.iter());
-        }
-        self.cache.needs.not_before = now.time + ROUND_PAUSE;
-        self.cache.needs.histories.retain(|id, _| self.groups.get(*id).is_some());
-        self.fetches.known_readers.end_round(&self.connections);
-    }
-
-    fn review_partitions(&mut self, visit: &mut Visit, slots: Range<usize>, now: Now) {
-        let Some(RaftGroup { log, .. }) = self.groups.get(visit.group) else { return };
-        let (start, readers) = (log.journal.cache_start(), &mut self.fetches.known_readers);
-        for partition in log.partitions.within(slots.clone()) {
+    /// Reviews the partitions that `next_slots` has named.
+    pub fn review(
+        &mut self,
+        log: &Log,
+        slots: Range<usize>,
+        readers: &mut KnownReaders,
+        connections: &Connections,
+        now: Time,
+    ) {
+        let (Some(visit), start) = (&mut self.visit, log.journal.cache_start()) else { return };
+        for partition in log.partitions.within(slots) {
             if visit.is_deposed {
                 readers.forget(partition.key);
             }
@@ -183,7 +188,7 @@ impl Shard {
             let (runs, bytes) = partition.index.recent_runs();
             visit.recent_bytes += bytes;
             visit.small_bytes += if bytes < (runs * SMALL_RUN_BYTES) as u64 { bytes } else { 0 };
-            match readers.review(partition, start, &self.connections, now.time) {
+            match readers.review(partition, start, connections, now) {
                 Some(first) => {
                     visit.has_readers = true;
                     visit.first_to_read = visit.first_to_read.min(first.unwrap_or(NOWHERE));
@@ -191,18 +196,22 @@ impl Shard {
                 None => visit.unread_bytes += bytes,
             }
         }
-        if log.replica.is_leader() {
-            let first = self.settle(visit.group, now, |_, context| context.first_to_upload(slots));
-            visit.first_to_upload = visit.first_to_upload.into_iter().chain(first.flatten()).min();
-        }
     }
 
-    /// Tells a journal which of its entries are wanted.
-    fn end_visit(&mut self, visit: &Visit, now: Now) {
-        let size = self.settle(visit.group, now, |_, context| context.journal_size());
-        let (Some(size), Some(group)) = (size, self.groups.get_mut(visit.group)) else { return };
-        let history = self.cache.needs.histories.entry(visit.group).or_default();
-        let (journal, age, now) = (&group.log.journal, self.cache.limit.age, now.time);
+    /// Notes the first record of these partitions that waits for its upload. After a group's last
+    /// partitions, returns which of its entries are wanted. Its journal keeps `size` bytes.
+    pub fn conclude(
+        &mut self,
+        group: &RaftGroup,
+        to_upload: Option<Position>,
+        size: u64,
+        age: Option<Duration>,
+        now: Time,
+    ) -> Option<Wanted> {
+        let visit = self.visit.as_mut()?;
+        visit.first_to_upload = visit.first_to_upload.into_iter().chain(to_upload).min();
+        let visit = Some(&*visit).filter(|visit| visit.is_over)?;
+        let (history, journal) = (self.histories.get_mut(&visit.group)?, &group.log.journal);
         let for_members = history.first_for_members(group, age.unwrap_or(JOURNAL_CACHE_AGE), now);
         let (for_records, spare_from) = match age {
             None => (Some(visit.first_undeleted(journal, now)), None),
@@ -213,9 +222,9 @@ impl Shard {
                 (visit.first_for_readers(journal, now), spare.map(|at| at.max(visit.first_live)))
             }
         };
-        let needed_from = for_records.into_iter().chain(for_members).chain(visit.first_to_upload);
-        let wanted = Wanted { needed_from: needed_from.min(), spare_from };
-        group.log.journal.want(wanted);
+        let for_uploads = visit.first_to_upload.filter(|_| history.leads);
+        let needed_from = for_records.into_iter().chain(for_members).chain(for_uploads).min();
+        Some(Wanted { needed_from, spare_from })
     }
 }
 
