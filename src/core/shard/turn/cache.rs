@@ -123,7 +123,8 @@ impl Shard {
                 continue;
             };
             let (needs, readers) = (&mut self.cache.needs, &mut self.fetches.known_readers);
-            needs.review(&group.log, slots, readers, &self.connections, now.time);
+            let catalog = &self.control.catalog;
+            needs.review(&group.log, slots, catalog, readers, &self.connections, now.time);
             let age = self.cache.limit.age;
             if let Some(wanted) = needs.conclude(group, to_upload, size, age, now.time) {
                 group.log.journal.want(wanted);

@@ -18,8 +18,10 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
+use crate::dense::block::TINY_RUN_BYTES;
 use crate::journal::Journal;
 use crate::journal::cache::Wanted;
+use crate::metadata::Catalog;
 use crate::shard::clients::connections::Connections;
 use crate::shard::clients::fetch::KnownReaders;
 use crate::shard::log::Log;
@@ -93,6 +95,7 @@ struct Visit {
     recent_bytes: u64,
     unread_bytes: u64,
     small_bytes: u64,
+    recent_runs: usize,
 }
 
 /// What earlier rounds have found in a group.
@@ -166,6 +169,7 @@ impl Needs {
             recent_bytes: 0,
             unread_bytes: 0,
             small_bytes: 0,
+            recent_runs: 0,
         });
     }
 
@@ -174,18 +178,24 @@ impl Needs {
         &mut self,
         log: &Log,
         slots: Range<usize>,
+        catalog: &Catalog,
         readers: &mut KnownReaders,
         connections: &Connections,
         now: Time,
     ) {
         let (Some(visit), start) = (&mut self.visit, log.journal.cache_start()) else { return };
         for partition in log.partitions.within(slots) {
+            // Nobody can read a topic in the trash.
+            if catalog.trash().partition(partition.key).is_some() {
+                continue;
+            }
             if visit.is_deposed {
                 readers.forget(partition.key);
             }
             let first_live = partition.index.first_cached(partition.log_start(), start);
             visit.first_live = visit.first_live.min(first_live.unwrap_or(NOWHERE));
             let (runs, bytes) = partition.index.recent_runs();
+            visit.recent_runs += runs;
             visit.recent_bytes += bytes;
             visit.small_bytes += if bytes < (runs * SMALL_RUN_BYTES) as u64 { bytes } else { 0 };
             match readers.review(partition, start, connections, now) {
@@ -285,8 +295,8 @@ impl History {
     }
 
     /// The first entry that waits for its copy into a dense file. A pass takes a segment when the
-    /// journal has grown to `size` behind it, and copies it if its runs are small and much of it is
-    /// padding.
+    /// journal has grown to `size` behind it, and copies it if its runs are tiny, or small with
+    /// much padding.
     fn first_to_copy(
         &mut self,
         visit: &Visit,
@@ -298,8 +308,11 @@ impl History {
         let ms = journal.recent_time(now).as_millis() * u128::from(size);
         let until_copy_ms = ms / journal.recent_bytes().max(1) as u128;
         let length = journal.bytes_between(journal.start(), visit.end.max(journal.start()));
+        let is_padded =
+            100 * visit.recent_bytes < COPIED_BELOW_PERCENT * journal.recent_bytes() as u64;
+        let is_tiny = visit.recent_bytes < (visit.recent_runs * TINY_RUN_BYTES) as u64;
         if 2 * visit.small_bytes > visit.recent_bytes
-            && 100 * visit.recent_bytes < COPIED_BELOW_PERCENT * journal.recent_bytes() as u64
+            && (is_padded || is_tiny)
             && (COPIED_JOURNAL_TIME_MIN.as_millis()..age.as_millis()).contains(&until_copy_ms)
             // Otherwise the copies have fallen far behind.
             && length / 2 <= size + journal.segment_bytes()
