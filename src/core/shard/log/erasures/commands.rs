@@ -24,6 +24,7 @@ impl Erasures {
         if self.seen_version.checked_add(1) != Some(catalog.version)
             || !moves.deadlines().is_empty()
             || !self.left.is_empty()
+            || !catalog.trash().purged().is_empty()
         {
             return;
         }
@@ -49,7 +50,8 @@ impl Erasures {
                     }
                 }
             }
-            Applied::TopicDeleted { keys, .. } => {
+            // A topic in the trash keeps its partitions, and only loses the copies of its moves.
+            Applied::TopicDeleted { keys, .. } | Applied::TopicTrashed { copies: keys, .. } => {
                 keys.iter().for_each(|key| self.set(*key, Erasure::Never));
             }
             Applied::GroupConfigAltered
