@@ -19,6 +19,7 @@ use crate::os::process::disk;
 use hutong_core::metadata::access::{AccessChange, UserChange};
 use hutong_core::metadata::{Catalog, Command, ConfigChange};
 use hutong_core::shard::log::checkpoint::Checkpoint;
+use hutong_protocol::limits::{YOUNG_AHEAD_BYTES, YOUNG_STEP_BYTES};
 use hutong_protocol::model::MIRROR_SOURCE;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::security::scram::{Credential, Hash, ITERATIONS_MIN, SALT_BYTES};
@@ -29,8 +30,8 @@ pub const USER: &str = "restore";
 /// The mechanism by which that user logs in.
 pub const HASH: Hash = Hash::Sha256;
 
-/// The disk space that a node needs on top of the backup's files, to start its journals.
-const ROOM_TO_START: u64 = 64 << 20;
+/// The disk space that the node takes for the new entries of each Raft group, even an empty one.
+const ROOM_OF_JOURNAL: u64 = YOUNG_AHEAD_BYTES.next_multiple_of(YOUNG_STEP_BYTES);
 
 /// The contents of an extract.
 pub struct Extract {
@@ -140,11 +141,12 @@ impl Stored {
 
     /// Fails before anything is written if the extract would fill the disk, which a node may use.
     fn check_room(&self, only: &Extract, dir: &Path) -> Result<()> {
-        let read = self.groups()?.into_iter().filter(|group| only.reads(*group));
+        let all = self.groups()?;
+        let read = all.iter().copied().filter(|group| only.reads(*group));
         let sizes = Vec::from_iter(read.map(|group| self.bytes_of(group)));
         // A journal from a bucket is downloaded before it is copied, one group at a time.
         let downloaded = self.in_bucket.as_ref().and(sizes.iter().max()).unwrap_or(&0);
-        let needed = sizes.iter().sum::<u64>() + downloaded + ROOM_TO_START;
+        let needed = sizes.iter().sum::<u64>() + downloaded + all.len() as u64 * ROOM_OF_JOURNAL;
         let free = disk(dir).filter(|(_, size)| *size > 0).map_or(u64::MAX, |(free, _)| free);
         let mib = |bytes: u64| ByteSize(bytes >> 20 << 20);
         ensure!(

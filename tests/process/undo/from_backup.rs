@@ -30,7 +30,6 @@ const FUNCTIONS: &str = r#"
     records() { hutong consume "$1" --from beginning --until-end -f '%p %o %T %k %h %v\n' | sort; }
     names() { hutong topic list | awk 'NR > 1 { print $1 }' | xargs; }
     is_tidy() { [[ -z $(ls -A tmp) ]]; }
-    erase() { hutong topic delete "$@"; }
 "#;
 
 /// Runs a script against a cluster. The restores in it must leave no temporary file.
@@ -64,7 +63,7 @@ fn a_topic_comes_back_with_its_offsets_settings_groups_and_queues_and_nothing_el
         refuses 'has no topic order: .* did you mean orders' topic restore place order
         hutong consume other -g billing --until-end
         hutong group alter workers -c share.record.lock.duration.ms=50000
-        erase orders jobs gone
+        hutong topic delete orders jobs gone
         says 'orders is restored: 850 records in 3 partitions, 1 group' \
             topic restore place orders jobs
         is "$(names)" 'jobs orders other'
@@ -76,10 +75,10 @@ fn a_topic_comes_back_with_its_offsets_settings_groups_and_queues_and_nothing_el
         is "$(echo new | hutong produce orders -p 0 --print-offsets | xargs)" '1 0 900'
 
         says 'orders was restored from this backup already' topic restore place orders
-        erase orders
+        hutong topic delete orders
         hutong topic create orders -p 3
         refuses 'has a topic orders' topic restore place orders
-        erase orders
+        hutong topic delete orders
         hutong topic restore place orders
         { records orders; settings; } | diff before -
     "#;
@@ -123,7 +122,7 @@ fn three_nodes_get_the_backup_before_a_time_with_its_replicas_from_the_groups_th
         time=@$(date +%s%3N)ms
         seq 11 20 | hutong produce orders -p 1
         hutong cluster backup place
-        erase orders lone
+        hutong topic delete orders lone
         refuses 'no backup of a cluster from before' topic restore place orders --before 1d
         hutong topic restore place orders --before "$time"
         is "$(hutong consume orders --until-end | xargs)" "$(seq 10 | xargs)"
@@ -168,7 +167,7 @@ fn only_committed_transactions_come_back_and_an_open_one_holds_nothing_up() {
         hutong cluster backup place
         hutong topic restore place orders --as old
         is "$(hutong consume old --until-end --uncommitted | xargs)" 'committed behind'
-        is "$(hutong consume old -g billing --until-end)" behind
+        says '^ *old  *0  *1 ' group describe billing
     "#;
     run(at, &dir, script);
     open.iter().for_each(|producer| _ = producer.abort_transaction(Duration::from_secs(5)));
@@ -184,7 +183,7 @@ fn a_compacted_topic_keeps_its_gaps_and_its_deleted_keys_stay_deleted() {
         hutong topic alter users -c max.compaction.lag.ms=1d
         echo b: | hutong produce users -K : -Z
         hutong cluster backup place
-        erase users
+        hutong topic delete users
         hutong topic restore place users
         has '1:b:1 2:a:2 3:b:-' || has '2:a:2 3:b:-'
         says 'cleanup.policy  *compact  *topic' topic describe users
@@ -203,7 +202,7 @@ fn records_that_have_expired_since_the_backup_are_only_dropped_on_request() {
         hutong cluster backup place
         sleep 3
         hutong topic restore place short --as held
-        erase short backlog held
+        hutong topic delete short backlog held
         hutong cluster config unset hutong.retention.hold
         refuses 'oldest 10 of the 10 records of topic short' topic restore place short backlog
         is "$(names)" ''
@@ -228,7 +227,7 @@ fn a_killed_restore_leaves_nothing_behind_and_goes_on_with_the_same_backup() {
         hutong cluster backup place
         echo newer | hutong produce orders
         hutong cluster backup place
-        erase orders
+        hutong topic delete orders
         has_begun() { [[ $(hutong consume orders --until-end) ]]; }
         has_ended() { ! grep -qs '^State:.[^Z]' "/proc/$node/status"; }
         for victims in command both; do
@@ -267,7 +266,7 @@ fn with_acls_a_restore_needs_rights_and_nobody_else_can_read_through_it() {
         split -l 100 --filter 'hutong produce orders' sent
         hutong consume orders -g billing -n 299 >/dev/null
         hutong cluster backup place
-        erase orders
+        hutong topic delete orders
         hutong acl remove revoked --all
 
         to_open() { HUTONG_USER= HUTONG_PASSWORD= HUTONG_BOOTSTRAP=$open "$@"; }

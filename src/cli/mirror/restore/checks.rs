@@ -78,7 +78,7 @@ pub fn groups<'a>(
     if is_share.is_empty() {
         return Ok(());
     }
-    let live = groups::read(target, &|id| is_share.contains_key(id));
+    let live = args.wait.until(|| groups::read(target, &|id| is_share.contains_key(id)));
     for (id, group) in live.context("can't read the groups of the cluster")? {
         let shown = printable(&id);
         ensure!(
