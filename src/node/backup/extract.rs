@@ -64,14 +64,10 @@ impl Extract {
 
     /// Changes the backup's catalog into that of the extract.
     pub(super) fn narrow(&self, catalog: &mut Catalog) -> Result<()> {
-        let is_chosen = |id| self.topics.iter().any(|topic| topic.stored.topic_id() == id);
-        let others = catalog.live_topics().map(|topic| topic.id).filter(|id| !is_chosen(*id));
-        for id in Vec::from_iter(others) {
-            catalog.apply(&Command::DeleteTopic { id, terms: Vec::new() })?;
-        }
+        let names = self.topics.iter().map(|topic| (topic.stored.topic_id(), topic.name.as_str()));
+        catalog.keep_only(&names.collect());
         for Chosen { stored, name } in &self.topics {
             let id = stored.topic_id();
-            catalog.rename(&id, name);
             let set = self.settings.iter().cloned();
             let mut changes = Vec::from_iter(set.map(|(key, to)| (key, ConfigChange::Set(to))));
             // A mirror's copy has no retention, which would hide its expired records.

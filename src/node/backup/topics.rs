@@ -33,13 +33,13 @@ pub struct StoredTopic {
 }
 
 impl StoredTopic {
-    fn new(topic: &Topic, deleted_at_ms: Option<i64>, catalog: &Catalog) -> StoredTopic {
+    fn new(topic: &Topic, catalog: &Catalog) -> StoredTopic {
         let groups = BTreeSet::from_iter(topic.partitions.iter().map(|place| place.group));
         let readers = catalog.share_groups().readers(topic.id);
         StoredTopic {
             name: topic.name.to_string(),
             id: Uuid::from_bytes(topic.id.0),
-            deleted_at_ms,
+            deleted_at_ms: catalog.trash().get(&topic.id).map(|trashed| trashed.at.0),
             partitions: topic.partitions.len(),
             records: 0,
             replicas: unusual_replicas(&groups, catalog),
@@ -66,7 +66,7 @@ fn unusual_replicas(groups: &BTreeSet<RaftGroupId>, catalog: &Catalog) -> Option
 }
 
 impl Stored {
-    /// All topics of the backup, sorted by name.
+    /// All topics of the backup, also those in its trash, sorted by name.
     ///
     /// # Errors
     /// If a checkpoint is damaged.
@@ -74,12 +74,12 @@ impl Stored {
         let catalog = self.catalog()?;
         let mut all = Vec::new();
         let (mut by_key, mut by_first_key) = (BTreeMap::new(), BTreeMap::new());
-        for (topic, deleted_at_ms) in catalog.live_topics().map(|topic| (topic, None)) {
+        for topic in catalog.stored_topics() {
             for place in &topic.partitions {
                 by_key.insert(place.key, all.len());
                 by_first_key.insert(place.first_key, all.len());
             }
-            all.push(StoredTopic::new(topic, deleted_at_ms, &catalog));
+            all.push(StoredTopic::new(topic, &catalog));
         }
         for group in self.groups()? {
             let checkpoint = self.checkpoint(group)?;

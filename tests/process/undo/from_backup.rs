@@ -111,6 +111,30 @@ fn a_topic_comes_back_beside_the_live_one_and_no_running_group_is_disturbed() {
 }
 
 #[test]
+fn a_topic_in_the_backups_trash_comes_back_and_takes_the_place_of_a_live_one() {
+    let script = r#"
+        hutong topic create locked -c delete.topic.enable=false
+        seq 10 | hutong produce orders
+        hutong consume orders -g billing -n 3
+        hutong consume orders --queue workers --from beginning -n 8
+        hutong topic delete orders
+        echo new | hutong produce orders
+        hutong cluster backup place
+        hutong topic purge orders
+        refuses 'several topics orders' topic restore place orders --as old
+        says '^orders  *1  *10  *2 .* deleted' topic restore place --list
+        id=$(awk '/deleted/ { print $5 }' said)
+        hutong topic restore place orders --as old --id "$id"
+        hutong topic delete old
+        hutong topic undelete old --as orders --replace
+        is "$(hutong consume orders -g billing --until-end | xargs)" "$(seq 4 10 | xargs)"
+        is "$(hutong consume orders --queue workers --until-end | xargs)" '9 10'
+        is "$(hutong consume orders.replaced --until-end)" new
+    "#;
+    run(&Broker::small(1, &[]).address(), &Scratch::new(), script);
+}
+
+#[test]
 fn three_nodes_get_the_backup_before_a_time_with_its_replicas_from_the_groups_that_have_it() {
     let script = r#"
         hutong topic create orders -p 2
@@ -203,7 +227,7 @@ fn records_that_have_expired_since_the_backup_are_only_dropped_on_request() {
         sleep 3
         hutong topic restore place short --as held
         hutong topic delete short backlog held
-        hutong cluster config unset hutong.retention.hold
+        hutong cluster config unset hutong.retention.hold --execute
         refuses 'oldest 10 of the 10 records of topic short' topic restore place short backlog
         is "$(names)" ''
         hutong topic restore place backlog
