@@ -8,15 +8,17 @@ use anyhow::{Error, bail};
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use crate::cli::UsageError;
 use crate::cli::output::{human_age, human_bytes, plural, print, print_as, table};
+use crate::cli::{UsageError, complain};
 use hutong_bucket::{Address, Bucket, Options};
 use hutong_core::packs::Name;
 use hutong_core::packs::adoption::{self, Objection};
+use hutong_core::packs::backups::{Choice, choose_among};
 use hutong_core::packs::claim_names::{ClaimKind, ClaimName};
 use hutong_core::packs::claims::{Claims, Objects};
 use hutong_core::packs::collector::Inventory;
 use hutong_node::backup::descent::BackupsIn;
+use hutong_node::backup::stored::Stored;
 use hutong_node::bucket::claims::{self, Claim, ClaimsIn, now_ms};
 use hutong_protocol::model::text::printable;
 
@@ -69,6 +71,28 @@ impl StoreArgs {
     pub fn open_place(&self, place: &Path) -> anyhow::Result<Option<Bucket>> {
         url_of(place).map(|url| self.open(url)).transpose()
     }
+}
+
+/// Opens a backup that `is_allowed` accepts by its name and its date: the `preferred` one, or else
+/// the newest. It warns about older backups that can't be read. Files go to a folder in `scratch`.
+pub(super) fn open_backup(
+    bucket: Bucket,
+    is_allowed: &dyn Fn(&str, i64) -> bool,
+    preferred: Option<&str>,
+    scratch: &Path,
+) -> anyhow::Result<Stored> {
+    let is_allowed = |name: &ClaimName| is_allowed(&name.text, name.made_at_ms);
+    if let Some(preferred) = preferred
+        && let Some(name) = claims::list(&bucket)?.into_iter().find(|it| it.text == preferred)
+        && is_allowed(&name)
+    {
+        return Stored::open_in(bucket, name, scratch);
+    }
+    let Choice { name, passed_over } = choose_among(&mut ClaimsIn(&bucket), &is_allowed)?;
+    for unreadable in passed_over {
+        complain(&format!("{}. Its date is earlier than that of {}", unreadable.why, name.text));
+    }
+    Stored::open_in(bucket, name, scratch)
 }
 
 /// The address of a bucket, unless the place of a backup is a plain path.

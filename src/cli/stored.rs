@@ -6,16 +6,12 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 
-use super::bucket::{StoreArgs, url_of};
-use super::complain;
+use super::bucket::{StoreArgs, open_backup, url_of};
 use super::moment::Moment;
 use super::output::{human_age, human_bytes, plural};
 use hutong_client::records::now_ms;
-use hutong_core::packs::backups::{Choice, choose_among};
-use hutong_core::packs::claim_names::ClaimName;
 use hutong_node::backup::cluster::Contents;
 use hutong_node::backup::stored::{Kind, Stored};
-use hutong_node::bucket::claims::{self, ClaimsIn};
 use hutong_protocol::model::text::printable;
 
 // This is no doc comment, because clap would show it instead of the command's own description.
@@ -56,21 +52,10 @@ impl StoredArgs {
         let Some(bucket) = self.store.open_place(&self.backup)? else {
             return Stored::open(&self.dir(preferred, &is_early)?, !self.ignore_checksums_file);
         };
-        let is_allowed = |name: &ClaimName| {
-            name.text.starts_with(self.name.as_deref().unwrap_or_default())
-                && is_early(name.made_at_ms)
-        };
-        if let Some(preferred) = preferred
-            && let Some(name) = claims::list(&bucket)?.into_iter().find(|it| it.text == preferred)
-            && is_allowed(&name)
-        {
-            return Stored::open_in(bucket, name, scratch);
-        }
-        let Choice { name, passed_over } = choose_among(&mut ClaimsIn(&bucket), &is_allowed)?;
-        for older in passed_over {
-            complain(&format!("{}. Its date is earlier than that of {}", older.why, name.text));
-        }
-        Stored::open_in(bucket, name, scratch)
+        let beginning = self.name.as_deref().unwrap_or_default();
+        let is_allowed =
+            |name: &str, made_at_ms| name.starts_with(beginning) && is_early(made_at_ms);
+        open_backup(bucket, &is_allowed, preferred, scratch)
     }
 
     /// Chooses among the backups in a directory.

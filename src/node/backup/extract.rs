@@ -16,11 +16,9 @@ use super::topics::StoredTopic;
 use crate::config::ByteSize;
 use crate::data_dir::{group_dir, names_in, random};
 use crate::os::process::disk;
-use hutong_core::metadata::access::{AccessChange, UserChange};
-use hutong_core::metadata::{Catalog, Command, ConfigChange};
+use hutong_core::metadata::Catalog;
 use hutong_core::shard::log::checkpoint::Checkpoint;
 use hutong_protocol::limits::{YOUNG_AHEAD_BYTES, YOUNG_STEP_BYTES};
-use hutong_protocol::model::MIRROR_SOURCE;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::security::scram::{Credential, Hash, ITERATIONS_MIN, SALT_BYTES};
 use hutong_protocol::security::secret::Secret;
@@ -65,42 +63,10 @@ impl Extract {
     /// Changes the backup's catalog into that of the extract.
     pub(super) fn narrow(&self, catalog: &mut Catalog) -> Result<()> {
         let names = self.topics.iter().map(|topic| (topic.stored.topic_id(), topic.name.as_str()));
-        catalog.keep_only(&names.collect());
-        for Chosen { stored, name } in &self.topics {
-            let id = stored.topic_id();
-            let set = self.settings.iter().cloned();
-            let mut changes = Vec::from_iter(set.map(|(key, to)| (key, ConfigChange::Set(to))));
-            // A mirror's copy has no retention, which would hide its expired records.
-            if catalog.topic_by_id(&id).is_some_and(|topic| topic.config.is_mirror) {
-                changes.push((MIRROR_SOURCE.to_owned(), ConfigChange::Delete));
-            }
-            let altered =
-                catalog.apply(&Command::AlterTopicConfig { id, changes, replace_all: false });
-            altered.with_context(|| format!("topic {name} can't have these settings"))?;
-        }
-        self.lock(catalog)
-    }
-
-    /// Removes the backup's users, ACLs and quotas, and gives all rights to [`USER`].
-    fn lock(&self, catalog: &mut Catalog) -> Result<()> {
-        catalog.forget_access();
+        catalog.keep_only(&names.collect(), &self.settings).context("can't restore the topics")?;
         let salt = random::<SALT_BYTES>()?.to_vec();
-        let user = UserChange {
-            name: USER.to_owned(),
-            set: vec![Credential::from_password(HASH, &self.password, salt, ITERATIONS_MIN)],
-            delete: Vec::new(),
-            is_first: true,
-            random: Secret::new(random::<32>()?),
-        };
-        let acls_on = AccessChange::Settings {
-            authorizer: Some(true),
-            open_without_acl: None,
-            super_users: None,
-        };
-        for change in [AccessChange::User(user), acls_on] {
-            catalog.apply(&Command::Access(change))?;
-        }
-        Ok(())
+        let credential = Credential::from_password(HASH, &self.password, salt, ITERATIONS_MIN);
+        Ok(catalog.admit_only(USER, credential, Secret::new(random::<32>()?))?)
     }
 }
 

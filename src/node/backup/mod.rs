@@ -20,8 +20,8 @@
 //! dense files. `stored` opens a complete backup of either kind, `checksums` lists its files, and
 //! `verify` and `restore` read it. `parts` uploads the files of a backup to a bucket, and
 //! `in_bucket` downloads them. Both use a `scratch` folder. `descent` reads the backups in a bucket
-//! for `hutong bucket adopt`. `topics` lists the topics of a backup, and `extract` narrows a restore
-//! to some of them.
+//! for `hutong bucket adopt`. `topics` lists the topics of a backup, and `extract` narrows a
+//! restore to some of them.
 
 mod checksums;
 pub mod cluster;

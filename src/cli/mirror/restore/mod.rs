@@ -108,7 +108,6 @@ impl RestoreArgs {
         if self.names[0].starts_with(PREFIX) && !name.starts_with(PREFIX) {
             return Err(UsageError(format!("dead letters need a name that begins with {PREFIX}")));
         }
-        hutong_core::metadata::name::validate(name).map_err(|why| UsageError(why.to_string()))?;
         Ok(vec![name.clone()])
     }
 
