@@ -34,7 +34,7 @@ fn topics(world: &World) -> (Vec<[u8; 16]>, Vec<[u8; 16]>) {
 }
 
 fn delete(world: &mut World, connection: u64, id: [u8; 16]) {
-    let is_short = world.random.chance(if world.lie == Lie::ExpiresEarly { 50 } else { 10 });
+    let is_short = world.random.chance(if world.lie == Lie::ExpiresEarly { 50 } else { 20 });
     let topic = world.topics.by_id_mut(&id).expect("it was chosen among them");
     if is_short {
         topic.trash_ms = Some(SHORT_MS);
@@ -65,6 +65,10 @@ impl Behaviour for Undoer {
         match if world.is_loaded() { world.random.below(100) } else { 0 } {
             0..40 if !trashed.is_empty() => {
                 let id = world.random.pick(&trashed);
+                let may_expire = world.topics.by_id(&id).is_some_and(|it| it.trash_ms.is_some());
+                if may_expire && world.is_loaded() && world.random.chance(80) {
+                    return again;
+                }
                 let asked = Restore { id: TopicId(id), replaces: None };
                 let request = restore(&asked, world.topics.name(&(id, 0)), TIMEOUT_MS);
                 world.ask(connection, 7, What::Reuse, None, &request);

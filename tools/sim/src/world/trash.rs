@@ -37,6 +37,11 @@ impl World {
         self.checker().check_trash(place)
     }
 
+    /// Whether a topic was in a shard's trash since this time, and is going to come back.
+    pub fn may_return(&self, id: &[u8; 16], since: u64) -> bool {
+        self.checks.trash.was_hidden(id, since) && self.topics.is_live(id)
+    }
+
     /// Lets a topic's records vanish.
     pub fn give_up_topic(&mut self, id: &[u8; 16]) {
         self.checks.forget(id);

@@ -219,7 +219,7 @@ impl World {
             return Err(format!("responses: {} parts for {asked:?}", found.len()));
         }
         // A topic in the trash has no offsets, as if it didn't exist. The client asks again.
-        if wanted.iter().any(|((id, _), _)| self.checks.trash.was_hidden(id, asked.sent_at)) {
+        if wanted.iter().any(|((id, _), _)| self.may_return(id, asked.sent_at)) {
             return told(asked, code).map(|_| Reply::Told { code: ErrorCode::NOT_COORDINATOR });
         }
         let leads = self.still_leads(asked, group);

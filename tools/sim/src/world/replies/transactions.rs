@@ -45,7 +45,7 @@ impl World {
         // And a topic in the trash has none.
         if let Step::Read(source) = &question.step
             && (!self.still_leads(asked, &source.who.group)
-                || self.checks.trash.was_hidden(&source.partition.0, asked.sent_at))
+                || self.may_return(&source.partition.0, asked.sent_at))
         {
             verdict = verdict.max(Reaction::Retry);
         }
