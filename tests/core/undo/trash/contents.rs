@@ -83,7 +83,8 @@ fn a_queue_goes_on_where_it_was_also_under_another_name() {
         assert_eq!(worker.fetch(cluster, 1, 1000, &[]).offsets(), [0]);
         assert_eq!(worker.fetch(cluster, 1, 1000, &[(0, 0, Accept)]).offsets(), [1]);
         let id = delete(cluster, "t");
-        assert_eq!(worker.fetch(cluster, 1, 0, &[]).errors, [ErrorCode::UNKNOWN_TOPIC_ID.0]);
+        worker.begin(cluster, 1, 0, &[]);
+        assert_eq!(worker.result(cluster, 100).unwrap().errors, [ErrorCode::UNKNOWN_TOPIC_ID.0]);
         // The lock runs out, and the queues are compared with the catalog.
         cluster.run_coarsely_ms(60_000);
         restore(cluster, id, name);
@@ -176,7 +177,7 @@ fn a_node_that_gets_a_snapshot_and_then_goes_on_alone_has_the_trash() {
     let cluster = &mut Cluster::with_topic(3);
     cluster.kill(2);
     cluster.give_up_journal(2);
-    cluster.elect();
+    cluster.run_ms(3000);
     put(cluster, ("t", 0), &["a", "b"]);
     let id = delete(cluster, "t");
     cluster.restart(2);
