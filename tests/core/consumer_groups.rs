@@ -7,10 +7,11 @@ use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Decodable, HeaderVersion};
 
 use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::trash_fields::Restore;
 use hutong_protocol::limits::{
     CONSUMER_GROUP_BYTES_MAX, CONSUMER_GROUP_MEMBERS_MAX, SMALL_FRAME_BYTES_MAX,
 };
-use hutong_protocol::model::ids::ConnectionId;
+use hutong_protocol::model::ids::{ConnectionId, TopicId};
 use hutong_testkit::admin::{On, set};
 use hutong_testkit::node::PLAINTEXT;
 use hutong_testkit::requests::{
@@ -86,6 +87,28 @@ fn a_topic_made_again_under_its_name_has_no_offsets() {
     assert_eq!(broker.call(5, &delete_topics(5, &["there"])).responses[0].error_code, 0);
     broker = broker.with_topic("there");
     assert_eq!(committed(&mut broker, "there"), (-1, String::new(), 0));
+}
+
+#[test]
+fn a_group_that_lacks_partitions_of_a_restored_topic_is_asked_to_join_again() {
+    // The assignment has partition 0 of the topic `there`.
+    let assignment =
+        Bytes::from_static(b"\0\0\0\0\0\x01\0\x05there\0\0\0\x01\0\0\0\0\xff\xff\xff\xff");
+    for (partitions, told) in [(1, ErrorCode::NONE), (3, ErrorCode::REBALANCE_IN_PROGRESS)] {
+        let mut broker = Node::plain();
+        broker.cluster.create_topic("there", partitions);
+        let id = TopicId(broker.cluster.topic_id("there").into_bytes());
+        broker.cluster.delete_topic(0, "there");
+        let at = broker.connect(PLAINTEXT);
+        let call = broker.cluster.send_on(at, 2, &join("g", ""));
+        let joined = broker.answer(&call, 5000);
+        assert_eq!(broker.ask(at, 2, &assign(&joined, &assignment)).error_code, 0);
+        let topics = vec![Restore { id, replaces: None }.named("there")];
+        let restore = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(1000);
+        assert_eq!(broker.call(7, &restore).topics[0].error_code, 0);
+        let beat = heartbeat("g", &joined.member_id, joined.generation_id);
+        assert_eq!(ErrorCode(broker.ask(at, 2, &beat).error_code), told);
+    }
 }
 
 #[test]

@@ -78,6 +78,11 @@ impl Coordinator {
         })
     }
 
+    /// Asks the members of a classic group to join again, so that they assign anew.
+    pub(crate) fn reassign(&mut self, context: Context<'_>, id: &str) {
+        self.classic().reassign(context, id);
+    }
+
     /// The part that the classic protocol changes.
     pub(super) fn classic(&mut self) -> Classic<'_> {
         Classic { groups: &mut self.groups, outbox: &mut self.outbox, given: &mut self.given }

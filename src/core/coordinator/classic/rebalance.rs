@@ -21,6 +21,13 @@ impl Classic<'_> {
         self.try_complete(context, id);
     }
 
+    /// Begins a rebalance that no member has caused.
+    pub(crate) fn reassign(&mut self, context: Context<'_>, id: &str) {
+        let Ok((id, _)) = self.find(id) else { return };
+        self.prepare_rebalance(context, &id);
+        self.groups.finish_event(&id);
+    }
+
     fn begin_rebalance(&mut self, context: Context<'_>, id: &Rc<str>) {
         let delay = context.settings.initial_rebalance_delay;
         let group = self.at(id);

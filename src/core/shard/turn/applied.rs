@@ -133,7 +133,7 @@ impl Shard {
     pub(crate) fn wake_fetches(&mut self, now: Now) {
         for key in self.control.take_deleted() {
             self.fetches.on_deleted(key);
-            self.follow_trash(key, now.time);
+            self.follow_trash(key, now);
         }
         let (fetches, mut context) = self.fetching();
         fetches.advance(now.time, &mut context);

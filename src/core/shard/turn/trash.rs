@@ -119,16 +119,19 @@ impl Shard {
     /// Follows the catalog after it has deleted, purged or restored a partition.
     #[cold]
     #[inline(never)]
-    pub(super) fn follow_trash(&mut self, key: PartitionKey, now: Time) {
+    pub(super) fn follow_trash(&mut self, key: PartitionKey, now: Now) {
         let end = self.control.catalog.live_partition(key).and_then(|(topic, number)| {
             let group = self.groups.get(topic.partitions[number as usize].group)?;
             Some(group.log.partitions.by_key(key)?.log_end())
         });
         self.produce.refused.restored.note(key, end);
+        if matches!(self.control.catalog.live_partition(key), Some((_, 0))) {
+            self.coordination(now).assign_restored(key);
+        }
         for purged in std::mem::take(&mut self.control.purged) {
             if matches!(purged.cause, Cause::Disk(_)) {
                 // The check of retention frees the segments.
-                self.upkeep.hurry(now);
+                self.upkeep.hurry(now.time);
             }
             // A node that starts applies old commands again.
             if self.config.shard == CATALOG_SHARD && self.state != State::Starting {

@@ -10,14 +10,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::offsets::Subscribed;
 use super::{Coordination, Reply, group_of};
-use crate::coordinator::classic::Answer;
+use crate::coordinator::classic::{Answer, State};
 use crate::coordinator::modern::embedded::{self, CONSUMER};
 use crate::coordinator::modern::{ModernState, TopicPartition};
 use crate::coordinator::store::ReadTopic;
 use crate::coordinator::{ClassicState, StoredGroup};
 use crate::metadata::{Catalog, Topic};
-use hutong_protocol::model::ids::{FirstKey, RaftGroupId};
+use hutong_protocol::model::ids::{FirstKey, PartitionKey, RaftGroupId};
 use hutong_protocol::model::release::FeatureLevel;
 
 /// The new partitions in which a group has no committed offset.
@@ -128,6 +129,30 @@ fn key_of_topic(topic: &Topic) -> FirstKey {
 }
 
 impl Coordination<'_> {
+    /// Rebalances the classic groups that subscribe to a restored topic and lack partitions of it.
+    /// Their leaders may have assigned while it was gone, or while a smaller topic had its name.
+    /// Some clients would only notice that minutes later.
+    pub(crate) fn assign_restored(&mut self, key: PartitionKey) {
+        let Some((topic, _)) = self.catalog.live_partition(key) else { return };
+        let count = topic.partitions.len();
+        let mut lacking = Vec::new();
+        for (group, coordinator) in self.groups.coordinators() {
+            for (id, live) in coordinator.classic_groups() {
+                if live.state == State::Stable
+                    && live.protocol_type == CONSUMER
+                    && Subscribed::of(live).contains(&topic.name)
+                    && let Some(stored) = group.log.stores.consumer_groups.group(id)
+                    && assigned_among(stored, topic, (0..count as i32).collect()).len() < count
+                {
+                    lacking.push((group.log.id, id.to_owned()));
+                }
+            }
+        }
+        for (raft_group, id) in lacking {
+            self.with(raft_group, |coordinator, context| coordinator.reassign(context, &id));
+        }
+    }
+
     /// The topics of these partitions that a group begins to read if it commits offsets there.
     pub(super) fn begun_by(
         &self,
