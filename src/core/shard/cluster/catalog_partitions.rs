@@ -3,7 +3,7 @@
 use crate::metadata::{Applied, Catalog};
 use crate::partition::Partition;
 use crate::shard::replication::groups::RaftGroups;
-use hutong_protocol::model::ids::PartitionKey;
+use hutong_protocol::model::ids::{CATALOG_GROUP, PartitionKey};
 
 /// Creates or removes partitions as a command did in the catalog. The keys of removed partitions
 /// are added to `deleted`, and so are those of the topics that have entered or left the trash.
@@ -15,6 +15,13 @@ pub(super) fn follow(
 ) {
     for log in groups.iter_mut().map(|group| &mut group.log) {
         log.settled.erasures.follow_command(catalog, applied, log.id, &log.stores.moves);
+    }
+    // Only the result shows whether a command about the trash has freed space. A member with a full
+    // disk then needs a snapshot of the catalog.
+    if (matches!(applied, Applied::TopicDeleted { .. }) || !catalog.trash().purged().is_empty())
+        && let Some(group) = groups.get_mut(CATALOG_GROUP)
+    {
+        group.log.space.freed = group.log.space.freed.max(group.log.applied().index);
     }
     for purged in catalog.trash().purged() {
         delete(&purged.keys, groups, deleted);

@@ -88,14 +88,13 @@ impl DiskSpace {
         self.refused = None;
     }
 
-    /// Notes that the entry with this index may free disk space, if its command deletes or purges a
-    /// topic, or changes settings.
+    /// Notes that the entry with this index may free disk space, if its command deletes a topic or
+    /// changes settings.
     pub(super) fn note_command(&mut self, command: &Command, entry: LogIndex) {
-        use Command::{AlterBrokerConfig, AlterTopicConfig, DeleteTopic, NoteOptions, Trash};
+        use Command::{AlterBrokerConfig, AlterTopicConfig, DeleteTopic, NoteOptions};
         if matches!(
             command,
             DeleteTopic { .. }
-                | Trash(_)
                 | AlterTopicConfig { .. }
                 | AlterBrokerConfig { .. }
                 | NoteOptions { .. }
