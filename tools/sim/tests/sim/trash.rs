@@ -44,7 +44,7 @@ fn a_deletion_that_skips_the_trash_is_found() {
 #[test]
 #[ignore = "takes long"]
 fn an_early_expiry_is_found() {
-    breaks(with_trash(nodes(1)), Lie::ExpiresEarly, 1, "purges without a reason");
+    breaks(with_trash(nodes(1)), Lie::ExpiresEarly, 4, "purges without a reason");
 }
 
 #[test]
