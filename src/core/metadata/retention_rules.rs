@@ -4,8 +4,10 @@
 //! nodes send them to each other.
 
 use super::catalog::{Catalog, Topic};
+use super::command::Command;
 use super::topic_config::TopicConfig;
 use hutong_protocol::model::codec::{DecodeError, Reader, put_option};
+use hutong_protocol::model::ids::TopicId;
 use hutong_protocol::model::release::FeatureLevel;
 
 /// How retention treats a topic. The default keeps all records.
@@ -41,6 +43,39 @@ impl Catalog {
     /// The rules by which retention treats a topic now.
     pub(crate) fn retention_rules(&self, topic: &Topic) -> RetentionRules {
         RetentionRules::new(topic, &topic.config, self.level, self.broker_config.holds_retention)
+    }
+
+    /// A copy of the catalog after these changes of settings, from which their rules can be read.
+    /// It may lack the topics whose settings stay as they are. Refused commands change nothing.
+    pub(crate) fn after(&self, commands: &[&Command]) -> Catalog {
+        let of_topic = |command: &&Command| match command {
+            Command::AlterTopicConfig { id, .. } => Some(*id),
+            _ => None,
+        };
+        let mut copy = match commands.iter().map(of_topic).collect::<Option<Vec<_>>>() {
+            Some(ids) => self.excerpt(&ids),
+            None => self.clone(),
+        };
+        commands.iter().for_each(|command| _ = copy.apply(command));
+        copy
+    }
+
+    /// A catalog with only these topics, and those whose settings depend on theirs or decide them.
+    /// A whole copy would hold a shard up for long if the cluster has many topics.
+    fn excerpt(&self, ids: &[TopicId]) -> Catalog {
+        let mut excerpt = Catalog::with_layout(self.layout.clone());
+        (excerpt.level, excerpt.broker_config) = (self.level, self.broker_config.clone());
+        for topic in ids.iter().filter_map(|id| self.topic_by_id(id)) {
+            let source = topic.letter_sources().next().and_then(|name| self.topic(name.as_bytes()));
+            let followers = self.letter_followers(Some(&topic.id)).into_iter();
+            let followers = followers.filter_map(|(id, _)| self.stored_topic(&id));
+            for related in [topic].into_iter().chain(source).chain(followers) {
+                if excerpt.topic(related.name.as_bytes()).is_none() {
+                    excerpt.insert(related.clone());
+                }
+            }
+        }
+        excerpt
     }
 
     /// Whether the rules `after` may delete a record of a topic that the rules `before` keep.

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use hutong_core::shard::peers::visit::Change;
 use hutong_protocol::kafka::admin_fields::{Cause, Certainty, LOSSES_TAG, Loss};
 use hutong_protocol::kafka::record_batch::{self, NewRecord, build_full_batch};
+use hutong_protocol::kafka::share::Verdict;
 use hutong_testkit::admin::{ALTER_CONFIGS, On, allow, replace, set};
 use hutong_testkit::node::Node;
 use hutong_testkit::requests::{create_topic, list_offsets_at, produce_batch};
@@ -162,6 +163,21 @@ fn unfinished_jobs_only_count_if_the_new_retention_does_not_wait_for_them() {
     // A retention of the topic's own doesn't wait, although it is longer.
     cluster.pass_days(3);
     assert_deletes(cluster, &[(TOPIC, "retention.ms", TWO_DAYS)], 3);
+}
+
+#[test]
+fn dead_letters_count_with_the_source_whose_retention_they_follow() {
+    let cluster = &mut with_jobs();
+    let mut worker = Worker::join(cluster, "workers", HERE);
+    let jobs = worker.poll(cluster, 3).all(Verdict::Reject);
+    worker.ack(cluster, &jobs);
+    cluster.run_ms(1000);
+    let mut told = |on| {
+        let told = losses(cluster, 0, &[(on, "retention.ms", "1000")]).into_iter();
+        Vec::from_iter(told.map(|loss| format!("{} {}", loss.topic.unwrap(), loss.records)))
+    };
+    assert_eq!(told(TOPIC), ["dlq.workers 3", "t 5"]);
+    assert_eq!(told(On::Topic("dlq.workers")), ["dlq.workers 3"]);
 }
 
 #[test]

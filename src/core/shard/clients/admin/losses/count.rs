@@ -32,14 +32,8 @@ impl Admin<'_> {
     ) {
         let (mut questions, mut losses) = (Questions::new(), Vec::new());
         let before = &self.control.catalog;
-        let mut applied = None;
-        for command in commands.iter().flatten() {
-            // The response tells of a command that is refused.
-            let _ = applied.get_or_insert_with(|| before.clone()).apply(command);
-        }
-        for (after, topic) in
-            applied.iter().flat_map(|it| it.stored_topics().map(move |one| (it, one)))
-        {
+        let after = &before.after(&Vec::from_iter(commands.iter().flatten()));
+        for topic in after.stored_topics() {
             let Some((old, _)) = before.stored_partition(topic.partitions[0].key) else { continue };
             let threat = match (self.purges(before, old), self.purges(after, topic)) {
                 (false, true) => Some((Cause::InTrash, Subject::AllRecords)),
@@ -93,5 +87,5 @@ fn threat(before: (&Catalog, &Topic), after: (&Catalog, &Topic)) -> Option<(Caus
         return Some((Cause::Compaction, Subject::AllRecords));
     }
     let [old, new] = rules;
-    catalog.may_keep_less(topic, old, new).then_some((Cause::Retention, Subject::Expiring(rules)))
+    before.0.may_keep_less(topic, old, new).then_some((Cause::Retention, Subject::Expiring(rules)))
 }
