@@ -49,6 +49,12 @@ fn the_page_of_the_manual_works_as_written() {
     wait_until("the reset is in the audit log", PATIENCE, is_logged);
     script(cure).ok();
     assert_eq!(sorted_numbers(&consume(at, "orders --group billing")), Vec::from_iter(41..=101));
+
+    script("hutong cluster backup shop").ok();
+    run(at, "topic alter orders --delete-config delete.topic.enable");
+    run(at, "topic delete orders --purge");
+    script(&block(PAGE, 8).replace("/mnt/backup/", "")).ok();
+    assert_eq!(sorted_numbers(&consume(at, "orders")), Vec::from_iter(1..=101));
 }
 
 #[test]
