@@ -15,6 +15,8 @@ use super::topic_config::{Compaction, ForAllTopics, TopicConfig};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Risk {
     EndsCompaction,
+    /// `delete.topic.enable=false` no longer holds.
+    AllowsDeletion,
     /// Any record may be deleted, as when compaction begins.
     AnyRecord,
     /// The records are deleted that the first rules keep, and the second ones don't.
@@ -113,6 +115,9 @@ impl Catalog {
     /// The risk for a topic whose rules change. `None` if the new rules keep all that the old ones
     /// do.
     fn risk(&self, topic: &Topic, before: &Rules, after: &Rules) -> Option<Risk> {
+        if before.config.is_locked && !after.config.is_locked {
+            return Some(Risk::AllowsDeletion);
+        }
         match (before.config.compaction, after.config.compaction) {
             (Some(_), None) => return Some(Risk::EndsCompaction),
             (old, Some(new)) if new.may_keep_less_than(old) => return Some(Risk::AnyRecord),

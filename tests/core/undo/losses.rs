@@ -192,6 +192,18 @@ fn alter_configs_is_refused_if_its_reset_deletes_jobs_that_retention_waits_for()
 }
 
 #[test]
+fn alter_configs_never_allows_a_deletion_by_a_reset() {
+    for (on, harmless) in [(TOPIC, "max.message.bytes"), (On::Cluster, "message.max.bytes")] {
+        let cluster = &mut Layout::OneGroup.start();
+        change(cluster, &[(on, "delete.topic.enable", "false")]);
+        let told = cluster.call(0, 2, &replace(on, harmless, "2000000")).responses.remove(0);
+        let why = told.error_message.unwrap();
+        assert!(why.contains("resets delete.topic.enable=false"), "{why}");
+        assert!(why.contains("allow the deletion of topic t"), "{why}");
+    }
+}
+
+#[test]
 fn compaction_and_the_gaps_that_it_leaves_make_the_count_a_bound() {
     let cluster = &mut aged(Layout::OneGroup, &[(On::Cluster, "log.retention.ms", "-1")]);
     let mut told = |changes: &[Setting<'_>]| {

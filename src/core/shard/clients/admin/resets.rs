@@ -1,5 +1,6 @@
-//! Refuses an AlterConfigs request whose resets would delete stored records at once, or would end
-//! compaction. `metadata/resets` finds the topics that are at risk.
+//! Refuses an AlterConfigs request whose resets would delete stored records at once, would end
+//! compaction, or would allow a topic's deletion. `metadata/resets` finds the topics that are at
+//! risk.
 //!
 //! The request waits while the Raft groups of these topics are asked (`losses`). It is also refused
 //! if a group doesn't answer.
@@ -40,8 +41,13 @@ impl Admin<'_> {
         for part in 0..waiting.commands.len() {
             let Some(command) = &waiting.commands[part] else { continue };
             let risks = self.control.catalog.risks(command);
-            if let Some((topic, _)) = risks.iter().find(|(_, risk)| *risk == Risk::EndsCompaction) {
-                let harm = format!("that would end the compaction of topic {}", topic.name);
+            let certain = risks.iter().find_map(|(topic, risk)| match risk {
+                Risk::EndsCompaction => Some((*topic, "end the compaction")),
+                Risk::AllowsDeletion => Some((*topic, "allow the deletion")),
+                Risk::AnyRecord | Risk::Retention(_) => None,
+            });
+            if let Some((topic, harm)) = certain {
+                let harm = format!("that would {harm} of topic {}", topic.name);
                 self.refuse_resets(&mut waiting, part, topic, &harm);
                 continue;
             }
