@@ -116,7 +116,7 @@ pub fn list(cluster: &mut Cluster, json: bool) -> Result<()> {
     measure_all(cluster, &mut topics)?;
     if !json {
         return print(&if topics.is_empty() {
-            "the trash is empty\n".into()
+            "the trash has no topic that you may see\n".into()
         } else {
             to_text(&topics)
         });

@@ -33,7 +33,7 @@ fn the_page_of_the_manual_works_as_written() {
     follow(3).expect(0, "topic orders is back. The one that had its name is now orders.replaced");
     follow(4).expect(0, "topic orders.replaced is back");
     follow(5).expect(0, "topic scratch deleted for good");
-    assert_eq!(run(at, "topic list --deleted"), "the trash is empty\n");
+    assert_eq!(run(at, "topic list --deleted"), "the trash has no topic that you may see\n");
     follow(6).ok();
     ask(at, "topic delete orders").expect_line(1, "delete.topic.enable");
 
