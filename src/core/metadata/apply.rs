@@ -14,7 +14,7 @@ use super::move_target::Target;
 use super::placement::{PartitionPlacement, place};
 use super::setting::ConfigChange;
 use super::topic_config::TopicConfig;
-use super::trash::settings::{check_level, check_unlocked};
+use super::trash::refusals::{check_level, check_unlocked};
 use super::{Applied, CatalogError, legacy, name};
 use hutong_protocol::limits::{MOVES_MAX, PARTITIONS_MAX, TOPIC_PARTITIONS_MAX};
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId, TopicId};

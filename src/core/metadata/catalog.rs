@@ -275,7 +275,7 @@ impl Catalog {
         self.layout.groups.len() as u32
     }
 
-    /// The number of partitions in a group, with those in the trash and those that are moving there.
+    /// The number of partitions in a group, with those in the trash and those that move there.
     pub fn partitions_in(&self, group: RaftGroupId) -> u32 {
         self.loads.get(group.0 as usize).copied().unwrap_or(0)
     }

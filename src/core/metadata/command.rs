@@ -20,7 +20,7 @@ use super::moves::MoveChange;
 use super::origins::FirstSettings;
 use super::setting::{LONG_VALUE_BYTES_MAX, SETTING_NAME_BYTES_MAX, SETTINGS_MAX};
 use super::share_groups::ShareChange;
-use super::trash::TrashChange;
+use super::trash::change::TrashChange;
 use hutong_protocol::limits::{
     CONSUMER_GROUP_NAME_BYTES_MAX, MOVES_MAX, NODES_MAX, TOPIC_NAME_BYTES_MAX,
 };

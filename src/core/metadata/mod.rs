@@ -34,6 +34,7 @@
 //! - `topic_settings`, `broker_config`: the tables of all settings of topics and of brokers
 //! - `broker_facts`: the broker settings that no command stores, such as the numbers of replicas
 //! - `transaction_config`: the settings of transactions
+//! - `transaction_version`: the feature that selects their protocol
 //! - `balance_config`: the settings for balancing by load
 //! - `bucket_config`: the settings that concern a bucket
 //! - `topic_config`: the settings of one topic, parsed once
@@ -96,6 +97,7 @@ mod spreading;
 pub mod topic_config;
 mod topic_settings;
 mod transaction_config;
+mod transaction_version;
 mod trash;
 mod without_effect;
 mod words;

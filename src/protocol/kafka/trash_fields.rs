@@ -12,6 +12,7 @@ use super::text;
 use crate::limits::{TOPIC_NAME_BYTES_MAX, TRASH_PARTITIONS_MAX};
 use crate::model::codec::{DecodeError, Reader, put_list, put_option, put_text, read_list};
 use crate::model::ids::TopicId;
+pub use crate::model::restore::{Replaced, Restore};
 
 /// Kafka numbers its own tags from 0, and Metadata has the lower ones from 10,000 on in use.
 const TAG: i32 = 10_004;
@@ -46,23 +47,6 @@ pub struct DeletedTopic {
     pub records: u64,
     /// The size of one replica on its disk.
     pub bytes: u64,
-}
-
-/// The part of a CreateTopics request that takes a topic out of the trash.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Restore {
-    /// The topic in the trash. It keeps this id, unless it gets another name.
-    pub id: TopicId,
-    /// The topic that has the wanted name, and gives it up in the same step.
-    pub replaces: Option<Replaced>,
-}
-
-/// A topic that gives its name to a restored one.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Replaced {
-    pub id: TopicId,
-    /// The name under which it goes on, with a new id. Without one it goes to the trash.
-    pub new_name: Option<String>,
 }
 
 /// What a DeleteTopics request does to all of its topics.
@@ -147,30 +131,8 @@ impl Restore {
 
     /// The restore that a part of a request asks for, if it has the field.
     pub fn of(topic: &CreatableTopic) -> Option<Result<Restore, DecodeError>> {
-        Some(Restore::decode(&mut Reader::new(topic.unknown_tagged_fields.get(&TAG)?)))
-    }
-
-    /// Appends the bytes that a request and a command of the catalog have.
-    pub fn encode(&self, out: &mut Vec<u8>) {
-        out.extend(self.id.0);
-        put_option(out, self.replaces.as_ref(), |out, replaced| {
-            out.extend(replaced.id.0);
-            put_option(out, replaced.new_name.as_deref(), put_text);
-        });
-    }
-
-    /// Reads what [`Restore::encode`] has written.
-    ///
-    /// # Errors
-    /// If the bytes end early, or the name is too long.
-    pub fn decode(reader: &mut Reader<'_>) -> Result<Restore, DecodeError> {
-        let id = reader.topic_id()?;
-        let replaces = reader.option(|reader| {
-            let id = reader.topic_id()?;
-            let new_name = reader.option(|reader| reader.text(TOPIC_NAME_BYTES_MAX))?;
-            Ok(Replaced { id, new_name: new_name.map(str::to_owned) })
-        })?;
-        Ok(Restore { id, replaces })
+        let reader = &mut Reader::new(topic.unknown_tagged_fields.get(&TAG)?);
+        Some(Restore::decode(reader, TOPIC_NAME_BYTES_MAX))
     }
 }
 

@@ -8,6 +8,7 @@
 //! - `ack_level`: the levels of acknowledgement
 //! - `moves`: why a partition moves, why its move waits, and why it was cancelled
 //! - `letters`: the names of the settings of topics for dead letters
+//! - `restore`: which topic leaves the trash, and which one it replaces
 //! - `time`: times as values
 //! - `text`: decodes text files, and makes text from outside safe to print
 //! - `units`: durations and sizes as people write them
@@ -24,6 +25,7 @@ pub mod letters;
 pub mod moves;
 pub mod position;
 pub mod release;
+pub mod restore;
 pub mod text;
 pub mod time;
 pub mod units;

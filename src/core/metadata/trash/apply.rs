@@ -2,7 +2,8 @@
 
 use std::rc::Rc;
 
-use super::settings::{self, TRASH_MS};
+use super::refusals::{check_unlocked, has_own_lock};
+use super::settings::TRASH_MS;
 use super::{Cause, Comeback, Expiry, Purged, Restoration, TrashChange, Trashed};
 use crate::metadata::{Applied, Catalog, CatalogError, Topic};
 use hutong_protocol::limits::{PARTITIONS_MAX, TRASH_PARTITIONS_MAX};
@@ -59,7 +60,7 @@ impl Catalog {
         let (stays, cause) = match change {
             TrashChange::Purge { id, since } => {
                 let trashed = self.trash.get(id).filter(|trashed| trashed.since == *since);
-                settings::check_unlocked(&trashed.ok_or(CatalogError::NotInTrash)?.topic)?;
+                check_unlocked(&trashed.ok_or(CatalogError::NotInTrash)?.topic)?;
                 (vec![*since], Cause::Asked)
             }
             TrashChange::Expire(expiries) if !self.broker_config.holds_retention => {
@@ -100,8 +101,8 @@ impl Catalog {
                 check_other_name(owner, new_name)?;
                 // A lock on the whole cluster is often the first answer to a mass deletion, and
                 // must not keep that from being undone.
-                if settings::has_own_lock(owner) {
-                    settings::check_unlocked(owner)?;
+                if has_own_lock(owner) {
+                    check_unlocked(owner)?;
                 }
             }
             None if owner.config.trash_ms == 0 => {
@@ -110,7 +111,7 @@ impl Catalog {
                      it have another name."
                 )));
             }
-            None => settings::check_unlocked(owner)?,
+            None => check_unlocked(owner)?,
         }
         Ok((trashed.since, Some(owner.id)))
     }

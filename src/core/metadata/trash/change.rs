@@ -1,14 +1,13 @@
-//! The commands about the trash, with their bytes and their words for the audit log.
+//! The commands about the trash, and their bytes.
 //!
 //! A purge names a topic's stay in the trash, and not only the topic. So a purge that is under way
 //! can't destroy a topic that has been restored meanwhile, even if it was deleted again.
 
-use crate::metadata::Catalog;
 use crate::metadata::epochs::{Terms, put_terms, read_terms};
-use hutong_protocol::kafka::trash_fields::{Replaced, Restore};
 use hutong_protocol::limits::TOPIC_NAME_BYTES_MAX;
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list, put_text, read_list};
 use hutong_protocol::model::ids::{NodeId, TopicId};
+use hutong_protocol::model::restore::Restore;
 use hutong_protocol::model::time::Wallclock;
 
 /// How many expired topics one command purges.
@@ -112,7 +111,7 @@ impl TrashChange {
                 at: Wallclock(reader.i64()?),
             },
             2 => TrashChange::Restore(Box::new(Restoration {
-                asked: Restore::decode(reader)?,
+                asked: Restore::decode(reader, TOPIC_NAME_BYTES_MAX)?,
                 name: reader.text(TOPIC_NAME_BYTES_MAX)?.to_owned(),
                 new_ids: [reader.topic_id()?, reader.topic_id()?],
                 terms: read_terms(reader)?,
@@ -125,34 +124,5 @@ impl TrashChange {
             5 => TrashChange::GiveWay { node: NodeId(reader.u32()?), until: reader.u64()? },
             tag => return Err(DecodeError::UnknownTag { what: "change of the trash", tag }),
         })
-    }
-}
-
-impl Catalog {
-    /// Describes what a command about the trash would do to this catalog. Several topics there may
-    /// have one name, so their ids are told, too.
-    pub(in crate::metadata) fn trash_change_in_words(&self, change: &TrashChange) -> String {
-        let name = |id: &TopicId| {
-            self.stored_topic(id).map_or_else(|| id.to_string(), |topic| topic.name.to_string())
-        };
-        let what = change.name();
-        match change {
-            TrashChange::Put { id, .. } => format!("{what} {}", name(id)),
-            TrashChange::Purge { id, .. } => format!("{what} {} with id {id}", name(id)),
-            TrashChange::Restore(restoration) => {
-                let Restoration { asked: Restore { id, replaces }, name: new, .. } = &**restoration;
-                let old = name(id);
-                let renamed = if old == *new { String::new() } else { format!(" as {new}") };
-                let replaced = match replaces {
-                    None => String::new(),
-                    Some(Replaced { new_name: None, .. }) => format!(", delete topic {new}"),
-                    Some(Replaced { new_name: Some(other), .. }) => {
-                        format!(", rename topic {new} to {other}")
-                    }
-                };
-                format!("{what} {old} with id {id}{renamed}{replaced}")
-            }
-            TrashChange::Expire(_) | TrashChange::GiveWay { .. } => what.to_owned(),
-        }
     }
 }

@@ -5,9 +5,11 @@
 //! towards their groups. `Catalog::was_deleted` stays false for them, and all code that cleans up
 //! waits until the topic is *purged*.
 //!
-//! - `change`: the commands, their bytes and their words
+//! - `change`: the commands and their bytes
+//! - `words`: describes them for the audit log
 //! - `apply`: checks the commands, and carries them out
 //! - `settings`: `hutong.trash.ms` and `delete.topic.enable`
+//! - `refusals`: what those settings forbid
 //! - `section`: the trash in the encoded catalog
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,9 +24,11 @@ use hutong_protocol::model::ids::{NodeId, PartitionKey, TopicId};
 use hutong_protocol::model::time::Wallclock;
 
 mod apply;
-mod change;
+pub(super) mod change;
+pub(super) mod refusals;
 mod section;
 pub(super) mod settings;
+mod words;
 
 pub(crate) use change::EXPIRIES_PER_COMMAND_MAX;
 pub use change::{Expiry, Restoration, TrashChange};

@@ -13,6 +13,7 @@ use crate::base::{PartitionId, SECOND};
 use crate::checkers::{Checker, liveness};
 use crate::kafka::Topic;
 use crate::machine::{Host, Replica};
+use hutong_core::metadata::Catalog;
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId};
 
 /// How long a node may act on a catalog that is out of date.
@@ -98,9 +99,10 @@ impl Checker<'_> {
         let Some(group) = consensus.group_of(partition) else { return false };
         let key = consensus.placement.keys[partition];
         let is_sealed = |replica: &Replica| replica.log.stores.moves.seals().contains_key(&key);
+        let knows = |catalog: &Catalog| catalog.stored_partition(key).is_some();
         self.hosts.iter().enumerate().any(|(node, host)| {
             let has_catalog = host.is_ready()
-                && host.running().all(|running| running.shard.catalog().stored_partition(key).is_some())
+                && host.running().all(|running| knows(running.shard.catalog()))
                 && host.catalog_version() == self.newest_catalog_near(node)
                 // News also comes over a link that works in one direction, or has failed since.
                 && host.node.as_ref().is_some_and(|it| it.heard_catalog <= host.catalog_version())

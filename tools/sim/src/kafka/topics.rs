@@ -57,8 +57,8 @@ impl Topic {
 #[derive(Debug, Default)]
 pub struct Topics {
     pub by_name: BTreeMap<String, Topic>,
-    /// The topics that `clients/tenant` has created, which all have the same name. No name in `by_name`
-    /// is used twice.
+    /// The topics that `clients/tenant` has created, which all have the same name. No name in
+    /// `by_name` is used twice.
     pub reused: Vec<Topic>,
     /// The topics that `clients/swapper` has created, which take each other's names.
     pub swapped: Vec<Topic>,
