@@ -10,6 +10,7 @@ use super::choice::Scope;
 use super::compare::{Comparison, Question};
 use super::differences::Effect;
 use super::places::AllEnds;
+use super::restore::BACKUP;
 use super::wait::{Hopeless, WaitArgs};
 use crate::cli::nearest;
 use crate::cli::output::{human_count, or_dash, plural, print, table};
@@ -100,7 +101,9 @@ impl PromoteArgs {
             let (names, question) = (missing.join(", "), nearest::topic(target, &missing));
             bail!(Hopeless(format!("the target has no topic {names}{question}")));
         }
-        topics.retain(|topic| source_of(topic).is_some());
+        // An unfinished restore is only opened by its name, since it lacks records.
+        let is_meant = |origin: &str| !self.all || !origin.starts_with(BACKUP);
+        topics.retain(|topic| source_of(topic).is_some_and(is_meant));
         let jobs = LetterTopics::default().among(target, &topics)?;
         topics.retain(|topic| {
             let name = &name(topic);

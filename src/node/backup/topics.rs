@@ -17,6 +17,8 @@ pub struct StoredTopic {
     pub id: Uuid,
     /// When the topic was deleted, in milliseconds since 1970, if it is in the backup's trash.
     pub deleted_at_ms: Option<i64>,
+    /// The origin of the topic, if it was a mirror's copy.
+    pub mirror_source: Option<String>,
     pub partitions: usize,
     /// How many offsets lie between the starts and the ends of its partitions.
     pub records: u64,
@@ -40,6 +42,7 @@ impl StoredTopic {
             name: topic.name.to_string(),
             id: Uuid::from_bytes(topic.id.0),
             deleted_at_ms: catalog.trash().get(&topic.id).map(|trashed| trashed.at.0),
+            mirror_source: topic.config.mirror_source().cloned(),
             partitions: topic.partitions.len(),
             records: 0,
             replicas: unusual_replicas(&groups, catalog),

@@ -251,7 +251,7 @@ fn a_killed_restore_leaves_nothing_behind_and_goes_on_with_the_same_backup() {
         hutong cluster backup place
         echo newer | hutong produce orders
         hutong cluster backup place
-        hutong topic delete orders
+        hutong topic delete orders --purge
         has_begun() { [[ $(hutong consume orders --until-end) ]]; }
         has_ended() { ! grep -qs '^State:.[^Z]' "/proc/$node/status"; }
         for victims in command both; do
@@ -264,8 +264,11 @@ fn a_killed_restore_leaves_nothing_behind_and_goes_on_with_the_same_backup() {
             await has_ended
             [[ $victims == both ]] || is_tidy
         done
-        echo early | refuses 'mirror' produce orders
+        says 'no copy is left' mirror promote --all --force
+        echo early | refuses 'being restored' produce orders
         refuses 'unfinished restore of another backup' topic restore place/000002 orders
+        hutong cluster backup halfway
+        refuses 'has only a part' topic restore halfway orders --as half
         says 000001 topic restore place orders
         hutong consume orders --until-end | cmp - sent
         is "$(hutong consume orders -g billing --until-end | wc -l)" 10

@@ -33,7 +33,7 @@ use node::TemporaryNode;
 
 /// The origin of a restored topic has this word and the backup's identity where that of a mirrored
 /// one has a cluster's id. So neither a mirror nor another backup goes on with its copy.
-const BACKUP: &str = "backup:";
+pub const BACKUP: &str = "backup:";
 
 #[derive(Debug, Args)]
 #[command(

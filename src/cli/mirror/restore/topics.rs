@@ -3,7 +3,7 @@
 use anyhow::{Result, bail};
 use serde_json::json;
 
-use super::{RestoreArgs, records};
+use super::{BACKUP, RestoreArgs, records};
 use crate::cli::output::{human_count, print_as, table};
 use crate::cli::stored::{ago, described, named};
 use hutong_node::backup::extract::Chosen;
@@ -24,6 +24,7 @@ pub fn list(stored: &Stored, is_json: bool) -> Result<()> {
             "consumer_groups": topic.consumer_groups,
             "share_groups": topic.share_groups,
             "deleted_at_ms": topic.deleted_at_ms,
+            "unfinished": is_unfinished(topic),
         })
     };
     let row = |topic: &StoredTopic| {
@@ -33,7 +34,7 @@ pub fn list(stored: &Stored, is_json: bool) -> Result<()> {
             human_count(topic.records),
             (topic.consumer_groups.len() + topic.share_groups.len()).to_string(),
             topic.id.to_string(),
-            topic.deleted_at_ms.map(|ms| format!("deleted {}", ago(ms))).unwrap_or_default(),
+            remarks(topic).collect::<Vec<_>>().join(", "),
         ]
     };
     print_as(
@@ -57,6 +58,11 @@ pub fn choose(stored: &Stored, args: &RestoreArgs, new_names: Vec<String>) -> Re
             found.retain(is_meant);
         }
         match found[..] {
+            [topic] if is_unfinished(topic) && !is_meant(&topic) => bail!(
+                "{backup} was made while topic {old_name} was being restored, and has only a part \
+                 of it: take an earlier backup with --before TIME, or that part with {}",
+                as_option(topic)
+            ),
             [topic] => chosen.push(Chosen { stored: topic.clone(), name }),
             [] => {
                 let meant = nearest(old_name, all.iter().map(|topic| topic.name.as_str()));
@@ -88,7 +94,17 @@ fn has_id(topic: &StoredTopic, typed: &str) -> bool {
     typed.parse().ok() == Some(topic.id)
 }
 
+/// Whether the backup has caught the topic in the middle of a restore.
+fn is_unfinished(topic: &StoredTopic) -> bool {
+    topic.mirror_source.as_ref().is_some_and(|origin| origin.starts_with(BACKUP))
+}
+
+fn remarks(topic: &StoredTopic) -> impl Iterator<Item = String> {
+    let deleted = topic.deleted_at_ms.map(|ms| format!("deleted {}", ago(ms)));
+    deleted.into_iter().chain(is_unfinished(topic).then(|| "unfinished restore".into()))
+}
+
 fn as_option(topic: &StoredTopic) -> String {
-    let deleted = topic.deleted_at_ms.map(|ms| format!(", deleted {}", ago(ms)));
-    format!("--id {} ({}{})", topic.id, records(topic.records), deleted.unwrap_or_default())
+    let facts = Vec::from_iter([records(topic.records)].into_iter().chain(remarks(topic)));
+    format!("--id {} ({})", topic.id, facts.join(", "))
 }

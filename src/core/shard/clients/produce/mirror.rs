@@ -17,7 +17,8 @@ use hutong_protocol::model::time::Now;
 /// The refusal of a producer.
 pub(super) const IS_MIRROR: ProduceOutcome = Refused(
     ErrorCode::POLICY_VIOLATION,
-    "this topic is a mirror: 'hutong mirror promote' opens it to producers",
+    "this topic is a mirror, or is being restored: 'hutong mirror promote' opens a mirror to \
+     producers, and 'hutong topic restore' finishes a restore",
 );
 /// The refusal of a mirror.
 pub(super) const IS_OPEN: ProduceOutcome =
