@@ -4,10 +4,11 @@ use anyhow::{Result, ensure};
 use clap::Args;
 
 use super::trash::{Choice, drop_namesakes, report};
+use crate::cli::complain;
 use crate::cli::output::{plural, print};
 use hutong_client::cluster::Cluster;
 use hutong_client::command_line::UsageError;
-use hutong_client::topic::trash::{Outcome, Wanted, records_of, undelete};
+use hutong_client::topic::trash::{Outcome, Wanted, emptied, records_of, undelete};
 use hutong_protocol::model::text::printable;
 
 #[derive(Debug, Args)]
@@ -47,7 +48,7 @@ pub fn run(cluster: &mut Cluster, args: &UndeleteArgs) -> Result<()> {
         name: args.new_name.as_deref().unwrap_or(&topic.name),
     });
     let wanted = Vec::from_iter(wanted);
-    let (mut said, mut taken) = (String::new(), Vec::new());
+    let (mut said, mut back, mut taken) = (String::new(), Vec::new(), Vec::new());
     let outcomes = undelete(cluster, &wanted, args.replace)?;
     for ((topic, Wanted { name, .. }), outcome) in topics.iter().zip(wanted).zip(outcomes) {
         let old = printable(&topic.name);
@@ -57,12 +58,19 @@ pub fn run(cluster: &mut Cluster, args: &UndeleteArgs) -> Result<()> {
                 let other = replaced.map(|new| format!(". The one that had its name is now {new}"));
                 let (renamed, other) = (renamed.unwrap_or_default(), other.unwrap_or_default());
                 said += &format!("topic {old} is back{renamed}{other}\n");
+                back.push(name);
             }
             Ok(Outcome::NameTaken) => taken.push(name),
             Err(why) => failures.push(format!("can't bring topic {old} back: {why}")),
         }
     }
     print(&said)?;
+    for name in emptied(cluster, &back) {
+        complain(&format!(
+            "topic {name} has no records left, since retention goes on in the trash: 'hutong topic \
+             restore' takes them from a backup"
+        ));
+    }
     failures.splice(..0, why_taken(cluster, &taken));
     report(&failures)
 }

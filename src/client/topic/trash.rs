@@ -1,6 +1,6 @@
 //! Lists the deleted topics that a Hutong cluster keeps, brings them back, and purges them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -194,6 +194,22 @@ pub fn records_of(cluster: &mut Cluster, name: &str) -> Option<u64> {
     let is_whole = found.len() == topics.first()?.partitions.len().max(1);
     let each = found.into_values().map(|ends| ends.ok().map(|it| it.records_end - it.earliest));
     each.sum::<Option<i64>>().filter(|_| is_whole).map(|sum| sum.max(0) as u64)
+}
+
+/// The topics among these that have had records, and have none left. Topics whose leaders don't
+/// tell are left out.
+pub fn emptied(cluster: &mut Cluster, names: &[&str]) -> Vec<String> {
+    let names = Vec::from_iter(names.iter().map(|name| (*name).to_owned()));
+    let Ok(told) = cluster.metadata(Some(&names)) else { return Vec::new() };
+    let (mut had_records, mut may_have_records) = (BTreeSet::new(), BTreeSet::new());
+    for ((topic, _), ends) in offsets(cluster, &told.topics) {
+        match ends {
+            Ok(ends) if ends.records_end > ends.earliest => may_have_records.insert(topic),
+            Ok(ends) => ends.earliest > 0 && had_records.insert(topic),
+            Err(_) => may_have_records.insert(topic),
+        };
+    }
+    had_records.difference(&may_have_records).map(|topic| topic.to_string()).collect()
 }
 
 /// Deletes topics of the trash for good, and returns the outcome for each. The ids must be from a

@@ -108,6 +108,17 @@ fn a_purge_is_final_and_touches_no_live_topic() {
 }
 
 #[test]
+fn undelete_says_if_retention_has_emptied_the_topic() {
+    let broker = Broker::small(1, &[]).with_timings("retention=100");
+    let at = &broker.address();
+    run(at, "topic create t --config retention.ms=1000");
+    produce(at, "t", "1\n");
+    run(at, "topic delete t");
+    wait_until("the record expires", PATIENCE, || deleted(at, "records") == [0]);
+    ask(at, "topic undelete t").expect(0, "topic t has no records left");
+}
+
+#[test]
 fn a_cluster_without_a_trash_says_that_a_deletion_is_final() {
     let broker = Broker::start(1, &["--cluster-level", "5"]);
     let at = &broker.address();
