@@ -371,7 +371,9 @@ mod tests {
     #[test]
     fn small_buffers_that_are_replaced_when_their_regions_drain_keep_no_pages() {
         own_thread(|| {
-            let pairs = (0..500).map(|_| (DiskBuffer::take(4096), DiskBuffer::take(1 << 20)));
+            // The pairs leave no gaps, into which the small buffers would gather.
+            let pair = |_| (DiskBuffer::take(4096), DiskBuffer::take((1 << 20) - 4096));
+            let pairs = (0..500).map(pair);
             let (mut small, large): (Vec<_>, Vec<_>) = pairs.unzip();
             drop(large);
             while release_surplus() {}
