@@ -51,7 +51,7 @@ fn groups_without_a_leader_only_stop_a_backup_if_they_have_partitions() {
     let copy = || ask(&nodes.bootstrap(), &format!("backup {} {}", from.display(), to.display()));
     back_up(&nodes, &place, "").expect_line(1, "has no leader");
     copy().expect_line(1, "has no leader");
-    run(&nodes, "hutong topic delete few");
+    run(&nodes, "hutong topic delete few --purge");
     back_up(&nodes, &place, "").ok();
     copy().ok();
     let script = "hutong topic create few --replication-factor 2 --partitions 6 >/dev/null
