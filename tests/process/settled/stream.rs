@@ -105,9 +105,9 @@ impl Stream {
     }
 
     /// Makes the topic `plain`. A node keeps segments of large batches as its dense files, and
-    /// copies batches below 8 KiB. `keeps` chooses between them.
+    /// copies batches below 8 KiB if they stay for long. `keeps` chooses between them.
     pub fn to_settle(client: &mut Client, keeps: bool) -> Stream {
-        let plain = Stream::plain(client, "plain", &[]);
+        let plain = Stream::plain(client, "plain", &[("retention.ms", "-1")]);
         if keeps { plain } else { Stream { words: SMALL_WORDS, ..plain } }
     }
 
