@@ -2,6 +2,7 @@
 //! leaders follow the load.
 
 use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::MetadataRequest;
 
@@ -80,7 +81,14 @@ fn balance_across_a_failed_link() {
     changed(&all, &["balance"]);
     network.cut(0, 2);
     network.cut(2, 0);
-    wait_until("node 2 leads all", LONG_PATIENCE, || told_leaders(middle, "t") == [2000].into());
+    // A lead may still change hands while the news of the failed link spreads.
+    let mut since = Instant::now();
+    wait_until("node 2 keeps all leads", LONG_PATIENCE, || {
+        if told_leaders(middle, "t") != [2000].into() {
+            since = Instant::now();
+        }
+        since.elapsed() > Duration::from_secs(2)
+    });
     let waiting = "not led by the planned node yet: group ";
     let shown = changed(&middle.address(), &["balance", "--dry-run"]);
     assert!(shown.starts_with(waiting) && !shown.contains("nothing to move"), "{shown}");
