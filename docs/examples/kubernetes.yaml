@@ -68,7 +68,7 @@ metadata:
     app.kubernetes.io/instance: "hutong"
 data:
   PEERS: 0@hutong-0.hutong.hutong.svc:9092,1@hutong-1.hutong.hutong.svc:9092,2@hutong-2.hutong.hutong.svc:9092
-  WANTED_FILE: apply-61c05ab9
+  WANTED_FILE: apply-4e9d6b35
 ---
 # Source: hutong/templates/secrets.yaml
 apiVersion: rbac.authorization.k8s.io/v1
