@@ -50,13 +50,13 @@ fn an_early_expiry_is_found() {
 #[test]
 #[ignore = "takes long"]
 fn a_shard_that_drops_the_partitions_of_the_trash_is_found() {
-    breaks(with_trash(nodes(1)), Lie::DropsTrashedPartitions, 1, "lacks partition");
+    breaks(with_trash(nodes(1)), Lie::DropsTrashedPartitions, 2, "has another trash");
 }
 
 #[test]
 #[ignore = "takes long"]
 fn a_restart_that_loses_the_trash_is_found() {
-    breaks(with_trash(nodes(1)), Lie::EncodesNoTrash, 1, "trash: ");
+    breaks(with_trash(nodes(1)), Lie::EncodesNoTrash, 7, "trash: ");
 }
 
 #[test]
