@@ -25,7 +25,7 @@ const GROUPS_MAX: usize = 8;
 /// If a request to remove a node got no response, it can't take effect any more after this time.
 const FORGOTTEN: u64 = 10 * SECOND;
 /// Parts of refusals that depend on the current situation and not on the layout.
-const PASSING: [&str; 12] = [
+const PASSING: [&str; 13] = [
     STILL_NEEDED,
     visit::LEFT,
     "can't be reached, so it can't stay",
@@ -34,6 +34,7 @@ const PASSING: [&str; 12] = [
     "can't be reached, so it can't lead",
     "can't be reached, and a balance needs all nodes",
     "doesn't know its cluster yet",
+    "waits for the cluster to rise",
     "has no controller at the moment",
     OVERTAKEN,
     "that is no majority",
