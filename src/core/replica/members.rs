@@ -120,11 +120,14 @@ impl Members {
         self.voters.iter().copied().find(goes).map(Step::Remove)
     }
 
-    /// The voters and learners with which a Raft group starts after a restart. `self` is the list
-    /// in its checkpoint, and `found` has the later lists in its journal. The last of them is left
-    /// out, since it may not be committed.
-    pub fn at_start(self, mut found: Vec<Members>) -> Members {
-        found.pop();
+    /// The voters and learners with which a Raft group starts on `own` after a restart. `self` is
+    /// the list in its checkpoint, and `found` has the later lists in its journal. The last of them
+    /// is left out, since it may not be committed.
+    ///
+    /// A list that makes `own` the only voter counts at once. Each majority of the list before it
+    /// includes `own`, and the other voter may already have deleted the group.
+    pub fn at_start(self, mut found: Vec<Members>, own: NodeId) -> Members {
+        found.pop_if(|last| !last.is_only_voter(own));
         found.pop().filter(|members| members.version > self.version).unwrap_or(self)
     }
 
@@ -293,11 +296,16 @@ mod tests {
         let formed = Members::formed(nodes(&[1]));
         let first = formed.after(Step::AddLearner(NodeId(2)));
         let second = first.after(Step::Promote(NodeId(2)));
-        assert_eq!(formed.clone().at_start(vec![]), formed);
-        assert_eq!(formed.clone().at_start(vec![first.clone()]), formed);
-        assert_eq!(formed.clone().at_start(vec![first.clone(), second.clone()]), first);
+        let own = NodeId(2);
+        assert_eq!(formed.clone().at_start(vec![], own), formed);
+        assert_eq!(formed.clone().at_start(vec![first.clone()], own), formed);
+        assert_eq!(formed.clone().at_start(vec![first.clone(), second.clone()], own), first);
         // The checkpoint may already cover changes that lie behind it.
-        assert_eq!(second.clone().at_start(vec![first.clone(), second.clone()]), second);
+        assert_eq!(second.clone().at_start(vec![first.clone(), second.clone()], own), second);
+
+        let alone = second.after(Step::Remove(NodeId(1)));
+        assert_eq!(second.clone().at_start(vec![alone.clone()], own), alone);
+        assert_eq!(second.clone().at_start(vec![alone], NodeId(1)), second);
     }
 
     #[test]

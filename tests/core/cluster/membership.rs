@@ -118,6 +118,27 @@ fn the_node_with_the_only_copy_serves_and_is_not_forgotten_until_another_has_it(
     assert_eq!(cluster.fetch(taker, "t", 0), Outcome::At(4));
 }
 
+#[test]
+fn the_new_node_of_an_only_copy_serves_after_a_crash_before_its_next_checkpoint() {
+    let (mut cluster, group) = with_only_copy();
+    begin_removal(&mut cluster);
+    let taker = cluster.catalog().layout().holders(group)[0].0 as usize;
+    let_copies_begin(&mut cluster);
+    cluster.pass_until(15_000, |cluster| {
+        let held = cluster.shard(taker).and_then(|shard| shard.groups().get(group));
+        held.is_some_and(|held| held.log.replica.group_members().voters.len() == 2)
+    });
+    cluster.hang(taker, |output| matches!(output, Output::WriteCheckpoint { .. }));
+    cluster.run_ms(15_000);
+    assert_eq!(cluster.groups_of(LEAVER), 0);
+
+    cluster.kill(taker);
+    cluster.take_hanging(taker);
+    cluster.restart(taker);
+    cluster.run_ms(5000);
+    assert_eq!(cluster.produce(taker, "t", -1), Outcome::At(3));
+}
+
 /// Group 0 may take a node in again just after another node has seen it without that member.
 #[test]
 fn the_leader_of_the_catalog_refuses_a_layout_that_forgets_one_of_its_members() {

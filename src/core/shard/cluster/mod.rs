@@ -69,6 +69,9 @@ pub struct Cluster {
     leaders: Vec<Option<Leader>>,
     /// The replicas that are in sync, as the leader of each group has last told them.
     in_sync: BTreeMap<RaftGroupId, InSync>,
+    /// The nodes that were ever reported as in sync. They count as voters until a leader has told
+    /// the members.
+    once_in_sync: BTreeMap<RaftGroupId, BTreeSet<NodeId>>,
     /// The members of each group, as its leader has last told them.
     told_members: BTreeMap<RaftGroupId, MembersTold>,
     pub overview: Overview,
@@ -110,6 +113,7 @@ impl Cluster {
             holders: formed.groups.into_iter().map(|place| place.nodes).collect(),
             epoch: formed.epoch,
             in_sync: BTreeMap::new(),
+            once_in_sync: BTreeMap::new(),
             told_members: BTreeMap::new(),
             overview: Overview::default(),
             has_transactions: false,

@@ -153,8 +153,8 @@ impl Cluster {
         let told = self.last_known_members(group).filter(|_| self.has_others());
         let mut voters = told.map_or(self.holders(group), |members| &members.voters).to_vec();
         // A leader's news may be known before its members are.
-        let in_sync = self.in_sync.get(&group).filter(|_| self.members_of(group).is_none());
-        let in_sync = in_sync.into_iter().flat_map(|told| told.nodes.iter().copied());
+        let in_sync = self.once_in_sync.get(&group).filter(|_| self.members_of(group).is_none());
+        let in_sync = in_sync.into_iter().flatten().copied();
         for node in in_sync.chain(self.leading(group).map(|leader| leader.node)) {
             if !voters.contains(&node) {
                 voters.push(node);
@@ -202,6 +202,7 @@ impl Cluster {
         let is_new = known.is_none_or(|known| known.term <= told.term && known != told);
         if is_new {
             self.in_sync.insert(told.group, told.clone());
+            self.once_in_sync.entry(told.group).or_default().extend(&told.nodes);
         }
         is_new
     }
@@ -212,5 +213,23 @@ impl Cluster {
             let leader = self.leading(in_sync.group);
             leader.is_some_and(|leader| leader.node == node && leader.term == in_sync.term)
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shard::boundary::config::tests::config;
+    use hutong_protocol::model::position::Term;
+
+    #[test]
+    fn a_voter_that_falls_behind_stays_listed_while_the_members_are_unknown() {
+        let (group, own, unplanned) = (RaftGroupId(0), NodeId(0), NodeId(1));
+        let mut cluster = Cluster::new(&config());
+        cluster.members.push(unplanned);
+        for nodes in [vec![own, unplanned], vec![own]] {
+            cluster.learn_in_sync(&InSync { group, term: Term(1), nodes });
+            assert_eq!(cluster.voters(group), [own, unplanned]);
+        }
     }
 }

@@ -233,7 +233,8 @@ fn doubt(config: &ShardConfig, files: &GroupFiles, found: &Replayed) -> Option<D
 }
 
 fn members_at_start(config: &ShardConfig, group: RaftGroupId, found: &Replayed) -> Members {
-    known_members(config, group, found.members.clone()).at_start(member_changes(found))
+    let checkpointed = known_members(config, group, found.members.clone());
+    checkpointed.at_start(member_changes(found), config.node)
 }
 
 fn member_changes(found: &Replayed) -> Vec<Members> {
