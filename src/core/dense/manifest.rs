@@ -320,6 +320,10 @@ impl Manifest {
     /// A partition's blocks, from the first one that ends behind `offset`.
     pub fn blocks_from(&self, key: PartitionKey, offset: Offset) -> &[Block] {
         let Some(row) = self.rows.get(&key) else { return &[] };
+        // Most consumers are behind all blocks. A search would miss the CPU's cache at each step.
+        if row.blocks.last().is_none_or(|last| last.next <= offset) {
+            return &[];
+        }
         &row.blocks[row.blocks.partition_point(|block| block.next <= offset)..]
     }
 
