@@ -11,11 +11,14 @@ impl Shard {
         if self.again {
             return Some(Time(0));
         }
-        let groups = self.groups.iter().map(|group| match group.is_idle() {
-            true => group.log.settled.due,
-            false => timers_of(&group.log).into_iter().flatten().min(),
-        });
-        groups.chain(self.timers()).flatten().min()
+        let mut next = earliest(self.timers());
+        for group in self.groups.iter() {
+            next = next.min(match group.is_idle() {
+                true => earliest([group.log.settled.due]),
+                false => earliest(timers_of(&group.log)),
+            });
+        }
+        Some(next).filter(|next| *next != Time::NEVER)
     }
 
     /// The timers that exist once in a shard, and not once for each group.
@@ -66,6 +69,12 @@ impl Shard {
             self.serving.next_deadline(),
         ]
     }
+}
+
+/// The compiler unrolls this loop, which it doesn't do for `flatten` and `min`.
+#[inline(always)]
+fn earliest<const COUNT: usize>(timers: [Option<Time>; COUNT]) -> Time {
+    timers.iter().fold(Time::NEVER, |next, timer| next.min(timer.unwrap_or(Time::NEVER)))
 }
 
 /// The timers that each group has. An idle group only has that of settling.
