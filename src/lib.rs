@@ -1,7 +1,9 @@
 //! Hutong, a message broker for Linux.
 //!
-//! This crate has the commands and the page. The broker is in the crates beside them.
-//! `docs/ARCHITECTURE.md` is the map.
+//! This crate has the commands, the page, and records over HTTP. The broker is in the crates beside
+//! them. `docs/ARCHITECTURE.md` is the map.
 
 pub mod cli;
+mod json;
 pub mod page;
+pub mod rest;

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import inputs
+import over_http
 from rig import Bench
 
 KCAT = "kcat -b $HUTONG_BOOTSTRAP"
@@ -30,6 +31,7 @@ def documents(bench: Bench) -> None:
     )
     bench.route("GET page/api/due", topic="plain", partition=partition, **{"from": str(offset), "to": str(end)})
     bench.route("POST page/api/change/send-record", f"{KCAT_WRITES} <<<one", topic="plain", value="one")
+    over_http.rows(bench, KCAT_WRITES, KCAT_READS)
     bench.row("hutong consume plain -e --group readers", f"{KCAT_READS} -X auto.offset.reset=earliest -G others plain")
     bench.row("hutong consume plain -e --from 1h --count 10")
     Path("trim.json").write_text(json.dumps({"partitions": [{"topic": "zstd", "partition": at, "offset": -1} for at in range(6)]}))

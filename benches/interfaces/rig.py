@@ -55,6 +55,7 @@ class Node:
     address: str
     page: str
     metrics: str
+    rest: str
 
     def cpu_seconds(self) -> float:
         clock = ctypes.c_int()
@@ -106,10 +107,10 @@ class Bench(contextlib.ExitStack):
 
     def serve(self, folder: str, options: str = "", address: str = "", is_awaited: bool = True) -> Node:
         """Starts a node with one shard, on another CPU than the commands. Commands go to the first node that runs."""
-        address, page, metrics = address or free_address(), free_address(), free_address()
+        address, page, metrics, rest = address or free_address(), free_address(), free_address(), free_address()
         listen = "" if "--listeners" in options else f"--listen {address}"
-        line = f"hutong serve --data-dir {folder} --shards 1 {listen} --page {page} --page-changes --metrics {metrics} {options}"
-        node = Node(self.start(f"exec taskset -c {CPUS[0]} {line}", f"{folder}.log"), address, page, metrics)
+        line = f"hutong serve --data-dir {folder} --shards 1 {listen} --page {page} --page-changes --metrics {metrics} --http {rest}"
+        node = Node(self.start(f"exec taskset -c {CPUS[0]} {line} {options}", f"{folder}.log"), address, page, metrics, rest)
         self.nodes.append(node)
         self.env.update(HUTONG_BOOTSTRAP=self.nodes[0].address, METRICS=self.nodes[0].metrics)
 
@@ -198,6 +199,15 @@ class Bench(contextlib.ExitStack):
         except OSError as error:
             said = error.read().decode().strip() if isinstance(error, urllib.error.HTTPError) else ""
             raise Failure(f"'{name}' has failed: {error} {said}") from error
+
+    def call_rest(self, path: str, body: bytes | None = None, content_type: str = "text/plain") -> Any:  # noqa: ANN401
+        """Sends a request to the port for records, which is a POST if it has a body."""
+        request = urllib.request.Request(f"http://{self.nodes[0].rest}{path}", body, {"Content-Type": content_type})
+        try:
+            with OPENER.open(request, timeout=SECONDS_MAX) as response:
+                return json.load(response)
+        except OSError as error:
+            raise Failure(f"'{path}' has failed: {error}") from error
 
     def ask(self, name: str, **fields: object) -> Any:  # noqa: ANN401
         return json.loads(self.request(name, **fields))

@@ -68,6 +68,14 @@ outside:
   # The parentRefs of a TLSRoute for each pod, if a Gateway does that.
   gateways: []
 
+# Records over HTTP at port 8082, with the TLS and the logins of the other clients: docs/use/http.md.
+http:
+  enabled: false
+  # The web sites whose scripts may call it, such as https://shop.example.
+  origins: []
+  # Further names under which an open node answers, such as that of an Ingress.
+  hosts: []
+
 # Who may connect, besides the chart's own pods. Each is a `from` of a NetworkPolicy, and an empty one lets all in.
 networkPolicy:
   enabled: true

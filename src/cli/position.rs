@@ -89,16 +89,22 @@ impl Position {
             let (firsts, ends) = (ask(EARLIEST)?, ask(LATEST)?);
             let timed = if let Position::Time(ms) = self { ask(ms)? } else { Vec::new() };
             for (at, key) in keys.into_iter().enumerate() {
-                let wanted = match self {
-                    Position::Offset(offset) => offset,
-                    Position::BeforeEnd(back) => ends[at].saturating_sub(back),
-                    // The broker answers -1 if no record has such a late timestamp.
-                    Position::Time(_) if timed[at] < 0 => ends[at],
-                    Position::Time(_) => timed[at],
-                };
-                found.insert(key, wanted.min(ends[at]).max(firsts[at]));
+                let timed = timed.get(at).copied();
+                found.insert(key, self.between(firsts[at], ends[at], timed));
             }
         }
         Ok(found)
+    }
+
+    /// The offset of this position in a partition with this first offset and this end. `timed` is
+    /// the broker's answer about the position's time.
+    pub fn between(self, first: i64, end: i64, timed: Option<i64>) -> i64 {
+        let wanted = match self {
+            Position::Offset(offset) => offset,
+            Position::BeforeEnd(back) => end.saturating_sub(back),
+            // The broker answers -1 if no record has such a late timestamp.
+            Position::Time(_) => timed.filter(|offset| *offset >= 0).unwrap_or(end),
+        };
+        wanted.min(end).max(first)
     }
 }

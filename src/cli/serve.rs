@@ -3,11 +3,13 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use crate::page;
+use crate::page::entrance::Entrance;
+use crate::{page, rest};
 use hutong_node::config::{Config, ServeArgs};
 use hutong_node::data_dir::{ephemeral, mount_note};
+use hutong_node::http;
 use hutong_node::os::logging;
-use hutong_node::start::node;
+use hutong_node::start::node::{self, Started};
 
 /// How long `--wait-for-config` waits.
 const CONFIG_TIMEOUT: Duration = Duration::from_secs(60);
@@ -29,9 +31,19 @@ pub fn run(args: ServeArgs) -> anyhow::Result<()> {
         mount_note::check_and_renew(&config.data_dir, service_dir)?;
     }
     let ended =
-        ephemeral::around(config, |config| node::run(config, |node| page::start(config, node)));
+        ephemeral::around(config, |config| node::run(config, |node| serve_http(config, node)));
     logging::close();
     ended
+}
+
+/// Starts the web UI and records over HTTP, as far as the node has them.
+fn serve_http(config: &Config, node: Started) {
+    let entrance = || Entrance::new(config, &node);
+    let (page, for_rest) = (page::server(config, entrance()), entrance());
+    let rest = node.rest.and_then(|listener| rest::server(config, listener, for_rest));
+    if let Err(error) = http::start_on_demand(page.into_iter().chain(rest).collect()) {
+        tracing::warn!("no thread starts for the web UI or for records over HTTP: {error}");
+    }
 }
 
 fn wait_for(file: &Path) -> anyhow::Result<()> {

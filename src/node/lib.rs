@@ -15,7 +15,7 @@
 //! - `access/`: the threads that compute TLS handshakes, check passwords and tokens, read an
 //!   identity provider's keys, write the audit log, and note that a cluster has ACLs
 //! - `metrics/`, `counters`: report metrics, and count what the core can't see
-//! - `http/`: the server of the metrics and of the web UI
+//! - `http/`: the server of the metrics, the web UI and records over HTTP
 //! - `backup/`: copies the data directory of a running node
 //! - `bucket/`: sends the shards' requests to the bucket for tiered storage, and deletes unneeded
 //!   objects

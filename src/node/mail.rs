@@ -15,6 +15,7 @@ use crate::counters::Counters;
 use crate::os::channel;
 use hutong_core::dense::Report;
 use hutong_core::journal::source::GroupFiles;
+use hutong_core::metadata::Catalog;
 use hutong_core::shard::boundary::bucket::BucketEvent;
 use hutong_core::shard::boundary::ends::EndsPart;
 use hutong_core::shard::input::{DiskSpace, IoFailure};
@@ -119,6 +120,35 @@ pub enum Question {
     Backup(Visit, flume::Sender<Vec<u8>>),
     /// See [`Shard::surroundings`](hutong_core::shard::Shard::surroundings).
     Surroundings(flume::Sender<Option<Surroundings>>),
+    /// Ask which records the topic with this name takes.
+    WriteRules(String, flume::Sender<Option<WriteRules>>),
+}
+
+/// The settings of a topic by which its leaders refuse records.
+#[derive(Clone, Copy, Debug)]
+pub struct WriteRules {
+    pub batch_bytes_max: usize,
+    pub needs_keys: bool,
+    /// How many milliseconds a timestamp may lie behind the clock, and ahead of it. `None` if the
+    /// topic replaces timestamps.
+    pub timestamp_limits_ms: Option<(i64, i64)>,
+    /// The longest delay in milliseconds, and whether there are priorities. `None` if the topic
+    /// ignores the headers for queues.
+    pub queue_headers: Option<(i64, bool)>,
+}
+
+impl WriteRules {
+    pub(crate) fn of(catalog: &Catalog, topic: &str) -> Option<WriteRules> {
+        let config = &catalog.topic(topic.as_bytes())?.config;
+        let limits_ms = (config.timestamp_before_max_ms, config.timestamp_after_max_ms);
+        let for_queues = (config.delay_max_ms, config.priorities > 1);
+        Some(WriteRules {
+            batch_bytes_max: config.max_message_bytes,
+            needs_keys: config.compaction.is_some(),
+            timestamp_limits_ms: (!config.append_time).then_some(limits_ms),
+            queue_headers: config.has_queue_headers.then_some(for_queues),
+        })
+    }
 }
 
 /// The start and end offsets of a Raft group's partitions. If this shard doesn't lead the group,

@@ -1,5 +1,5 @@
 //! The Kafka listener through which the web UI connects its visitors to the cluster, and the rules
-//! on who may use it that way.
+//! on who may use it that way. Records over HTTP take the same listener.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
@@ -18,7 +18,6 @@ use hutong_node::http::Route;
 use hutong_node::metrics::NodeFacts;
 use hutong_node::start::node::Started;
 use hutong_protocol::model::ids::{NodeId, ShardId, broker_id};
-use hutong_tls::settings::ClientAuth;
 
 /// The listener of this node to which the web UI's Kafka clients connect.
 pub struct Entrance {
@@ -34,10 +33,10 @@ pub struct Entrance {
 impl Entrance {
     /// Chooses the first listener with a login. An open listener beside it is usually meant for a
     /// few trusted clients, so it isn't used even if the web UI can't log in at any other.
-    pub fn new(config: &Config, Started { facts, bound }: Started) -> Entrance {
+    pub fn new(config: &Config, Started { facts, bound, .. }: &Started) -> Entrance {
         let security = config.security.clone();
         let rank = |listener: &ListenerSecurity| match (
-            needs_certificate(listener),
+            listener.needs_certificate(),
             listener.protocol.has_sasl(),
         ) {
             (false, true) => 0,
@@ -48,6 +47,7 @@ impl Entrance {
         let ((listener, bound), chosen) =
             all.min_by_key(|((listener, _), _)| rank(listener)).expect("a node has a listener");
         let names = (0..facts.shards.len() as u16).filter_map(|shard| chosen.reach.name_of(shard));
+        let (facts, bound) = (facts.clone(), bound.clone());
         Entrance { names: names.collect(), facts, listener, bound, security }
     }
 
@@ -56,7 +56,7 @@ impl Entrance {
     pub fn admit(&self, route: Route) -> Result<()> {
         let reaches = |at: &SocketAddr| at.ip().is_unspecified() || at.ip() == route.server;
         let is_overheard = self.security.page.is_none() && !self.security.insecure;
-        let why = if needs_certificate(&self.listener) {
+        let why = if self.listener.needs_certificate() {
             "every listener with a login asks for a client's certificate, and the page has none: \
              add a SASL_SSL listener that doesn't"
         } else if route.client.is_loopback() {
@@ -79,8 +79,8 @@ impl Entrance {
         Err(Problem::Forbidden(why.to_owned()))
     }
 
-    /// Connects to the cluster and logs in.
-    pub fn connect(&self, mut login: Login) -> Result<Cluster> {
+    /// Adds the listener's TLS to a login.
+    pub fn secured(&self, mut login: Login) -> anyhow::Result<Login> {
         if let Some(tls) = &self.listener.tls {
             let peers = self.security.peer_files.as_ref();
             login = login.with_tls(self.facts.security.tls.client_of(tls, peers)?);
@@ -88,6 +88,12 @@ impl Entrance {
         for shard in 0..self.names.len() as u16 {
             login.resolve(self.shard(shard), self.ip());
         }
+        Ok(login)
+    }
+
+    /// Connects to the cluster and logs in.
+    pub fn connect(&self, login: Login) -> Result<Cluster> {
+        let login = self.secured(login)?;
         let connected = Cluster::connect_as(&[self.shard(0)], PAGE_BROKER_TIMEOUT, &login);
         let mut cluster = connected.map_err(|error| match error.downcast_ref() {
             Some(ClientError::Refused { why, .. }) if login.mechanism().is_some() => {
@@ -109,7 +115,8 @@ impl Entrance {
         Some(claims[&self.security.oauth.as_ref()?.rules.user_claim].as_str()?.to_owned())
     }
 
-    fn shard(&self, shard: u16) -> Endpoint {
+    /// Where a shard of this node is reached from here.
+    pub fn shard(&self, shard: u16) -> Endpoint {
         let port = self.bound[0].port();
         match self.names.get(usize::from(shard)) {
             Some(name) => Endpoint { host: name.clone(), port },
@@ -128,8 +135,4 @@ impl Entrance {
             ip => ip,
         }
     }
-}
-
-fn needs_certificate(listener: &ListenerSecurity) -> bool {
-    listener.tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Required)
 }

@@ -2,10 +2,18 @@
 
 use std::time::Duration;
 
+use hutong_protocol::limits::{HTTP_REQUEST_BYTES_MAX, RECORD_BATCH_BYTES_MAX};
+
 /// The most HTTP connections at the same time. A browser opens up to six.
 pub const PAGE_CLIENTS_MAX: usize = 32;
-/// How long an HTTP connection may last.
+/// The time for each step of an HTTP request, and how long a connection may be idle.
 pub const PAGE_CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
+/// The largest form of a change. A form escapes a byte of a record into three.
+pub const PAGE_CHANGE_BYTES_MAX: usize = 3 * RECORD_BATCH_BYTES_MAX + HTTP_REQUEST_BYTES_MAX;
+/// The most forms above [`HTTP_REQUEST_BYTES_MAX`] that are received at the same time.
+pub const PAGE_LARGE_CHANGES_MAX: usize = 2;
+/// The most logins that are checked at the same time. Others wait for their turn.
+pub const PAGE_LOGIN_CHECKS_MAX: u64 = 2;
 /// How long a broker may take for one response.
 pub const PAGE_BROKER_TIMEOUT: Duration = Duration::from_secs(5);
 /// An API call that needs many Kafka requests stops after this time, and returns a partial result.

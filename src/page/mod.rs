@@ -9,41 +9,35 @@
 mod api;
 mod assets;
 mod audit;
-mod entrance;
+pub(crate) mod entrance;
 mod form;
-mod hosts;
 pub mod limits;
 mod problem;
 mod schemas;
 mod sessions;
 mod site;
 
-use std::io;
-use std::net::SocketAddr;
-
-use hutong_node::config::{Config, PageConfig};
-use hutong_node::http;
+use entrance::Entrance;
+use hutong_node::config::Config;
+use hutong_node::http::Server;
 use hutong_node::net::wildcard;
-use hutong_node::start::node::Started;
 
-/// Starts the web UI, unless it is turned off. If it can't start, the node logs a warning and runs
-/// without it.
-pub(crate) fn start(config: &Config, node: Started) {
-    let Some(page) = &config.page else { return };
+/// Binds the port of the web UI, unless it is turned off. If that fails, the node logs a warning
+/// and runs without it.
+pub(crate) fn server(config: &Config, entrance: Entrance) -> Option<Server> {
+    let page = config.page.clone()?;
     let scheme = if config.security.page.is_some() { "https" } else { "http" };
-    match serve(config, page, node) {
-        Ok(address) => tracing::info!("page at {scheme}://{address}/"),
-        Err(error) => tracing::warn!(
-            "no page at {}: {error}. Choose another address with --page, or give --no-page",
-            page.address
-        ),
+    match wildcard::listen(page.address).and_then(|port| Ok((port.local_addr()?, port))) {
+        Ok((address, port)) => {
+            tracing::info!("page at {scheme}://{address}/");
+            Some(Server::new("page", port, || site::Page::new(page, entrance)))
+        }
+        Err(error) => {
+            tracing::warn!(
+                "no page at {}: {error}. Choose another address with --page, or give --no-page",
+                page.address
+            );
+            None
+        }
     }
-}
-
-fn serve(config: &Config, page: &PageConfig, node: Started) -> io::Result<SocketAddr> {
-    let listener = wildcard::listen(page.address)?;
-    let address = listener.local_addr()?;
-    let entrance = entrance::Entrance::new(config, node);
-    http::start("page", listener, site::Page::new(page.clone(), entrance))?;
-    Ok(address)
 }

@@ -1,27 +1,33 @@
 //! Takes a browser's request, finds out who sent it, and passes it on.
 
+use std::cell::RefCell;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use serde_json::{Value, json};
+use tokio::sync::Semaphore;
 
 use super::api::changes::{self, CHANGES};
 use super::api::{self, Handler, Visitor};
+use super::assets;
 use super::audit::Audit;
 use super::entrance::Entrance;
 use super::form::Form;
-use super::limits::{PAGE_CLIENT_TIMEOUT, PAGE_CLIENTS_MAX, PAGE_CONNECTION_IDLE};
+use super::limits::{
+    PAGE_CHANGE_BYTES_MAX, PAGE_CLIENT_TIMEOUT, PAGE_CLIENTS_MAX, PAGE_CONNECTION_IDLE,
+    PAGE_LARGE_CHANGES_MAX, PAGE_LOGIN_CHECKS_MAX,
+};
 use super::problem::{Problem, Result};
 use super::schemas::Schemas;
 use super::sessions::{Identity, Sessions};
-use super::{assets, hosts};
 use hutong_client::login::{Login, random};
 use hutong_node::config::PageConfig;
-use hutong_node::http::{Answer, Request, Response, Site};
+use hutong_node::http::{Call, Jobs, Priority, Refusal, Request, Response, Site, hosts};
 use hutong_node::metrics::Asked;
 use hutong_node::metrics::pulses::Pulses;
+use hutong_protocol::limits::{HTTP_JOBS_MAX, HTTP_REQUEST_BYTES_MAX};
 use hutong_protocol::security::names::Mechanism;
 use hutong_protocol::security::secret::Secret;
 use hutong_tls::server::{Handshake, ShardTls};
@@ -37,8 +43,12 @@ const SNAPSHOT: &str = "/snapshot.json";
 /// The state of the web UI that the HTTP server's thread owns.
 pub struct Page {
     config: PageConfig,
-    tls: Option<ShardTls>,
+    tls: Option<RefCell<ShardTls>>,
     shared: Arc<Shared>,
+    jobs: Jobs,
+    /// Brokers delay refusals, so guessers could occupy all threads if logins hadn't their own.
+    logins: Jobs,
+    large_changes: Semaphore,
 }
 
 /// The state of the web UI that the threads which answer requests share.
@@ -51,8 +61,6 @@ struct Shared {
     schemas: Option<Schemas>,
     /// The reason why the web UI allows no changes, or `None` if it allows them.
     read_only: Option<&'static str>,
-    /// Held during a login. Brokers delay refusals, so guessers could otherwise occupy all threads.
-    logging_in: Mutex<()>,
     began: Instant,
 }
 
@@ -75,53 +83,116 @@ impl Page {
             pulses: Mutex::default(),
             schemas: config.registry.clone().map(Schemas::new),
             read_only,
-            logging_in: Mutex::default(),
             began: Instant::now(),
         };
-        Page { config, tls, shared: Arc::new(shared) }
+        Page {
+            config,
+            tls: tls.map(RefCell::new),
+            shared: Arc::new(shared),
+            jobs: Jobs::new(HTTP_JOBS_MAX, Priority::Low),
+            logins: Jobs::new(PAGE_LOGIN_CHECKS_MAX, Priority::Low),
+            large_changes: Semaphore::new(PAGE_LARGE_CHANGES_MAX),
+        }
+    }
+
+    /// Says why a request is refused by its head alone, whoever has sent it.
+    fn why_refused(&self, request: &Request) -> Option<&'static str> {
+        let is_own = |host| hosts::is_own(self.config.address, &self.config.hosts, host);
+        if !request.header("host").is_some_and(is_own) {
+            return Some("the page doesn't answer under this name: add it to --page-hosts\n");
+        }
+        let lacks_session = is_for_data(request) && request.header(SESSION_HEADER).is_none();
+        (lacks_session && has_known_method(request))
+            .then_some("a request for data needs the header Hutong-Session\n")
+    }
+
+    /// Answers a change whose form may have a large record. Only a visitor who may change things
+    /// gets the memory for it.
+    async fn answer_large_change(&self, request: Request, mut call: Call) -> Response {
+        let shared = self.shared.clone();
+        let mut request = match self.jobs.run(move || shared.admit_change(request)).await {
+            Ok(Ok(request)) => request,
+            Ok(Err(problem)) => return problem.into(),
+            Err(refusal) => return refusal.into(),
+        };
+        let _place = self.large_changes.acquire().await;
+        match call.body(PAGE_CHANGE_BYTES_MAX).await {
+            Ok(body) => request.body = body,
+            Err(Refusal { status: 413, .. }) => {
+                let why = format!(
+                    "the form is larger than {PAGE_CHANGE_BYTES_MAX} bytes, which no topic takes: \
+                     shorten it"
+                );
+                return Response::error(413, why);
+            }
+            Err(refusal) => return refusal.into(),
+        }
+        self.work_on(request, &call).await
+    }
+
+    async fn route(&self, mut request: Request, mut call: Call) -> Response {
+        let why_refused = self.why_refused(&request);
+        if is_change(&request) && why_refused.is_none() && call.may_be_large() {
+            return self.answer_large_change(request, call).await;
+        }
+        let read = call.body(HTTP_REQUEST_BYTES_MAX).await.map(|body| request.body = body);
+        match (read, why_refused) {
+            (Err(refusal), _) if !is_change(&request) || why_refused.is_none() => refusal.into(),
+            (_, Some(why)) => {
+                self.shared.audit(&request, self.shared.identify(&request), Some(why.trim_end()));
+                Response::error(403, why)
+            }
+            _ if !has_known_method(&request) => Response::only_get(),
+            _ if is_for_data(&request) => self.work_on(request, &call).await,
+            _ => assets::get(&request.path),
+        }
+    }
+
+    async fn work_on(&self, request: Request, call: &Call) -> Response {
+        let is_login = request.method == "POST" && request.path == "/api/session";
+        let (jobs, shared) =
+            (if is_login { &self.logins } else { &self.jobs }, self.shared.clone());
+        let job = move || match shared.answer(&request) {
+            Ok(_) if request.path == SNAPSHOT => shared.metrics.snapshot(),
+            Ok(value) => Response::ok("application/json", value.to_string()),
+            Err(problem) => problem.into(),
+        };
+        jobs.answer(call, job).await
     }
 }
 
 impl Site for Page {
     const CLIENTS_MAX: usize = PAGE_CLIENTS_MAX;
     const CLIENT_TIMEOUT: Duration = PAGE_CLIENT_TIMEOUT;
-    const HEADERS: &'static str = "Content-Security-Policy: default-src 'none'; script-src 'self'; \
-        style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; \
-        frame-ancestors 'none'; require-trusted-types-for 'script'\r\n\
-        X-Content-Type-Options: nosniff\r\n\
-        Referrer-Policy: no-referrer\r\n\
-        Cross-Origin-Resource-Policy: same-origin\r\n";
+    const HEADERS: &'static [(&'static str, &'static str)] = &[
+        (
+            "content-security-policy",
+            "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src \
+             'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
+             require-trusted-types-for 'script'",
+        ),
+        ("x-content-type-options", "nosniff"),
+        ("referrer-policy", "no-referrer"),
+        ("cross-origin-resource-policy", "same-origin"),
+    ];
 
-    fn handshake(&mut self) -> Option<Handshake> {
-        Some(self.tls.as_mut()?.begin(self.shared.entrance.security.page_id()))
+    fn bodies_bytes_max(&self) -> usize {
+        PAGE_LARGE_CHANGES_MAX * PAGE_CHANGE_BYTES_MAX
     }
 
-    fn answer(&mut self, request: Request) -> Answer {
-        let refuse = |why: &'static str| {
-            self.shared.audit(&request, self.shared.identify(&request), Some(why.trim_end()));
-            Answer::Now(Response::error(403, why))
-        };
-        if !request.header("host").is_some_and(|host| hosts::is_own(&self.config, host)) {
-            return refuse("the page doesn't answer under this name: add it to --page-hosts\n");
-        }
-        if request.method != "GET" && request.path != "/api/session" && !is_change(&request) {
-            return Answer::Now(Response::only_get());
-        }
-        if !request.path.starts_with("/api/") && request.path != SNAPSHOT {
-            return Answer::Now(assets::get(&request.path));
-        }
-        if request.header(SESSION_HEADER).is_none() {
-            return refuse("a request for data needs the header Hutong-Session\n");
-        }
-        let shared = self.shared.clone();
-        Answer::Later(Box::new(move || match shared.answer(&request) {
-            Ok(_) if request.path == SNAPSHOT => shared.metrics.snapshot(),
-            Ok(value) => Response::ok("application/json", value.to_string()),
-            Err(problem) => problem.into(),
-        }))
+    fn handshake(&self) -> Option<Handshake> {
+        Some(self.tls.as_ref()?.borrow_mut().begin(self.shared.entrance.security.page_id()))
     }
 
-    fn tidy(&mut self) -> bool {
+    async fn answer(&self, request: Request, call: Call) -> Response {
+        let response = self.route(request, call).await;
+        match response.status {
+            401 => response.with_header("www-authenticate", "Hutong-Session"),
+            _ => response,
+        }
+    }
+
+    fn tidy(&self) -> bool {
         let has_sessions = lock(&self.shared.sessions).tidy(Instant::now());
         let has_refusals = lock(&self.shared.audit).tidy();
         // The HTTP server's thread must not block on the lock of the nodes' cached metrics, whose
@@ -161,6 +232,19 @@ impl Shared {
         }
     }
 
+    /// Refuses a change before its form is read, as [`Shared::answer`] would afterwards.
+    fn admit_change(&self, request: Request) -> Result<Request> {
+        let identity = self.identify(&request);
+        let outcome = self.entrance.admit(request.route).and_then(|()| match identity {
+            Some(_) => self.check_writable(),
+            None => Err(ended_session()),
+        });
+        if let Err(problem) = &outcome {
+            self.audit(&request, identity, Some(problem.told().1));
+        }
+        outcome.map(|()| request)
+    }
+
     fn answer_to(&self, identity: Option<Identity>, request: &Request) -> Result<Value> {
         self.entrance.admit(request.route)?;
         let mechanisms = &self.entrance.listener.mechanisms;
@@ -169,9 +253,10 @@ impl Shared {
                 "mechanisms": mechanisms.iter().map(|offered| offered.name()).collect::<Value>(),
                 "user": identity.map(|identity| identity.user),
                 "readOnly": self.read_only,
+                "node": self.entrance.facts.node,
             })),
             ("POST", "/api/session", _) => self.log_in(&Form::new(&request.body)),
-            (_, _, None) => Err(Problem::Unknown("your session has ended: log in again".into())),
+            (_, _, None) => Err(ended_session()),
             ("DELETE", "/api/session", Some(identity)) => {
                 lock(&self.sessions).close(&identity);
                 Ok(Value::Null)
@@ -186,19 +271,19 @@ impl Shared {
 
     fn change(&self, identity: &Identity, request: &Request) -> Result<Value> {
         let (handler, _) = changes::find(&request.path)?;
-        match self.read_only {
-            Some(why) => Err(Problem::Forbidden(format!("the page only reads: {why}"))),
-            None => self.ask(identity, handler, &Form::new(&request.body)),
-        }
+        self.check_writable()?;
+        self.ask(identity, handler, &Form::new(&request.body))
+    }
+
+    fn check_writable(&self) -> Result<()> {
+        let refuse = |why| Err(Problem::Forbidden(format!("the page only reads: {why}")));
+        self.read_only.map_or(Ok(()), refuse)
     }
 
     fn log_in(&self, form: &Form) -> Result<Value> {
         let mechanism = Mechanism::from_name(form.text("mechanism"))
             .filter(|mechanism| self.entrance.listener.mechanisms.contains(mechanism))
             .ok_or_else(|| Problem::Bad("the listener doesn't offer this mechanism".into()))?;
-        let Ok(_alone) = self.logging_in.try_lock() else {
-            return Err(Problem::Unavailable("another login is being checked: try again".into()));
-        };
         let user = if mechanism == Mechanism::OauthBearer { "" } else { form.text("user") };
         let login = Login::of(mechanism, user, Secret::new(form.text("password")));
         let (reloads, _) = self.entrance.facts.security.tls.reloads();
@@ -238,6 +323,18 @@ impl Shared {
         lock(&self.sessions).keep_cluster(identity, visitor.cluster, reloads);
         answer
     }
+}
+
+fn ended_session() -> Problem {
+    Problem::Unknown("your session has ended: log in again".into())
+}
+
+fn has_known_method(request: &Request) -> bool {
+    request.method == "GET" || request.path == "/api/session" || is_change(request)
+}
+
+fn is_for_data(request: &Request) -> bool {
+    request.path.starts_with("/api/") || request.path == SNAPSHOT
 }
 
 fn is_change(request: &Request) -> bool {

@@ -47,10 +47,11 @@ test_image() {
     stop_broker
 
     step "image: serve --dev, at another port"
-    start_broker -p 127.0.0.1:29092:9092 "$image" \
+    start_broker -p 127.0.0.1:29092:9092 -p 127.0.0.1:28082:8082 "$image" \
         serve --dev --ephemeral --insecure --advertise localhost:29092
     echo three | timeout 240 kcat -m 240 -b localhost:29092 -P -t orders
-    prints three read_orders localhost:29092
+    says '"offset":1' "${get[@]}" http://localhost:28082/topics/orders/records -d four
+    prints $'three\nfour' read_orders localhost:29092
     stop_broker
 }
 
@@ -72,6 +73,7 @@ test_compose() {
     echo outside | timeout 240 kcat -m 240 -b localhost:9092 -P -t orders
     prints $'inside\noutside' read_orders localhost:9092
     says '<title>.*Hutong' "${get[@]}" http://localhost:9088/
+    says '"value":"outside"' "${get[@]}" http://localhost:8082/topics/orders/records
     "${compose[@]}" down
     kill "$service"
 }

@@ -197,6 +197,8 @@ test_settings() {
         systemctl restart hutong" >/dev/null
     eventually has_orders --bootstrap broker1.example.org:9092 --ssl-ca /etc/hutong/tls/ca.crt \
         --user admin --password-file /etc/hutong/admin.password
+    says '"value":"two"' in_its_network "${get[@]}" --insecure --user "admin:$(on 'cat /etc/hutong/admin.password')" \
+        https://127.0.0.1:8082/topics/orders/records
     eventually says admin on 'cat /var/log/hutong/audit.log'
     step "settings: the first node of a cluster starts without waiting for the others"
     on "cd /etc/hutong

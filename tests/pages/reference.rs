@@ -11,11 +11,13 @@ use std::path::Path;
 use clap::{Arg, Command};
 use hutong::cli::limits::*;
 use hutong::page::limits::*;
+use hutong::rest::limits::*;
 use hutong_core::metadata::{
     BalanceMode, BrokerConfig, BrokerFacts, DescribedConfig, ForAllTopics, GroupConfigs,
     TopicConfig,
 };
 use hutong_core::shard::clients::access::needs::NEEDS;
+use hutong_node::metrics::METRICS_CLIENTS_MAX;
 use hutong_node::metrics::families::FAMILIES;
 use hutong_protocol::kafka::api::APIS;
 use hutong_protocol::limits::*;
@@ -233,6 +235,10 @@ fn limit(name: &str) -> String {
         TOPIC_REGEX_COMPILED_BYTES_MAX TRANSACTIONAL_IDS_MAX TRANSACTIONAL_ID_BYTES_MAX
         TRANSACTION_PARTS_MAX TRASH_PARTITIONS_MAX UNAUTHENTICATED_FRAME_BYTES_MAX
         UNAUTHENTICATED_MAX UNCOMMITTED_BYTES_MAX USERS_MAX WORKER_JOBS_MAX WORKER_WAITING_JOBS_MAX
+        HTTP_HEADERS_MAX METRICS_CLIENTS_MAX PAGE_CHANGE_BYTES_MAX PAGE_LARGE_CHANGES_MAX
+        REST_ADDRESS_CHECKS_MAX REST_BODIES_BYTES_MAX REST_BODY_BYTES_MAX REST_CLIENTS_MAX
+        REST_CURSOR_PARTITIONS_MAX REST_LOGINS_MAX REST_READS_MAX REST_READ_BYTES_MAX
+        REST_RECORDS_MAX
     };
     if !name.contains("BYTES") {
         let groups = digits.as_bytes().rchunks(3).rev().map(String::from_utf8_lossy);

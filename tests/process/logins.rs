@@ -88,7 +88,7 @@ fn bearer(broker: &Broker, token: &str) -> Result<(), Failure> {
 }
 
 /// Makes a key. Returns a key set with only this key, and a token of the user alice.
-fn new_key(id: &str) -> (String, String) {
+pub fn new_key(id: &str) -> (String, String) {
     let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let private = EncodingKey::from_ec_der(pair.serialized_der());
     let mut public = Jwk::from_encoding_key(&private, Algorithm::ES256).unwrap();

@@ -62,6 +62,7 @@ mod released;
 mod reminders;
 mod repair;
 mod replicas;
+mod rest;
 mod restart_time;
 mod retention;
 mod security_commands;

@@ -155,7 +155,7 @@ fn a_source_that_has_lost_records_stops_only_their_partitions() {
     wait_until("the metrics show it", LONG_PATIENCE, || {
         let (mut socket, mut page) =
             (TcpStream::connect(("127.0.0.1", port)).unwrap(), String::new());
-        socket.write_all(b"GET /metrics HTTP/1.1\r\n\r\n").unwrap();
+        socket.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
         socket.read_to_string(&mut page).unwrap();
         let names = page.lines().filter_map(|it| it.strip_prefix("# TYPE ")?.split(' ').next());
         names.for_each(|it| assert!(include_str!("../../docs/operate/mirror.md").contains(it)));

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 
 use crate::broker::Broker;
@@ -33,12 +33,12 @@ pub fn metrics_address(broker: &Broker) -> String {
     rest.split("/metrics").next().unwrap().to_string()
 }
 
-/// Sends bytes, and returns everything that comes back until the broker closes the connection.
+/// Sends bytes and no more, and returns everything that comes back.
 pub fn exchange(address: &str, request: &[u8]) -> String {
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
     // The broker may close the connection before it has read all of a bad request.
-    let _ = stream.write_all(request);
+    let _ = stream.write_all(request).and_then(|()| stream.shutdown(Shutdown::Write));
     let mut answer = Vec::new();
     let _ = stream.read_to_end(&mut answer);
     String::from_utf8(answer).unwrap()

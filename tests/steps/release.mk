@@ -38,6 +38,7 @@ $(call step,seeds-fixed,build-tests,HUTONG_SIM="$(PROGRAMS)/hutong-sim" tests/se
 $(call script,clients-reassignments,tests/interop/reassignments)
 $(call script,clients-plan,tests/interop/run)
 $(call script,clients-kafka-tools,tests/interop/kafka-tools)
+$(call script,clients-http,tests/http/agreement)
 $(call script,clients-moves,tests/interop/moves)
 $(call each,clients-transactions,tests/interop/transactions --nodes 3,java confluent-kafka franz-go kafkajs aiokafka \
     platformatic)
@@ -66,6 +67,7 @@ $(call part,faults-chaos-records,build-tests,HUTONG_CHAOS_SECONDS=120 $(process)
 $(call part,faults-chaos-transactions,build-tests,tests/transactions_under_faults 120)
 $(call part,faults-chaos-queue,build-tests,tests/transactions_under_faults --queue 120)
 $(call part,faults-chaos-ordered,build-tests,tests/transactions_under_faults --ordered 120)
+$(call script,faults-http,tests/http/failover)
 $(call script,faults-bucket,tests/bucket/trouble)
 
 # --- upgrade

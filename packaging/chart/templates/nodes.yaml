@@ -14,6 +14,8 @@
 {{- if and .Values.zoneLabel $serve.rack }}{{ fail "zoneLabel names the rack: leave serve.rack out" }}{{ end }}
 {{- $bucket := .Values.bucket }}
 {{- if and (not $bucket.url) (or $bucket.secret $bucket.restore) }}{{ fail "bucket.secret and bucket.restore need bucket.url" }}{{ end }}
+{{- /* `helm upgrade --reuse-values` from an older chart has no values for HTTP. */}}
+{{- $http := .Values.http | default dict }}
 {{- $secrets := ternary list (list "tls" "peer" "admin") .Values.open -}}
 # A container reads these when it starts. So growing restarts no pod. And the job of a failed upgrade, which Helm leaves
 # behind, can't apply its old file over a newer one.
@@ -37,6 +39,18 @@ spec:
     {{- range until (int .Values.shards) }}
     - {name: shard-{{ . }}, port: {{ add 9092 . }}}
     {{- end }}
+{{- if $http.enabled }}
+---
+# Any node answers any request over HTTP, so this spreads them over the pods that are ready.
+apiVersion: v1
+kind: Service
+{{ include "hutong.metadata" (list . "-http") }}
+spec:
+  selector:
+    {{- include "hutong.nodeLabels" . | nindent 4 }}
+  ports:
+    - {name: http, port: 8082, appProtocol: {{ ternary "http" "https" .Values.open }}}
+{{- end }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -140,6 +154,22 @@ spec:
             - --bootstrap-user=admin
             - --bootstrap-password-file=/etc/hutong/admin/password
             {{- end }}
+            {{- if $http.enabled }}
+            - --http=[::]:8082
+            {{- if .Values.open }}
+            {{- $hosts := $http.hosts | default list }}
+            {{- range list $name (print $name "-http") }}
+            {{- $short := print . "." $.Release.Namespace }}
+            {{- $hosts = concat $hosts (list . $short (print $short ".svc") (print $short ".svc.cluster.local")) }}
+            {{- end }}
+            - {{ print "--http-hosts=" (join "," $hosts) | quote }}
+            {{- else }}
+            - --http-tls
+            {{- end }}
+            {{- with $http.origins }}
+            - {{ print "--http-origins=" (join "," .) | quote }}
+            {{- end }}
+            {{- end }}
             {{- if .Values.zoneLabel }}
             - --rack=$(ZONE)
             {{- end }}
@@ -153,6 +183,9 @@ spec:
             {{- end }}
           ports:
             - {name: metrics, containerPort: 9644}
+            {{- if $http.enabled }}
+            - {name: http, containerPort: 8082}
+            {{- end }}
           # A pod is ready once its replicas count. No probe may kill a node that recovers.
           readinessProbe:
             httpGet: {path: /ready, port: metrics}

@@ -3,13 +3,12 @@
 //! A thread for each leader fetches and prints (`reader`). The main thread decides what is read
 //! (`session`) and talks to the group. The main thread never writes records, so a slow pipe delays
 //! neither heartbeats nor Ctrl-C. The threads share the state in `progress`. `topics` finds the
-//! topics, and `printer` writes records in the form that `format` or `json` gives them. `pipe`
+//! topics, and `printer` writes records in the form that `format` gives them, or as JSON. `pipe`
 //! knows how many of them the reader of a pipe has read.
 //!
 //! `queue` consumes as a member of a share group instead.
 
 mod format;
-mod json;
 mod pipe;
 mod printer;
 mod progress;

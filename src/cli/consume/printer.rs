@@ -7,10 +7,11 @@ use std::sync::Arc;
 
 use anyhow::Result;
 
+use super::ConsumeArgs;
 use super::format::{Format, Style};
 use super::pipe::{Pipe, Piped};
-use super::{ConsumeArgs, json};
 use crate::cli::output::write_failure;
+use crate::json;
 use hutong_client::records::Record;
 
 /// How many bytes of formatted records are collected for one write to standard output.
@@ -111,7 +112,12 @@ impl Printer {
             Some(format) => {
                 format.put(&mut self.gathered, &self.style, (topic, partition), record)?
             }
-            None => json::put(&mut self.gathered, &self.style, (topic, partition), record)?,
+            None => json::print::put(
+                &mut self.gathered,
+                self.style.is_terminal,
+                (topic, partition),
+                record,
+            )?,
         }
         self.records_left -= 1;
         Ok(())

@@ -10,7 +10,8 @@ use anyhow::{Context, Result};
 use hutong_client::connection::Endpoint;
 use hutong_client::mirror::run::{Mirror, Progress};
 use hutong_client::records::now_ms;
-use hutong_node::http::{self, Answer, Request, Response, Site};
+use hutong_node::http::{Call, Request, Response, Server, Site};
+use hutong_node::metrics::METRICS_CLIENTS_MAX;
 use hutong_node::metrics::text::{CONTENT_TYPE, escape_label};
 
 /// A gauge that is reported for each mirrored topic.
@@ -63,8 +64,9 @@ impl Metrics {
     /// Starts an HTTP server that answers `GET /metrics` at this address.
     pub fn serve(at: &Endpoint) -> Result<Metrics> {
         let metrics = Metrics::default();
+        let site = metrics.clone();
         TcpListener::bind((at.host.as_str(), at.port))
-            .and_then(|listener| http::start("metrics", listener, metrics.clone()))
+            .and_then(|listener| Server::new("metrics", listener, || site).start())
             .with_context(|| format!("can't serve --metrics at {at}"))?;
         Ok(metrics)
     }
@@ -104,14 +106,14 @@ impl Metrics {
 }
 
 impl Site for Metrics {
-    const CLIENTS_MAX: usize = 16;
+    const CLIENTS_MAX: usize = METRICS_CLIENTS_MAX;
     const CLIENT_TIMEOUT: Duration = Duration::from_secs(10);
 
-    fn answer(&mut self, request: Request) -> Answer {
-        Answer::Now(match (request.method.as_str(), request.path.as_str()) {
+    async fn answer(&self, request: Request, _: Call) -> Response {
+        match (request.method.as_str(), request.path.as_str()) {
             ("GET", "/metrics") => Response::ok(CONTENT_TYPE, self.render()),
             ("GET", _) => Response::error(404, "a mirror only has /metrics\n"),
             _ => Response::only_get(),
-        })
+        }
     }
 }

@@ -3,8 +3,7 @@
 //! One thread reads the input into a bounded queue. The main thread sends whatever the queue holds.
 //! So a typed line leaves at once, and batches grow by themselves when the input is quick.
 //!
-//! - `input`, `split`, `utf16`, `objects`, `json`: turn files into records
-//! - `one_pass`, `strings`: read the usual JSON objects quickly
+//! - `input`, `split`, `utf16`: turn files into records
 //! - `seconds`: warns of timestamps that look like seconds
 //! - `for_queues`: the headers of `--delay` and `--priority`
 //! - `queue`: hands the records from one thread to the other
@@ -12,14 +11,10 @@
 
 mod for_queues;
 mod input;
-mod json;
-mod objects;
-mod one_pass;
 mod queue;
 mod receipts;
 mod seconds;
 mod split;
-mod strings;
 mod utf16;
 
 use std::io::IsTerminal;

@@ -5,9 +5,10 @@ use std::io::{self, BufRead, BufReader, Read};
 use anyhow::{Result, ensure};
 
 use super::input::Entry;
-use super::objects::Objects;
 use super::utf16;
 use crate::cli::output::human_bytes;
+use crate::json;
+use crate::json::objects::Objects;
 
 /// How much is read at once. A JSON object that lies in two such parts takes longer to read.
 const READ_BYTES: usize = 256 << 10;
@@ -78,7 +79,9 @@ impl<'a> Pieces<'a> {
     pub fn take_object(&mut self) -> Result<Option<Entry>> {
         let entry = self.objects.take(&mut self.input, self.bytes_max);
         self.number = self.objects.line();
-        entry
+        Ok(entry?.map(|json::Entry { key, value, headers, timestamp, partition, origin: () }| {
+            Entry { key, value, headers, timestamp, partition, origin: Default::default() }
+        }))
     }
 
     fn line(&mut self) -> Result<Vec<u8>> {

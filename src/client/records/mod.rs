@@ -15,7 +15,7 @@ use anyhow::{anyhow, ensure};
 use bytes::Bytes;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
-use kafka_protocol::messages::{FetchRequest, TopicName};
+use kafka_protocol::messages::{FetchRequest, FetchResponse, TopicName};
 
 use super::cluster::{self, Key};
 use crate::connection::{Connection, check};
@@ -113,6 +113,19 @@ pub fn fetch_by_id(
     ids: &TopicIds,
     options: FetchOptions,
 ) -> anyhow::Result<Vec<Fetched>> {
+    let request = fetch_request(from, ids, options)?;
+    // The version of Fetch after `FETCH_BY_NAME` has topic ids instead of names.
+    let has_ids = !ids.is_empty() && request.topics.iter().all(|topic| !topic.topic_id.is_nil());
+    let answer = leader.send_up_to(&request, FETCH_BY_NAME + i16::from(has_ids))?;
+    fetched(&request, answer, from)
+}
+
+/// The request of [`fetch_by_id`], for a caller that sends it itself.
+pub fn fetch_request(
+    from: &[(Key, i64)],
+    ids: &TopicIds,
+    options: FetchOptions,
+) -> anyhow::Result<FetchRequest> {
     let uuid = |name: &TopicName| ids.get(name).map(|id| uuid::Uuid::from_bytes(id.0));
     let topics = from.chunk_by(|((left, _), _), ((right, _), _)| left == right).map(|own| {
         let ((name, _), _) = &own[0];
@@ -133,12 +146,17 @@ pub fn fetch_by_id(
         .with_max_bytes(options.bytes)
         .with_isolation_level(i8::from(options.committed_only))
         .with_topics(topics.collect());
-    let request = if options.is_delayed { request } else { undelayed(request) };
+    Ok(if options.is_delayed { request } else { undelayed(request) })
+}
+
+/// Takes the partitions out of the response to a [`fetch_request`].
+pub fn fetched(
+    request: &FetchRequest,
+    answer: FetchResponse,
+    from: &[(Key, i64)],
+) -> anyhow::Result<Vec<Fetched>> {
     let names = request.topics.iter().map(|topic| (topic.topic_id, &topic.topic));
-    let names = BTreeMap::from_iter(names);
-    // The version of Fetch after `FETCH_BY_NAME` has topic ids instead of names.
-    let has_ids = !ids.is_empty() && !names.contains_key(&uuid::Uuid::nil());
-    let answer = leader.send_up_to(&request, FETCH_BY_NAME + i16::from(has_ids))?;
+    let (names, committed_only) = (BTreeMap::from_iter(names), request.isolation_level == 1);
     check(answer.error_code, None)?;
     let (asked, mut all) = (BTreeMap::from_iter(from.iter().cloned()), Vec::new());
     for mut told in answer.responses {
@@ -151,7 +169,7 @@ pub fn fetch_by_id(
             let offset = asked.get(&(told.topic.clone(), data.partition_index))?;
             Some(Fetched {
                 topic: told.topic.clone(),
-                ..Fetched::new(data, *offset, options.committed_only)
+                ..Fetched::new(data, *offset, committed_only)
             })
         }));
     }

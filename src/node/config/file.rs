@@ -22,7 +22,9 @@ use hutong_tls::secret_file::meant;
 const LISTENER_PREFIX: &str = "listener.name.";
 
 /// Settings that may be written as an array, each with the divider of its text.
-const LISTS: [(&str, &str); 5] = [
+const LISTS: [(&str, &str); 7] = [
+    ("http-hosts", ","),
+    ("http-origins", ","),
     ("page-hosts", ","),
     ("sasl-enabled-mechanisms", ","),
     ("sasl-oauthbearer-expected-audience", ","),

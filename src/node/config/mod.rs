@@ -14,6 +14,8 @@
 //! - `reach`: where a listener listens, and which address its clients are told
 //! - `peers`: the list of the cluster's nodes
 //! - `page`: the options of the web UI
+//! - `rest`: the options of records over HTTP
+//! - `web`: what the options of these two have in common
 //! - `security/`: the options about TLS, logins and the audit log, and what they leave open
 //! - `disk_limits`: the limits of the disk that the operator has given
 //! - `timings`: the timeouts that tests may shorten
@@ -60,10 +62,12 @@ mod page;
 pub mod peers;
 mod presets;
 mod reach;
+mod rest;
 pub mod security;
 pub mod settling;
 pub mod text_file;
 mod timings;
+mod web;
 
 pub use byte_size::ByteSize;
 pub use cgroups::ContainerLimits;
@@ -73,6 +77,7 @@ pub use disk_limits::DiskLimits;
 pub use fit::{Given, SHARDS_DEFAULT_MAX};
 pub use options::{Io, JournalSync, LogFormat, LogLevel, RawConfig, ServeArgs};
 pub use page::{PORT_DEFAULT as PAGE_PORT_DEFAULT, PageConfig, SchemaRegistry};
+pub use rest::RestConfig;
 pub use timings::Timings;
 
 /// The unit of the systemd service sets this variable.
@@ -157,6 +162,8 @@ pub struct Config {
     pub metrics: Option<SocketAddr>,
     /// The settings of the web UI. `None` turns it off.
     pub page: Option<PageConfig>,
+    /// The settings of records over HTTP. `None` turns them off.
+    pub rest: Option<RestConfig>,
     pub timings: Timings,
     pub log_format: LogFormat,
     pub log_level: LogLevel,
@@ -198,6 +205,7 @@ impl Config {
         let disk_limits = DiskLimits::new(&raw)?;
         let given = Given::of(&raw, allowed.len().min(usize::from(SHARDS_MAX)));
         let page = PageConfig::new(&raw)?;
+        let mut rest = RestConfig::new(&raw)?;
         let bucket = settling::bucket(&raw)?;
         let peers = peers::checked(raw.peers, node_id, shards)?;
         let own = peers.iter().find(|peer| peer.node == node_id);
@@ -210,7 +218,10 @@ impl Config {
         };
         let listeners = listeners(options, own, shards)?;
         let mut security = Security::new(&raw.security, &listeners, peers.len() < 2)?;
-        security.page = page.as_ref().map_or(Ok(None), |page| page.tls(&security))?;
+        security.page =
+            page.as_ref().map_or(Ok(None), |page| page.certificate.tls("--page", &security))?;
+        security.rest =
+            rest.as_mut().map_or(Ok(None), |rest| rest.secure(&listeners, &security))?;
         Ok(Config {
             node_id,
             cluster_id: peers::cluster_id(raw.cluster_id, &peers)?,
@@ -252,6 +263,7 @@ impl Config {
             connections_max_idle: max_idle(raw.connections_max_idle_ms)?,
             metrics: raw.metrics.map(|text| http_address("--metrics", &text, 9644)).transpose()?,
             page,
+            rest,
             timings: Timings::DEFAULT,
             log_format: raw.log_format.unwrap_or_default(),
             log_level: raw.log_level.unwrap_or_default(),

@@ -39,8 +39,8 @@ pub struct ServeArgs {
 #[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
 pub struct RawConfig {
     /// Take defaults for tests and development: one shard that isn't pinned, little memory,
-    /// consumer groups that begin at once, and a web UI that can change things. Other options beat
-    /// them
+    /// consumer groups that begin at once, a web UI that can change things, and records over HTTP
+    /// at 127.0.0.1:8082. Other options beat them
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
           value_name = "BOOL", hide_possible_values = true)]
     pub dev: Option<bool>,
@@ -284,6 +284,40 @@ pub struct RawConfig {
     #[arg(long, value_name = "URL")]
     pub page_schema_registry: Option<String>,
 
+    /// Write and read records over HTTP at this address, such as 127.0.0.1:8082. Beyond loopback
+    /// that needs TLS and a listener with a login, or --insecure [default: only with --dev]
+    #[arg(long, value_name = "HOST:PORT", conflicts_with = "no_http")]
+    pub http: Option<String>,
+
+    /// Don't serve records over HTTP, even with --dev
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
+          value_name = "BOOL", hide_possible_values = true)]
+    pub no_http: Option<bool>,
+
+    /// Further host names under which that port answers while it needs no login, without ports:
+    /// hutong,records.example.org
+    #[arg(long, value_name = "LIST")]
+    pub http_hosts: Option<String>,
+
+    /// The web sites whose scripts may call that port from a browser:
+    /// http(s)://HOST:PORT,... [default: none]
+    #[arg(long, value_name = "LIST")]
+    pub http_origins: Option<String>,
+
+    /// Serve records over HTTP with TLS, by the certificate of the first listener that has one
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
+          value_name = "BOOL", hide_possible_values = true)]
+    pub http_tls: Option<bool>,
+
+    /// Serve records over HTTP with TLS, by this certificate with its chain, as PEM. It is read
+    /// again when it changes
+    #[arg(long, value_name = "FILE")]
+    pub http_certificate: Option<PathBuf>,
+
+    /// Private key of that certificate, as PEM
+    #[arg(long, value_name = "FILE")]
+    pub http_key: Option<PathBuf>,
+
     /// Log lines as text or as json, on standard error [default: text]
     #[arg(long, value_name = "FORMAT", hide_possible_values = true)]
     pub log_format: Option<LogFormat>,
@@ -300,6 +334,11 @@ pub struct RawConfig {
     #[arg(skip)]
     #[serde(skip)]
     pub first_settings: FirstSettings,
+
+    /// Whether the defaults of the container image have opened the node's ports on all addresses.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub opens_container: bool,
 }
 
 /// How log lines look.
@@ -376,6 +415,7 @@ impl RawConfig {
         let listens = self.decides_listeners();
         let advertises = self.decides_advertised(&below);
         let decides_page = self.page.is_some() || self.no_page.is_some();
+        let decides_http = self.http.is_some() || self.no_http.is_some();
         RawConfig {
             dev: self.dev.or(below.dev),
             ephemeral: self.ephemeral.or(below.ephemeral),
@@ -431,10 +471,18 @@ impl RawConfig {
             page_certificate: self.page_certificate.or(below.page_certificate),
             page_key: self.page_key.or(below.page_key),
             page_schema_registry: self.page_schema_registry.or(below.page_schema_registry),
+            http: self.http.or(below.http),
+            no_http: if decides_http { self.no_http } else { below.no_http },
+            http_hosts: self.http_hosts.or(below.http_hosts),
+            http_origins: self.http_origins.or(below.http_origins),
+            http_tls: self.http_tls.or(below.http_tls),
+            http_certificate: self.http_certificate.or(below.http_certificate),
+            http_key: self.http_key.or(below.http_key),
             log_format: self.log_format.or(below.log_format),
             log_level: self.log_level.or(below.log_level),
             security: self.security.over(below.security),
             first_settings: below.first_settings.into_iter().chain(self.first_settings).collect(),
+            opens_container: self.opens_container || below.opens_container,
         }
     }
 }

@@ -1,13 +1,12 @@
 //! The settings of the web UI.
 
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::path::PathBuf;
+use std::net::{Ipv4Addr, SocketAddr};
 
 use ureq::http::Uri;
 
-use super::checks::{ConfigError, http_address, is_loopback};
+use super::checks::{ConfigError, is_loopback};
 use super::options::RawConfig;
-use super::security::{ListenerTls, Security};
+use super::web::{self, Certificate};
 use hutong_protocol::security::secret::Secret;
 
 /// The port of the web UI, unless `--page` names another.
@@ -52,76 +51,25 @@ impl SchemaRegistry {
     }
 }
 
-/// Which certificate the web UI shows.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Certificate {
-    None,
-    OfListener,
-    /// The files of the certificate and of its key.
-    Own(PathBuf, PathBuf),
-}
-
 impl PageConfig {
     /// Validates the options of the web UI. Returns `None` if the web UI is turned off.
     pub(super) fn new(raw: &RawConfig) -> Result<Option<PageConfig>, ConfigError> {
         if raw.no_page == Some(true) {
             return Ok(None);
         }
-        let typed = raw.page_hosts.as_deref().unwrap_or_default().split(',').map(str::trim);
-        let mut hosts =
-            typed.filter(|name| !name.is_empty()).map(host).collect::<Result<Vec<_>, _>>()?;
-        let mut address = SocketAddr::from((Ipv4Addr::LOCALHOST, PORT_DEFAULT));
-        if let Some(text) = &raw.page {
-            address = http_address("--page", text, PORT_DEFAULT)?;
-            if text.parse::<SocketAddr>().is_err() {
-                hosts.extend(text.rsplit_once(':').map(|(name, _)| name.to_ascii_lowercase()));
-            }
-        }
-        let certificate = match (raw.page_certificate.clone(), raw.page_key.clone(), raw.page_tls) {
-            (None, None, Some(true)) => Certificate::OfListener,
-            (None, None, _) | (.., Some(false)) => Certificate::None,
-            (Some(certificate), Some(key), _) => Certificate::Own(certificate, key),
-            _ => {
-                return Err(ConfigError(
-                    "--page-certificate and --page-key need each other.".into(),
-                ));
-            }
+        let mut hosts = web::hosts("--page-hosts", raw.page_hosts.as_deref())?;
+        let address = match &raw.page {
+            Some(text) => web::address("--page", text, PORT_DEFAULT, &mut hosts)?,
+            None => SocketAddr::from((Ipv4Addr::LOCALHOST, PORT_DEFAULT)),
         };
+        let files = (raw.page_certificate.clone(), raw.page_key.clone());
+        let certificate = Certificate::new("--page", files, raw.page_tls)?;
         // The URL isn't quoted, because it may have a password in it.
         let why = "--page-schema-registry can't be read: write one URL, such as http://HOST:8081.";
         let registry = |typed| SchemaRegistry::new(typed).ok_or(ConfigError(why.into()));
         let registry = raw.page_schema_registry.as_deref().map(registry).transpose()?;
         Ok(Some(PageConfig { address, hosts, changes: raw.page_changes, certificate, registry }))
     }
-
-    /// The web UI's TLS on a node with these listeners. It never asks a browser for a certificate.
-    pub(super) fn tls(&self, security: &Security) -> Result<Option<ListenerTls>, ConfigError> {
-        let (certificate, key) = match &self.certificate {
-            Certificate::None => return Ok(None),
-            Certificate::Own(certificate, key) => (certificate.clone(), key.clone()),
-            Certificate::OfListener => {
-                let why =
-                    "--page-tls needs a listener with TLS, or --page-certificate and --page-key.";
-                let tls = security.listeners.iter().find_map(|listener| listener.tls.clone());
-                tls.map(|tls| (tls.certificate, tls.key)).ok_or(ConfigError(why.into()))?
-            }
-        };
-        let (client_auth, mapping) = Default::default();
-        Ok(Some(ListenerTls { certificate, key, ca: None, client_auth, mapping }))
-    }
-}
-
-fn host(typed: &str) -> Result<String, ConfigError> {
-    if let Ok(address) = typed.trim_matches(['[', ']']).parse::<Ipv6Addr>() {
-        return Ok(address.to_string());
-    }
-    if !typed.chars().all(|letter| letter.is_ascii_alphanumeric() || "-._".contains(letter)) {
-        return Err(ConfigError(format!(
-            "--page-hosts can't be read at {typed:?}: write host names without scheme, port or \
-             wildcard, such as broker1,hutong.example.org."
-        )));
-    }
-    Ok(typed.to_ascii_lowercase())
 }
 
 #[cfg(test)]

@@ -34,6 +34,7 @@ impl RawConfig {
                 self.advertise.get_or_insert_with(|| "localhost".into());
             }
             self.page.get_or_insert_with(|| format!("[::]:{PAGE_PORT}"));
+            self.opens_container = true;
         }
         self.on_one_shard()
     }

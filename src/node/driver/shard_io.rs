@@ -21,7 +21,7 @@ use crate::counters::Counters;
 use crate::disk::budget::{Control, DiskUser, ReadQueue};
 use crate::disk::journal_files::JournalFiles;
 use crate::disk::segment_files::FileHelper;
-use crate::mail::{Mailbox, Post, Question, ShardReport};
+use crate::mail::{Mailbox, Post, Question, ShardReport, WriteRules};
 use crate::net::buffers::{self, ReadBuffer};
 use crate::net::connection::Connection;
 use crate::net::frames::{Budget, Budgets, READ_BYTES};
@@ -286,6 +286,9 @@ impl ShardIo {
                 }
                 Question::Surroundings(reply) => {
                     let _ = reply.try_send(shard.surroundings());
+                }
+                Question::WriteRules(topic, reply) => {
+                    let _ = reply.try_send(WriteRules::of(shard.catalog(), &topic));
                 }
                 Question::Queues(from, wallclock, reply) if !reply.is_disconnected() => {
                     let _ = reply.try_send(shard.queues(from, wallclock));

@@ -1,69 +1,72 @@
-//! Runs slow answers on threads of their own, a few at a time. No thread is kept between them.
+//! Runs work that blocks on threads of its own, a few at a time. No thread is kept between jobs.
 
-use std::io;
-use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 
-use nix::sys::eventfd::{EfdFlags, EventFd};
+use tokio::sync::{Semaphore, oneshot};
 
-use super::Response;
+use super::call::{Call, Refusal};
+use super::message::Response;
 use crate::os::host;
-use hutong_protocol::limits::HTTP_JOBS_MAX;
 
-/// Work that may block.
-pub type Job = Box<dyn FnOnce() -> Response + Send>;
-
-/// The priority of a job of the HTTP server. Each priority has its own limit of running jobs.
+/// The priority of the threads of jobs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Priority {
-    /// The job runs on a thread of low priority.
-    Slow,
-    Fast,
+    /// The jobs give way to the shards.
+    Low,
+    Usual,
 }
 
-/// The running jobs of the HTTP server, by priority.
-pub(crate) struct Jobs {
-    running: [u64; 2],
-    /// For each priority, an eventfd that counts the jobs that have ended, and wakes the server.
-    ended: [Arc<EventFd>; 2],
+/// A kind of jobs, with its own limit. So jobs of one kind never wait behind those of another.
+pub struct Jobs {
+    places: Arc<Semaphore>,
+    priority: Priority,
 }
 
 impl Jobs {
-    /// Makes the HTTP server's count of running jobs, with none so far.
-    pub fn new() -> io::Result<Jobs> {
-        let bell = || EventFd::from_flags(EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC);
-        Ok(Jobs { running: [0; 2], ended: [Arc::new(bell()?), Arc::new(bell()?)] })
+    /// At most `running_max` of these jobs run at the same time.
+    pub fn new(running_max: u64, priority: Priority) -> Jobs {
+        Jobs { places: Arc::new(Semaphore::new(running_max as usize)), priority }
     }
 
-    /// The descriptors that the server polls. One of them becomes readable when a job has ended.
-    pub(crate) fn bells(&self) -> [BorrowedFd<'_>; 2] {
-        self.ended.each_ref().map(|ended| ended.as_fd())
+    /// Runs a job as soon as there is room for it.
+    ///
+    /// # Errors
+    /// If the system refuses a thread.
+    pub async fn run<T: Send + 'static>(
+        &self,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Refusal> {
+        self.run_for(None, job).await
     }
 
-    /// Frees the places of the jobs that have ended. Their responses can be received afterwards.
-    pub fn collect(&mut self) {
-        for (running, ended) in self.running.iter_mut().zip(&self.ended) {
-            *running -= ended.read().unwrap_or(0);
+    /// Runs the job that answers a request. Once it runs, its connection isn't closed to make room.
+    pub async fn answer(
+        &self,
+        call: &Call,
+        job: impl FnOnce() -> Response + Send + 'static,
+    ) -> Response {
+        self.run_for(Some(call), job).await.unwrap_or_else(Response::from)
+    }
+
+    async fn run_for<T: Send + 'static>(
+        &self,
+        call: Option<&Call>,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Refusal> {
+        let place = self.places.clone().acquire_owned().await;
+        if let Some(call) = call {
+            call.begin_work();
         }
-    }
-
-    /// Whether another job may start.
-    pub fn has_room(&self, priority: Priority) -> bool {
-        self.running[priority as usize] < HTTP_JOBS_MAX
-    }
-
-    /// Starts a job. It keeps its place until it ends, even if its client goes.
-    pub fn start(&mut self, priority: Priority, job: Job) -> io::Result<flume::Receiver<Response>> {
-        let (tell, told) = flume::bounded(1);
-        let ended = self.ended[priority as usize].clone();
-        std::thread::Builder::new().name("http-job".to_owned()).spawn(move || {
-            if priority == Priority::Slow {
+        let (priority, (tell, told)) = (self.priority, oneshot::channel());
+        let started = std::thread::Builder::new().name("http-job".to_owned()).spawn(move || {
+            if priority == Priority::Low {
                 host::lower_thread_priority();
             }
             let _ = tell.send(job());
-            let _ = ended.write(1);
-        })?;
-        self.running[priority as usize] += 1;
-        Ok(told)
+            // A job keeps its place until it ends, even if its client goes.
+            drop(place);
+        });
+        started.map_err(|error| Refusal::new(503, format!("no thread starts: {error}")))?;
+        told.await.map_err(|_| Refusal::new(500, "the request's thread has ended early"))
     }
 }

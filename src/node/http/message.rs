@@ -1,8 +1,12 @@
-//! The requests and responses of HTTP, and their bytes.
+//! Requests and responses, as the sites see them.
 
 use std::net::IpAddr;
 
-use hutong_protocol::limits::{HTTP_HEADERS_MAX, HTTP_REQUEST_BYTES_MAX};
+use bytes::Bytes;
+use http_body_util::Full;
+use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderMap, HeaderValue};
+use hyper::http::request::Parts;
+use hyper::{Method, StatusCode};
 
 /// The two ends of a connection.
 #[derive(Clone, Copy, Debug)]
@@ -11,60 +15,43 @@ pub struct Route {
     pub server: IpAddr,
 }
 
-/// A complete request.
+/// A request.
 #[derive(Debug)]
 pub struct Request {
     pub route: Route,
+    /// HEAD counts as GET. The server leaves the body of its response out.
     pub method: String,
     pub path: String,
     /// The query string behind the `?`, still percent-encoded.
     pub query: String,
-    headers: Vec<(String, String)>,
+    headers: HeaderMap,
+    /// Empty until the site has put the result of [`Call::body`](super::Call::body) here.
     pub body: Vec<u8>,
 }
 
 impl Request {
-    /// Reads a request. `None` while it is incomplete. Bytes that can't become a valid request get
-    /// their refusal now, and not at the deadline.
-    pub(super) fn parse(bytes: &[u8], route: Route) -> Result<Option<Request>, Response> {
-        let bad = || Response::error(400, "this port speaks HTTP/1.1\n");
-        let too_large = |status| {
-            let why = format!("a request may have {HTTP_REQUEST_BYTES_MAX} bytes\n");
-            Response::error(status, why)
-        };
-        let mut headers = [httparse::EMPTY_HEADER; HTTP_HEADERS_MAX];
-        let mut head = httparse::Request::new(&mut headers);
-        let head_bytes = match head.parse(&bytes[..bytes.len().min(HTTP_REQUEST_BYTES_MAX)]) {
-            Ok(httparse::Status::Complete(head_bytes)) => head_bytes,
-            Ok(_) if bytes.len() < HTTP_REQUEST_BYTES_MAX => return Ok(None),
-            Ok(_) => return Err(too_large(431)),
-            Err(_) => return Err(bad()),
-        };
-        let target = head.path.filter(|path| path.starts_with('/')).ok_or_else(bad)?;
-        let (path, query) = target.split_once('?').unwrap_or((target, ""));
-        let headers = head.headers.iter().map(|header| {
-            (header.name.to_ascii_lowercase(), String::from_utf8_lossy(header.value).into_owned())
-        });
-        let request = Request {
+    pub(super) fn new(head: Parts, route: Route) -> Request {
+        let method = if head.method == Method::HEAD { Method::GET } else { head.method };
+        Request {
             route,
-            method: head.method.unwrap_or_default().to_owned(),
-            path: path.to_owned(),
-            query: query.to_owned(),
-            headers: headers.collect(),
+            method: method.as_str().to_owned(),
+            path: head.uri.path().to_owned(),
+            query: head.uri.query().unwrap_or_default().to_owned(),
+            headers: head.headers,
             body: Vec::new(),
-        };
-        let length = request.header("content-length").map_or(Ok(0), str::parse::<usize>);
-        let length = length.map_err(|_| bad())?;
-        if length > HTTP_REQUEST_BYTES_MAX - head_bytes {
-            return Err(too_large(413));
         }
-        Ok(bytes[head_bytes..].get(..length).map(|body| Request { body: body.to_vec(), ..request }))
     }
 
-    /// The value of a header that occurs exactly once. `name` is in lower case.
+    /// The value of a header that occurs exactly once, and is text. `name` is in lower case.
     pub fn header(&self, name: &str) -> Option<&str> {
-        let mut all = self.headers.iter().filter(|(own, _)| own == name);
-        all.next().filter(|_| all.next().is_none()).map(|(_, value)| value.trim())
+        let mut all = self.headers.get_all(name).into_iter();
+        let only = all.next().filter(|_| all.next().is_none())?;
+        str::from_utf8(only.as_bytes()).ok().map(str::trim)
+    }
+
+    /// All headers, with their names in lower case.
+    pub fn headers(&self) -> impl Iterator<Item = (&str, &[u8])> {
+        self.headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes()))
     }
 }
 
@@ -73,86 +60,51 @@ impl Request {
 pub struct Response {
     pub status: u16,
     content_type: &'static str,
-    body: String,
+    headers: Vec<(&'static str, HeaderValue)>,
+    pub body: Bytes,
 }
 
 impl Response {
+    /// A response with any status.
+    pub fn new(status: u16, content_type: &'static str, body: Bytes) -> Response {
+        Response { status, content_type, headers: Vec::new(), body }
+    }
+
     /// A successful response.
     pub fn ok(content_type: &'static str, body: String) -> Response {
-        Response { status: 200, content_type, body }
+        Response::new(200, content_type, body.into())
     }
 
     /// An error response.
     pub fn error(status: u16, why: impl Into<String>) -> Response {
-        Response { status, content_type: "text/plain; charset=utf-8", body: why.into() }
+        Response::new(status, "text/plain; charset=utf-8", Bytes::from(why.into()))
     }
 
-    /// The response to a method other than GET.
+    /// The response to a method other than GET and HEAD.
     pub fn only_get() -> Response {
-        Response::error(405, "only GET is taken\n")
+        Response::error(405, "only GET is taken\n").with_header("allow", "GET, HEAD")
     }
 
-    /// Encodes the response. `headers` are further lines of its head.
-    pub fn encode(&self, headers: &str) -> Vec<u8> {
-        let Response { status, content_type, body } = self;
-        let (reason, own) = match status {
-            200 => ("OK", ""),
-            400 => ("Bad Request", ""),
-            401 => ("Unauthorized", "WWW-Authenticate: Hutong-Session\r\n"),
-            403 => ("Forbidden", ""),
-            404 => ("Not Found", ""),
-            405 => ("Method Not Allowed", "Allow: GET\r\n"),
-            413 => ("Content Too Large", ""),
-            431 => ("Request Header Fields Too Large", ""),
-            503 => ("Service Unavailable", ""),
-            _ => ("", ""),
-        };
-        let text = format!(
-            "HTTP/1.1 {status} {reason}\r\nContent-Type: {content_type}\r\nContent-Length: \
-             {}\r\n{own}{headers}Cache-Control: no-store\r\nConnection: close\r\n\r\n{body}",
-            body.len()
-        );
-        text.into_bytes()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn parse(bytes: &[u8]) -> Result<Option<Request>, u16> {
-        let address = IpAddr::from([127, 0, 0, 1]);
-        Request::parse(bytes, Route { client: address, server: address })
-            .map_err(|response| response.status)
+    /// Adds a header, unless its value has control characters. `name` is in lower case.
+    pub fn with_header(mut self, name: &'static str, value: &str) -> Response {
+        self.headers.extend(HeaderValue::from_str(value).ok().map(|value| (name, value)));
+        self
     }
 
-    #[test]
-    fn a_request_is_complete_with_its_last_byte() {
-        let bytes = b"POST /a?b=c HTTP/1.0\nCONTENT-length: 2\n\nxy";
-        assert!((0..bytes.len()).all(|end| matches!(parse(&bytes[..end]), Ok(None))));
-        let request = parse(bytes).unwrap().unwrap();
-        assert_eq!((&*request.path, &*request.query, &*request.body), ("/a", "b=c", &b"xy"[..]));
-    }
-
-    #[test]
-    fn what_is_no_request_is_refused() {
-        for bad in [
-            &b"GET /\r\n\r\n"[..],
-            b"GET / SPDY/3\r\n\r\n",
-            b"GET x HTTP/1.1\n\n",
-            b"\xff\xfe",
-            b"GET / x HTTP/1.1\r\n\r\n",
-            b"GET / HTTP/1.1\r\nContent-Length: -1\r\n\r\n",
-        ] {
-            assert_eq!(parse(bad).err(), Some(400), "{bad:?}");
+    pub(super) fn for_hyper(
+        self,
+        of_site: &[(&'static str, &'static str)],
+    ) -> hyper::Response<Full<Bytes>> {
+        let mut response = hyper::Response::new(Full::new(self.body));
+        *response.status_mut() =
+            StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        let headers = response.headers_mut();
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static(self.content_type));
+        headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+        let of_site = of_site.iter().map(|&(name, value)| (name, HeaderValue::from_static(value)));
+        for (name, value) in of_site.chain(self.headers) {
+            headers.append(name, value);
         }
-    }
-
-    #[test]
-    fn the_head_says_how_long_the_body_is() {
-        let text = String::from_utf8(Response::error(405, "ä").encode("")).unwrap();
-        assert!(text.starts_with("HTTP/1.1 405 Method Not Allowed\r\n"), "{text}");
-        assert!(text.contains("\r\nContent-Length: 2\r\nAllow: GET\r\n"), "{text}");
-        assert!(text.ends_with("\r\n\r\nä"));
+        response
     }
 }

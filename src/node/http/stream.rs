@@ -1,97 +1,165 @@
-//! A client's connection, in plain text or with TLS. Nothing here waits for the socket.
+//! A socket of tokio, in plain text or with TLS.
 
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
-use std::net::{Shutdown, TcpStream};
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
 
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
+use tokio::net::TcpStream;
+
+use hutong_tls::client::ClientStream;
 use hutong_tls::records::RECORD_BYTES_MAX;
 use hutong_tls::server::{HANDSHAKE_BYTE, Handshake};
 use hutong_tls::session::Session;
 
-/// A socket, and how far its TLS has come.
-pub(super) struct Stream {
-    pub socket: TcpStream,
-    handshake: Option<Box<Handshake>>,
-    /// The bytes that the TLS handshake has yet to send.
-    reply: Vec<u8>,
+/// A connection whose TLS handshake, if it has one, is done.
+pub struct Stream {
+    socket: TcpStream,
     session: Option<Session>,
-    is_new: bool,
-    /// Whether its client speaks plain text to a server with TLS.
-    pub lacks_tls: bool,
 }
 
 impl Stream {
-    /// With a handshake, the client must speak TLS.
-    pub fn new(socket: TcpStream, handshake: Option<Handshake>) -> Stream {
-        let (handshake, reply) = (handshake.map(Box::new), Vec::new());
-        Stream { socket, handshake, reply, session: None, is_new: true, lacks_tls: false }
-    }
-
-    /// Whether a read can only go on once the socket takes bytes.
-    pub fn must_write(&self) -> bool {
-        !self.reply.is_empty()
-    }
-
-    /// Appends what has arrived. Returns how much that is, which is 0 at the end.
-    pub fn receive(&mut self, into: &mut Vec<u8>) -> io::Result<usize> {
-        let mut piece = [0; RECORD_BYTES_MAX];
-        self.shake_hands(&mut piece)?;
-        let read = match &mut self.session {
-            Some(session) => session.read(&mut piece, |wire| self.socket.read(wire))?,
-            None => self.socket.read(&mut piece)?,
+    /// Does the server's side of a handshake. A client that begins in plain text gets a stream
+    /// without TLS, so that it can be told of its mistake.
+    pub(super) async fn accept(
+        mut socket: TcpStream,
+        handshake: Option<Handshake>,
+    ) -> io::Result<Stream> {
+        let Some(mut handshake) = handshake.map(Box::new) else {
+            return Ok(Stream { socket, session: None });
         };
-        into.extend_from_slice(&piece[..read]);
-        Ok(read)
-    }
-
-    /// Succeeds once no handshake is under way.
-    fn shake_hands(&mut self, wire: &mut [u8]) -> io::Result<()> {
-        if self.is_new && self.handshake.is_some() && self.socket.peek(&mut wire[..1])? > 0 {
-            self.is_new = false;
-            self.lacks_tls = wire[0] != HANDSHAKE_BYTE;
-            if self.lacks_tls {
-                self.handshake = None;
+        let mut wire = vec![0; RECORD_BYTES_MAX];
+        socket.peek(&mut wire[..1]).await?;
+        if wire[0] != HANDSHAKE_BYTE {
+            return Ok(Stream { socket, session: None });
+        }
+        loop {
+            let read = socket.read(&mut wire).await?;
+            if read == 0 {
+                return Err(ErrorKind::UnexpectedEof.into());
+            }
+            let mut reply = Vec::new();
+            let step = handshake.step(&wire[..read], &mut reply);
+            // If the handshake has failed, the reply is its alert.
+            socket.write_all(&reply).await?;
+            if let Some((session, _)) = step? {
+                return Ok(Stream { socket, session: Some(session) });
             }
         }
-        self.send_reply()?;
-        let Some(handshake) = &mut self.handshake else { return Ok(()) };
-        let read = self.socket.read(wire)?;
-        if read == 0 {
-            return Err(ErrorKind::UnexpectedEof.into());
-        }
-        let step = handshake.step(&wire[..read], &mut self.reply);
-        // If the TLS handshake has failed, the reply to send is its alert.
-        let (sent, done) = (self.send_reply(), step?);
-        let Some((session, _)) = done else { return sent.and(Err(ErrorKind::WouldBlock.into())) };
-        self.session = Some(session);
-        self.handshake = None;
-        sent
     }
 
-    fn send_reply(&mut self) -> io::Result<()> {
-        while !self.reply.is_empty() {
-            let sent = self.socket.write(&self.reply)?;
-            self.reply.drain(..sent);
-        }
-        Ok(())
+    /// Takes over a connection that another thread has made.
+    ///
+    /// # Errors
+    /// If the system can't watch another socket.
+    pub fn adopt(stream: ClientStream) -> io::Result<Stream> {
+        let (socket, session) = stream.into_parts();
+        socket.set_nonblocking(true)?;
+        Ok(Stream { socket: TcpStream::from_std(socket)?, session })
     }
 
-    /// Sends the bytes from `sent` on, and counts them. It succeeds when all have left, and the
-    /// client knows that no more will come.
-    pub fn send_last(&mut self, bytes: &[u8], sent: &mut usize) -> io::Result<()> {
-        while *sent < bytes.len() {
-            let rest = &bytes[*sent..];
-            *sent += match &mut self.session {
-                Some(session) => {
-                    session.send(&mut self.socket)?;
-                    session.write(&[IoSlice::new(rest)])?
-                }
-                None => self.socket.write(rest)?,
-            };
+    pub(super) fn is_tls(&self) -> bool {
+        self.session.is_some()
+    }
+
+    pub(super) fn into_socket(self) -> TcpStream {
+        self.socket
+    }
+}
+
+impl AsyncRead for Stream {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let Stream { socket, session } = self.get_mut();
+        let Some(session) = session else { return Pin::new(socket).poll_read(context, into) };
+        let mut socket = Polled { socket, context };
+        let read = session.read(into.initialize_unfilled(), |wire| socket.read(wire));
+        as_poll(read).map_ok(|read| into.advance(read))
+    }
+}
+
+impl AsyncWrite for Stream {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(context, &[IoSlice::new(bytes)])
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        pieces: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        ready!(self.as_mut().poll_flush(context))?;
+        let Stream { socket, session } = self.get_mut();
+        match session {
+            Some(session) => Poll::Ready(session.write(pieces)),
+            None => Pin::new(socket).poll_write_vectored(context, pieces),
         }
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let Stream { socket, session } = self.get_mut();
+        let Some(session) = session else { return Poll::Ready(Ok(())) };
+        as_poll(session.send(&mut Polled { socket, context }))
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         if let Some(session) = &mut self.session {
             session.close();
-            session.send(&mut self.socket)?;
         }
-        self.socket.shutdown(Shutdown::Write)
+        ready!(self.as_mut().poll_flush(context))?;
+        Pin::new(&mut self.socket).poll_shutdown(context)
+    }
+}
+
+/// A socket as a TLS session uses it. After `WouldBlock`, the task is woken when it can go on.
+struct Polled<'a, 'b> {
+    socket: &'a mut TcpStream,
+    context: &'a mut Context<'b>,
+}
+
+impl Read for Polled<'_, '_> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let mut into = ReadBuf::new(into);
+        as_result(Pin::new(&mut *self.socket).poll_read(self.context, &mut into))?;
+        Ok(into.filled().len())
+    }
+}
+
+impl Write for Polled<'_, '_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.write_vectored(&[IoSlice::new(bytes)])
+    }
+
+    fn write_vectored(&mut self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
+        as_result(Pin::new(&mut *self.socket).poll_write_vectored(self.context, pieces))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+fn as_result<T>(poll: Poll<io::Result<T>>) -> io::Result<T> {
+    match poll {
+        Poll::Ready(result) => result,
+        Poll::Pending => Err(ErrorKind::WouldBlock.into()),
+    }
+}
+
+fn as_poll<T>(result: io::Result<T>) -> Poll<io::Result<T>> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::WouldBlock => Poll::Pending,
+        result => Poll::Ready(result),
     }
 }

@@ -4,8 +4,9 @@
 //! thread asks each shard through its mailbox, and the shard answers between two turns. A shard
 //! that doesn't answer in time is reported as not up. [`families`] is the list of all metrics, and
 //! [`collect`] fills in their values. [`lag`] finds out about consumer groups, and `queues` about
-//! share groups. [`text`] and [`json`] are the two output formats, and [`http`] is the server.
-//! [`pulses`] collects a few numbers of all nodes for the web UI.
+//! share groups. [`text`] and [`json`] are the two output formats, and [`crate::http`] is the
+//! server. [`pulses`] collects a few numbers of all nodes for the web UI, and `rules` asks the
+//! catalog for records over HTTP.
 
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
@@ -17,10 +18,11 @@ use anyhow::{Context, Result, anyhow};
 use crate::access::NodeSecurity;
 use crate::bucket::link::NodeBucket;
 use crate::disk::budget::DiskBudget;
-use crate::http::{self, Answer, Request, Response, Site};
+use crate::http::{Call, Jobs, Priority, Request, Response, Server, Site};
 use crate::mail::{Mailbox, Question, ShardMail};
 use crate::net::wildcard;
 use collect::Page;
+use hutong_protocol::limits::HTTP_JOBS_MAX;
 use lag::LastSeen;
 use queues::Queues;
 use topics::Topics;
@@ -32,10 +34,13 @@ pub mod lag;
 pub mod pulses;
 mod queues;
 mod ready;
+mod rules;
 mod security;
 pub mod text;
 mod topics;
 
+/// The most connections to a port with metrics at the same time.
+pub const METRICS_CLIENTS_MAX: usize = 16;
 /// How long a shard may take to answer before it counts as stuck.
 const SHARD_TIMEOUT: Duration = Duration::from_secs(1);
 /// A shard with this many unread messages isn't asked. It is stuck, and more messages would only
@@ -76,8 +81,20 @@ pub fn bind(address: SocketAddr) -> Result<(TcpListener, SocketAddr)> {
 /// # Errors
 /// If the system refuses a thread.
 pub fn start(listener: TcpListener, facts: NodeFacts) -> Result<()> {
-    http::start("metrics", listener, Arc::new(Asked::new(facts)))
-        .context("can't start the metrics thread")
+    serve(listener, Arc::new(Asked::new(facts)))
+}
+
+fn serve(listener: TcpListener, asked: Arc<Asked>) -> Result<()> {
+    let scrapes = Jobs::new(HTTP_JOBS_MAX, Priority::Low);
+    let port = Port { asked, scrapes, probes: Jobs::new(HTTP_JOBS_MAX, Priority::Usual) };
+    Server::new("metrics", listener, || port).start().context("can't start the metrics thread")
+}
+
+/// The site at the address of `--metrics`.
+struct Port {
+    asked: Arc<Asked>,
+    scrapes: Jobs,
+    probes: Jobs,
 }
 
 /// The source of a node's metrics. It asks the shards, and keeps costly results for the next
@@ -136,26 +153,28 @@ impl Asked {
     }
 }
 
-impl Site for Arc<Asked> {
-    const CLIENTS_MAX: usize = 16;
+impl Site for Port {
+    const CLIENTS_MAX: usize = METRICS_CLIENTS_MAX;
     const CLIENT_TIMEOUT: Duration = Duration::from_secs(10);
 
-    fn answer(&mut self, request: Request) -> Answer {
+    async fn answer(&self, request: Request, call: Call) -> Response {
         if request.method != "GET" {
-            return Answer::Now(Response::only_get());
+            return Response::only_get();
         }
-        let asked = self.clone();
+        let asked = self.asked.clone();
         match request.path.as_str() {
-            "/metrics" => Answer::Later(Box::new(move || {
-                Response::ok(text::CONTENT_TYPE, text::render(&asked.page()))
-            })),
-            "/snapshot.json" => Answer::Later(Box::new(move || asked.snapshot())),
-            "/ready" => Answer::Soon(Box::new(move || {
-                ready::answer(&asked.ask_shards(Question::Readiness))
-            })),
-            "/healthz" => Answer::Now(Response::ok("text/plain", "ok\n".to_string())),
-            "/" => Answer::Now(Response::ok("text/plain", PATHS.to_string())),
-            _ => Answer::Now(Response::error(404, "there is /metrics\n")),
+            "/metrics" => {
+                let scrape = move || Response::ok(text::CONTENT_TYPE, text::render(&asked.page()));
+                self.scrapes.answer(&call, scrape).await
+            }
+            "/snapshot.json" => self.scrapes.answer(&call, move || asked.snapshot()).await,
+            "/ready" => {
+                let probe = move || ready::answer(&asked.ask_shards(Question::Readiness));
+                self.probes.answer(&call, probe).await
+            }
+            "/healthz" => Response::ok("text/plain", "ok\n".to_string()),
+            "/" => Response::ok("text/plain", PATHS.to_string()),
+            _ => Response::error(404, "there is /metrics\n"),
         }
     }
 }

@@ -6,7 +6,6 @@ use std::net::TcpStream;
 use super::*;
 use crate::os::channel;
 use hutong_core::shard::report::readiness::{Readiness, Uncounted};
-use hutong_protocol::limits::HTTP_JOBS_MAX;
 use hutong_protocol::model::ids::RaftGroupId;
 
 fn asked(shards: Vec<Mailbox>) -> Arc<Asked> {
@@ -24,7 +23,7 @@ fn asked(shards: Vec<Mailbox>) -> Arc<Asked> {
 fn send(address: SocketAddr, path: &str) -> TcpStream {
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
-    stream.write_all(format!("GET {path} HTTP/1.1\r\n\r\n").as_bytes()).unwrap();
+    stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).unwrap();
     stream
 }
 
@@ -58,7 +57,7 @@ fn probes_are_answered_while_scrapes_wait() {
     let (shard, mut mail) = channel::blocking().unwrap();
     let asked = asked(vec![shard]);
     let (listener, address) = bind("127.0.0.1:0".parse().unwrap()).unwrap();
-    http::start("metrics", listener, asked.clone()).unwrap();
+    serve(listener, asked.clone()).unwrap();
     let held = asked.scraped.lock().unwrap();
     let _scrapes: Vec<_> = (0..=HTTP_JOBS_MAX).map(|_| send(address, "/metrics")).collect();
     assert!(response(send(address, "/healthz")).ends_with("\r\n\r\nok\n"));
@@ -75,7 +74,7 @@ fn a_node_is_ready_once_all_its_replicas_count() {
     assert_eq!(ready::answer(&[shard(vec![]), shard(vec![])]).status, 200);
     let behind = (1..20).map(|group| (RaftGroupId(group), Uncounted::Behind)).collect();
     let answer = ready::answer(&[shard(behind), shard(vec![(RaftGroupId(0), Uncounted::Learner)])]);
-    let text = String::from_utf8(answer.encode("")).unwrap();
+    let text = str::from_utf8(&answer.body).unwrap();
     assert_eq!(answer.status, 503);
     assert!(
         text.contains("2 of 2 shards serve\nthe replica of group 0 has no vote yet\n"),

@@ -6,12 +6,13 @@
 
 use std::convert::Infallible;
 use std::io::IsTerminal;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpListener};
 use std::os::fd::OwnedFd;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
 use nix::sys::signal::{SigSet, Signal};
+use nix::sys::socket::{Backlog, listen};
 
 use super::repair_at_start::{AtStart, repair_at_start};
 use super::{founding, join, journals_in_use};
@@ -23,7 +24,7 @@ use crate::cache::{self, CacheBounds, ShardCache};
 use crate::config::listeners::Listener;
 use crate::config::peers::Peer;
 use crate::config::settling::Settling;
-use crate::config::{ByteSize, Config, CpuPlacement, Timings};
+use crate::config::{ByteSize, Config, CpuPlacement, RestConfig, Timings};
 use crate::data_dir::unused::Unused;
 use crate::data_dir::{DataDir, known_nodes, random, read_facts, vote_copies};
 use crate::disk::disk_room;
@@ -39,6 +40,7 @@ use crate::mail::{Mailbox, ShardMail};
 use crate::metrics::{self, NodeFacts};
 use crate::net::listener::{BoundSockets, accept_clients, bind_all};
 use crate::net::shared_port::SharedPort;
+use crate::net::wildcard;
 use crate::os::clock::Clock;
 use crate::os::executor::{RUNTIME, choose_io, spawn_local, start_executor};
 use crate::os::systemd::tell_started;
@@ -99,6 +101,8 @@ pub struct Started {
     pub facts: NodeFacts,
     /// For each listener, the addresses to which shard 0 is bound.
     pub bound: Vec<Vec<SocketAddr>>,
+    /// The port for records over HTTP, if the node has one.
+    pub rest: Option<TcpListener>,
 }
 
 /// Runs a node until it is told to stop. `beside` may start threads that run beside it.
@@ -163,6 +167,7 @@ pub fn run(asked: &Config, beside: impl FnOnce(Started)) -> Result<()> {
     let first = bound_sockets[0].addresses[0];
     let bound = bound_sockets.iter().map(|bound| bound.addresses.clone()).collect();
     let metrics = config.metrics.map(metrics::bind).transpose()?;
+    let rest = config.rest.as_ref().map_or(Ok(None), bind_rest)?;
     let (durability, how) = sync_probe::choose(config.journal_sync, dir.path());
     tracing::info!("journal: {how}");
     tell_of_peers(config, dir);
@@ -176,7 +181,7 @@ pub fn run(asked: &Config, beside: impl FnOnce(Started)) -> Result<()> {
         metrics::start(listener, facts.clone())?;
         tracing::info!("metrics at http://{address}/metrics");
     }
-    beside(Started { facts, bound });
+    beside(Started { facts, bound, rest });
     let ended = wait(config, &inbox, &mailboxes, first, running);
     security.helpers.flush();
     ended
@@ -264,6 +269,21 @@ fn bind_listeners(config: &Config) -> Result<Vec<BoundSockets>> {
         all.push(bound_sockets);
     }
     Ok(all)
+}
+
+/// Binds the port for records over HTTP. Tests run many nodes with `--dev`, so that port may fail.
+fn bind_rest(rest: &RestConfig) -> Result<Option<TcpListener>> {
+    let (address, cure) = (rest.address, "Choose another address with --http");
+    // The standard library lets only 128 connections wait, and a burst of callers has more.
+    let widen = |port: TcpListener| Ok(listen(&port, Backlog::MAXCONN).map(|()| port)?);
+    match wildcard::listen(address).and_then(widen) {
+        Ok(listener) => Ok(Some(listener)),
+        Err(error) if rest.is_implied => {
+            tracing::warn!("no records over HTTP at {address}: {error}. {cure}, or give --no-http");
+            Ok(None)
+        }
+        Err(error) => bail!("can't serve records over HTTP at {address}: {error}. {cure}"),
+    }
 }
 
 /// The addresses that clients are told. The system may have chosen the ports.

@@ -162,7 +162,7 @@ fn the_page_has_tls_with_the_certificate_of_the_listener() {
     let mut slow = std::net::TcpStream::connect(&browser.address).unwrap();
     slow.write_all(&[0x16, 3]).unwrap();
     let (mut stream, mut answer) = (connect().unwrap(), String::new());
-    stream.send(b"GET /style.css HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
+    stream.send(b"GET /style.css HTTP/1.0\r\nHost: localhost\r\n\r\n").unwrap();
     stream.read_to_string(&mut answer).unwrap();
     assert!(answer.ends_with(include_str!("../../../src/page/web/style.css")), "{answer}");
 }

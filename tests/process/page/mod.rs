@@ -155,7 +155,7 @@ fn foreign_sites_are_refused_and_slow_browsers_hold_nobody_up() {
     expect("DELETE /api/topics", "localhost", "405");
     expect("GET /../mod.rs", "localhost", "404");
     expect("GET /metrics", "localhost", "404");
-    expect("POST /api/session", "localhost\r\nContent-Length: 18446744073709551615", "413");
+    expect("POST /api/session", "localhost\r\nContent-Length: 9223372036854775807", "413");
 
     // A third of them never finish their requests, a third never read, and a third are gone.
     let request = b"GET /api/nodes HTTP/1.1\r\nHost: localhost\r\nHutong-Session: none\r\n\r\n";

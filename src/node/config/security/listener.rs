@@ -26,8 +26,12 @@ pub struct ListenerSecurity {
 impl ListenerSecurity {
     /// Whether every client must prove who it is.
     pub(crate) fn needs_login(&self) -> bool {
-        self.protocol.has_sasl()
-            || self.tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Required)
+        self.protocol.has_sasl() || self.needs_certificate()
+    }
+
+    /// Whether every client must show a certificate.
+    pub fn needs_certificate(&self) -> bool {
+        self.tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Required)
     }
 }
 

@@ -36,6 +36,8 @@ pub struct Security {
     pub listeners: Vec<ListenerSecurity>,
     /// The TLS of the web UI, if it has any.
     pub page: Option<ListenerTls>,
+    /// The TLS of the port for records over HTTP, if it has any.
+    pub rest: Option<ListenerTls>,
     pub peers: PeerSecurity,
     /// `None` if `peers` is off.
     pub peer_files: Option<PeerFiles>,
@@ -71,6 +73,11 @@ impl Security {
         ListenerId(self.listeners.len() as u8)
     }
 
+    /// The id under which [`Security::tls`] has the certificate of records over HTTP.
+    pub fn rest_id(&self) -> ListenerId {
+        ListenerId(self.page_id().0 + u8::from(self.page.is_some()))
+    }
+
     /// Whether all listeners need a login.
     pub(crate) fn needs_logins(&self) -> bool {
         self.listeners.iter().all(ListenerSecurity::needs_login)
@@ -82,20 +89,21 @@ impl Security {
         self.bootstrap_user.is_some() && self.needs_logins()
     }
 
-    /// The settings about TLS, for all listeners, the web UI and the other nodes.
+    /// The settings about TLS, for all listeners, the ports with HTTP and the other nodes.
     pub fn tls(&self) -> settings::Settings {
         let listeners = self.listeners.iter().map(|listener| settings::Listener {
             name: listener.name.clone(),
             protocol: listener.protocol,
             tls: listener.tls.clone(),
         });
-        let page = self.page.clone().map(|tls| settings::Listener {
-            name: "page".into(),
+        let web = [("page", &self.page), ("http", &self.rest)].into_iter();
+        let web = web.filter(|(_, tls)| tls.is_some()).map(|(name, tls)| settings::Listener {
+            name: name.into(),
             protocol: Protocol::Ssl,
-            tls: Some(tls),
+            tls: tls.clone(),
         });
         let (peers, peer_files) = (self.peers, self.peer_files.clone());
-        settings::Settings { listeners: listeners.chain(page).collect(), peers, peer_files }
+        settings::Settings { listeners: listeners.chain(web).collect(), peers, peer_files }
     }
 
     /// Validates the options of a node with these listeners. `is_alone` says that `--peers` names
@@ -123,6 +131,7 @@ impl Security {
         Ok(Security {
             listeners: secured,
             page: None,
+            rest: None,
             peers,
             peer_files,
             oauth: Oauth::new(options, takes_tokens)?,

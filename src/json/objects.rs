@@ -5,10 +5,9 @@ use std::io::BufRead;
 
 use anyhow::{Result, bail, ensure};
 
-use super::input::Entry;
-use super::json::{self, CURE};
-use super::one_pass;
+use super::parse::{self, CURE};
 use super::strings::Strings;
+use super::{Entry, one_pass};
 use crate::cli::output::human_bytes;
 
 /// A reader of JSON objects, with its place in the input.
@@ -72,7 +71,7 @@ impl Objects {
         let object = self.whole_object(input, bytes_max)?;
         match one_pass::read(&object, &mut self.strings) {
             Some(found) => Ok(Some(found.entry)),
-            None => json::entry(&object).map(Some),
+            None => parse::entry(&object).map(Some),
         }
     }
 

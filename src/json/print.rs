@@ -5,25 +5,25 @@ use std::io::{self, Write};
 use base64::display::Base64Display;
 use base64::engine::general_purpose::STANDARD;
 
-use super::format::Style;
 use hutong_client::records::Record;
 
-/// Appends one record to `out` as a line of JSON.
+/// Appends one record to `out` as a line of JSON. For a terminal, all control characters are
+/// escaped.
 pub fn put(
     out: &mut Vec<u8>,
-    style: &Style,
+    is_terminal: bool,
     (topic, partition): (&str, i32),
     record: &Record<'_>,
 ) -> io::Result<()> {
     let Record { offset, timestamp, key, value, headers } = *record;
     out.push(b'{');
-    put_field(out, style, "topic", Some(topic.as_bytes()))?;
+    put_field(out, is_terminal, "topic", Some(topic.as_bytes()))?;
     write!(out, r#","partition":{partition},"offset":{offset},"timestamp":{timestamp},"#)?;
-    put_pair(out, style, key, value)?;
+    put_pair(out, is_terminal, key, value)?;
     out.extend_from_slice(br#","headers":["#);
     for (at, (name, value)) in headers.enumerate() {
         out.extend_from_slice(if at == 0 { b"{" } else { b",{" });
-        put_pair(out, style, Some(name), value)?;
+        put_pair(out, is_terminal, Some(name), value)?;
         out.push(b'}');
     }
     out.write_all(b"]}\n")
@@ -31,16 +31,21 @@ pub fn put(
 
 fn put_pair(
     out: &mut Vec<u8>,
-    style: &Style,
+    is_terminal: bool,
     key: Option<&[u8]>,
     value: Option<&[u8]>,
 ) -> io::Result<()> {
-    put_field(out, style, "key", key)?;
+    put_field(out, is_terminal, "key", key)?;
     out.push(b',');
-    put_field(out, style, "value", value)
+    put_field(out, is_terminal, "value", value)
 }
 
-fn put_field(out: &mut Vec<u8>, style: &Style, name: &str, field: Option<&[u8]>) -> io::Result<()> {
+fn put_field(
+    out: &mut Vec<u8>,
+    is_terminal: bool,
+    name: &str,
+    field: Option<&[u8]>,
+) -> io::Result<()> {
     let Some(bytes) = field else { return write!(out, r#""{name}":null"#) };
     // A field with a zero byte is written in Base64 even if it is valid UTF-8, since it is most
     // likely a binary number.
@@ -48,7 +53,7 @@ fn put_field(out: &mut Vec<u8>, style: &Style, name: &str, field: Option<&[u8]>)
         return write!(out, r#""{name}_base64":"{}""#, Base64Display::new(bytes, &STANDARD));
     };
     write!(out, r#""{name}":"#)?;
-    if !style.is_terminal {
+    if !is_terminal {
         return Ok(serde_json::to_writer(out, text)?);
     }
     // JSON allows the control characters from 0x7f on, and some terminals obey them.

@@ -9,7 +9,7 @@ use serde::de::{IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
-use super::input::Entry;
+use super::Entry;
 use super::objects::Nesting;
 use crate::cli::moment::calendar;
 use hutong_protocol::kafka::record_batch::NewHeader;
@@ -20,7 +20,7 @@ pub const CURE: &str = "--json takes objects such as {\"key\":\"a\",\"value\":\"
 
 /// An error message of the JSON parser is cut to this length, since it quotes the input, which may
 /// be huge.
-const QUOTED_CHARS_MAX: usize = 200;
+pub const QUOTED_CHARS_MAX: usize = 200;
 
 /// A field as it is written. Large numbers and the order of an object's fields stay as they are.
 type Raw<'a> = Option<&'a RawValue>;
@@ -94,7 +94,7 @@ pub fn entry(text: &[u8]) -> Result<Entry> {
         headers: object.headers.map(|raw| headers(raw.get())).transpose()?.unwrap_or_default(),
         timestamp: object.timestamp.map(timestamp).transpose()?.flatten(),
         partition: object.partition,
-        ..Entry::default()
+        origin: (),
     })
 }
 
@@ -126,7 +126,11 @@ pub fn headers(text: &str) -> Result<Vec<NewHeader>> {
 /// Reads a record's timestamp. A number is always taken as milliseconds, however small it is, so
 /// that a copy of a topic is exact.
 pub fn timestamp(field: &RawValue) -> Result<Option<i64>> {
-    let text = field.get().trim_matches('"');
+    timestamp_in(field.get().trim_matches('"'))
+}
+
+/// Like [`timestamp`], for a text without quotes.
+pub fn timestamp_in(text: &str) -> Result<Option<i64>> {
     match text.parse().ok().or_else(|| calendar(text)) {
         // Kafka writes this for a record without a timestamp.
         Some(-1) => Ok(None),

@@ -1,17 +1,16 @@
 //! Reads a record from the front of a JSON text in one pass, without first finding the object's
 //! end.
 //!
-//! It gives up on all that is wrong, cut off or odd. `json` then reads the object, and explains its
-//! mistakes. So `json` defines the format, and a test checks that both agree.
+//! It gives up on all that is wrong, cut off or odd. `parse` then reads the object, and explains
+//! its mistakes. So `parse` defines the format, and a test checks that both agree.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::input::Entry;
-use super::json;
 use super::strings::Strings;
+use super::{Entry, parse};
 use hutong_protocol::kafka::record_batch::NewHeader;
 
 /// A number of so many digits fits into an `i64`.
@@ -113,13 +112,13 @@ impl<'a> Reader<'a> {
                 headers.push((header.key?, header.value));
                 Some(())
             })?,
-            _ => return json::headers(self.raw()?.get()).ok(),
+            _ => return parse::headers(self.raw()?.get()).ok(),
         }
         Some(headers)
     }
 
     fn timestamp(&mut self) -> Option<Option<i64>> {
-        self.number().map(Some).or_else(|| json::timestamp(self.raw()?).ok())
+        self.number().map(Some).or_else(|| parse::timestamp(self.raw()?).ok())
     }
 
     /// Reads a key or a value, which may be null.
@@ -128,7 +127,7 @@ impl<'a> Reader<'a> {
             _ if is_base64 => Some(STANDARD.decode(self.string()?).ok()?),
             b'"' => Some(self.string()?.to_vec()),
             _ if self.skips(b"null") => None,
-            _ => Some(json::without_spaces(self.raw()?.get())),
+            _ => Some(parse::without_spaces(self.raw()?.get())),
         })
     }
 
@@ -217,11 +216,11 @@ mod tests {
         r#"{"value_base64":""}"#,
     ];
 
-    /// Reads a text, and checks that `json` makes the same record of the same bytes.
+    /// Reads a text, and checks that `parse` makes the same record of the same bytes.
     fn compared(text: &[u8]) -> Option<usize> {
         let Found { entry, bytes, line_feeds } = read(text, &mut Strings::default())?;
         let (object, shown) = (&text[..bytes], text.escape_ascii());
-        let defined = json::entry(object).unwrap_or_else(|why| panic!("{shown}: {why:#}"));
+        let defined = parse::entry(object).unwrap_or_else(|why| panic!("{shown}: {why:#}"));
         assert_eq!(format!("{entry:?}"), format!("{defined:?}"), "{shown}");
         assert_eq!(line_feeds as usize, object.iter().filter(|byte| **byte == b'\n').count());
         Some(bytes)

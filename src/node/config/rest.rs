@@ -1,0 +1,149 @@
+//! The settings of the port for records over HTTP.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+
+use ureq::http::Uri;
+
+use super::checks::{ConfigError, items};
+use super::listeners::Listener;
+use super::options::RawConfig;
+use super::security::{ListenerSecurity, ListenerTls, Security};
+use super::web::{self, Certificate};
+
+/// The port that `--dev` opens. Other REST proxies for Kafka have it, too.
+const PORT_DEFAULT: u16 = 8082;
+
+/// Where records are served over HTTP, and to whom.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RestConfig {
+    /// With port 0 the system chooses the port.
+    pub address: SocketAddr,
+    /// Whether only `--dev` has asked for the port. The node then runs without it if it is taken.
+    pub is_implied: bool,
+    /// Further names that a `Host` header may have, in lower case and without ports.
+    pub hosts: Vec<String>,
+    /// The web sites whose scripts may call the port, as browsers name them in `Origin`.
+    pub origins: Vec<String>,
+    certificate: Certificate,
+}
+
+impl RestConfig {
+    /// Validates the options. Returns `None` if the port is off.
+    pub(super) fn new(raw: &RawConfig) -> Result<Option<RestConfig>, ConfigError> {
+        let mut hosts = web::hosts("--http-hosts", raw.http_hosts.as_deref())?;
+        let address = match &raw.http {
+            _ if raw.no_http == Some(true) => return Ok(None),
+            Some(text) => web::address("--http", text, PORT_DEFAULT, &mut hosts)?,
+            None if raw.dev != Some(true) => return Ok(None),
+            // A mapped port doesn't reach a container's loopback address.
+            None if raw.opens_container && raw.security.insecure == Some(true) => {
+                SocketAddr::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED), PORT_DEFAULT)
+            }
+            None => SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), PORT_DEFAULT),
+        };
+        let origins = items(raw.http_origins.as_deref().unwrap_or_default(), ',').map(origin);
+        let files = (raw.http_certificate.clone(), raw.http_key.clone());
+        Ok(Some(RestConfig {
+            address,
+            is_implied: raw.http.is_none(),
+            hosts,
+            origins: origins.collect::<Result<_, _>>()?,
+            certificate: Certificate::new("--http", files, raw.http_tls)?,
+        }))
+    }
+
+    /// Whether only this machine can connect to the port.
+    pub fn is_loopback(&self) -> bool {
+        self.address.ip().to_canonical().is_loopback()
+    }
+
+    /// Fits the port to the node's listeners, and returns its TLS. Refuses a port that would be
+    /// open by accident, or through which nobody could log in.
+    pub(super) fn secure(
+        &mut self,
+        listeners: &[Listener],
+        security: &Security,
+    ) -> Result<Option<ListenerTls>, ConfigError> {
+        self.hosts.extend(listeners.iter().map(|it| it.reach.advertise_host.to_ascii_lowercase()));
+        let tls = self.certificate.tls("--http", security)?;
+        let (address, all) = (self.address, &security.listeners);
+        let takes_login = |it: &ListenerSecurity| it.protocol.has_sasl() && !it.needs_certificate();
+        let has_login = all.iter().any(takes_login);
+        let is_closed = self.is_loopback() || security.insecure;
+        let why = if !has_login && all.iter().any(ListenerSecurity::needs_certificate) {
+            "has no client's certificate to show, and every listener with a login asks for one: \
+             add a SASL_SSL listener that doesn't"
+        } else if !has_login && !is_closed {
+            "would let other machines read and write records without a login: add a SASL_SSL \
+             listener and --http-tls, or say with --insecure that this is meant"
+        } else if tls.is_none() && !is_closed {
+            "would take passwords from other machines in plain text: add --http-tls or \
+             --http-certificate, or say with --insecure that this is meant"
+        } else {
+            return Ok(tls);
+        };
+        match self.is_implied {
+            // Each request is then refused with the reason.
+            true => Ok(tls),
+            false => Err(ConfigError(format!("--http {address} {why}."))),
+        }
+    }
+}
+
+/// Reads an origin, and writes it as a browser does.
+fn origin(typed: &str) -> Result<String, ConfigError> {
+    let origin = typed.trim_end_matches('/').to_ascii_lowercase();
+    let parts = origin.parse::<Uri>().ok().map(Uri::into_parts);
+    let named = parts.and_then(|parts| Some((parts.scheme?, parts.authority?)));
+    match named {
+        Some((scheme, place))
+            if origin == format!("{scheme}://{place}") && !origin.contains(['*', '@']) =>
+        {
+            let usual_port = if scheme.as_str() == "https" { ":443" } else { ":80" };
+            Ok(origin.strip_suffix(usual_port).unwrap_or(&origin).to_owned())
+        }
+        _ => Err(ConfigError(format!(
+            "--http-origins can't be read at {typed:?}: write each site with its scheme, and \
+             without path or wildcard, such as https://shop.example,http://localhost:3000."
+        ))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Config;
+    use super::*;
+
+    fn raw(text: &str) -> RawConfig {
+        RawConfig::from_text(text).unwrap()
+    }
+
+    fn address(raw: RawConfig) -> Option<String> {
+        Config::new(raw, &[0]).unwrap().rest.map(|rest| rest.address.to_string())
+    }
+
+    #[test]
+    fn the_port_is_off_unless_it_is_asked_for() {
+        assert_eq!(address(raw("")), None);
+        assert_eq!(address(raw("insecure = true").for_container()), None);
+        assert_eq!(address(raw("dev = true")).unwrap(), "127.0.0.1:8082");
+        assert_eq!(address(raw("dev = true\nno-http = true")), None);
+        assert_eq!(address(raw("no-http = true").over(raw("http = '[::1]:1'"))), None);
+        assert_eq!(
+            address(raw("http = '[::1]:1'").over(raw("no-http = true"))).unwrap(),
+            "[::1]:1"
+        );
+        let open = raw("dev = true\ninsecure = true");
+        assert_eq!(address(open.clone()).unwrap(), "127.0.0.1:8082");
+        assert_eq!(address(open.for_container()).unwrap(), "[::]:8082");
+    }
+
+    #[test]
+    fn origins_are_written_as_browsers_do() {
+        assert_eq!(origin("HTTPS://Shop.example:443/").unwrap(), "https://shop.example");
+        assert_eq!(origin("http://localhost:3000").unwrap(), "http://localhost:3000");
+        for wrong in ["*", "null", "shop.example", "https://*.example", "https://a.example/b"] {
+            assert!(origin(wrong).is_err(), "{wrong}");
+        }
+    }
+}

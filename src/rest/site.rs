@@ -1,0 +1,196 @@
+//! Takes a caller's request, finds out what it asks for and who sent it, and passes it on.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use percent_encoding::percent_decode_str;
+use serde_json::{Value, json};
+
+use super::answers::{Form, JSON, bad, refused, response};
+use super::brokers::Node;
+use super::browsers;
+use super::forms::{self, Embedded, OF_VALUE};
+use super::limits::{REST_BODY_BYTES_MAX, REST_CLIENT_TIMEOUT, REST_CLIENTS_MAX};
+use super::logins::{Caller, Logins};
+use super::query::Query;
+use super::read::{Asked, OF_READ, Reads};
+use crate::page::entrance::Entrance;
+use hutong_client::cluster::metadata_request;
+use hutong_node::config::RestConfig;
+use hutong_node::http::{Call, Refusal, Request, Response, Site};
+use hutong_tls::server::{Handshake, ShardTls};
+
+/// What a request asks for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Action {
+    Write(Form),
+    Read,
+    Topics,
+    Brokers,
+    Describe,
+}
+
+/// The method, the path, the action and the parameters of each route. `openapi.json` has the same.
+const ROUTES: [(&str, &str, Action, &[&str]); 8] = [
+    ("POST", "/topics/{topic}/records", Action::Write(Form::Value), OF_VALUE),
+    ("POST", "/topics/{topic}/batch", Action::Write(Form::Batch), &[]),
+    ("POST", "/topics/{topic}", Action::Write(Form::Version2), &[]),
+    ("POST", "/topics/{topic}/partitions/{partition}", Action::Write(Form::Version2), &[]),
+    ("GET", "/topics/{topic}/records", Action::Read, OF_READ),
+    ("GET", "/topics", Action::Topics, &[]),
+    ("GET", "/brokers", Action::Brokers, &[]),
+    ("GET", "/openapi.json", Action::Describe, &[]),
+];
+
+/// The port for records over HTTP.
+pub struct Rest {
+    config: RestConfig,
+    node: Rc<Node>,
+    tls: Option<RefCell<ShardTls>>,
+    logins: Logins,
+    reads: Reads,
+    /// The most bytes of all large bodies together.
+    room: usize,
+}
+
+impl Rest {
+    pub fn new(config: RestConfig, entrance: Entrance, room: usize) -> Rest {
+        let certificates = entrance.facts.security.tls.clone();
+        let tls =
+            entrance.security.rest.as_ref().map(|_| RefCell::new(ShardTls::new(certificates)));
+        let node = Rc::new(Node::new(entrance));
+        let (logins, reads) = (Logins::new(node.clone()), Reads::new(room));
+        Rest { config, node, tls, logins, reads, room }
+    }
+
+    async fn route(&self, request: &Request, mut call: Call) -> Result<Response, Refusal> {
+        if !self.logins.are_needed() {
+            browsers::check_host(&self.config, request)?;
+        }
+        let is_asked = |(method, path, ..): &&(&str, &str, Action, &[&str])| {
+            *method == request.method && matches(path, &request.path)
+        };
+        let Some(&(_, _, action, parameters)) = ROUTES.iter().find(is_asked) else {
+            return Ok(no_route(&request.path));
+        };
+        let mut query = Query::new(&request.query, parameters)?;
+        if action == Action::Describe {
+            return Ok(Response::new(200, JSON, include_str!("openapi.json").into()));
+        }
+        let caller = self.logins.caller(request, call.connected()).await?;
+        let mut steps = request.path.split('/');
+        let topic = percent_decode_str(steps.nth(2).unwrap_or_default()).decode_utf8_lossy();
+        let Action::Write(form) = action else {
+            call.begin_work();
+            return match action {
+                Action::Read => {
+                    Box::pin(self.reads.read(&caller.topics, &topic, Asked::new(&mut query)?)).await
+                }
+                _ => Box::pin(self.list(&caller, action)).await,
+            };
+        };
+        // Half of the room is left for the records that a body turns into.
+        let bytes_max = REST_BODY_BYTES_MAX.min(self.room / 2);
+        let entries = match form {
+            Form::Value => {
+                query.add_headers(request, parameters)?;
+                forms::value(&mut query, call.body(bytes_max).await?)?
+            }
+            Form::Batch => {
+                forms::check_encoding(request)?;
+                forms::batch(&call.body(bytes_max).await?)?
+            }
+            Form::Version2 => {
+                forms::check_encoding(request)?;
+                let partition = steps.nth(1).map(str::parse::<i32>).transpose();
+                let partition = partition.map_err(|_| bad("the path's partition is no number"))?;
+                forms::version_2(Embedded::of(request)?, partition, &call.body(bytes_max).await?)?
+            }
+        };
+        call.hold(forms::overhead(&entries).min(bytes_max))?;
+        call.begin_work();
+        Ok(caller.writers.write(&caller.topics, &topic, entries).await?.response(form))
+    }
+
+    /// Lists the topics that the caller may see, or the brokers, as Confluent's API does.
+    async fn list(&self, caller: &Caller, action: Action) -> Result<Response, Refusal> {
+        let request = metadata_request((action == Action::Brokers).then_some(&[][..]), false);
+        let told = caller.topics.brokers.metadata(self.node.first_broker(), &request).await?;
+        let list: Value = match action {
+            Action::Brokers => {
+                json!({ "brokers": Vec::from_iter(told.brokers.iter().map(|it| *it.node_id)) })
+            }
+            _ => told.topics.iter().filter_map(|it| Some(it.name.as_ref()?.as_str())).collect(),
+        };
+        Ok(response(200, JSON, list.to_string().into_bytes()))
+    }
+}
+
+impl Site for Rest {
+    const CLIENTS_MAX: usize = REST_CLIENTS_MAX;
+    const CLIENT_TIMEOUT: Duration = REST_CLIENT_TIMEOUT;
+    /// With this, no foreign site can load a response as a script or a picture.
+    const HEADERS: &'static [(&'static str, &'static str)] =
+        &[("x-content-type-options", "nosniff")];
+
+    fn bodies_bytes_max(&self) -> usize {
+        self.room
+    }
+
+    fn handshake(&self) -> Option<Handshake> {
+        Some(self.tls.as_ref()?.borrow_mut().begin(self.node.entrance.security.rest_id()))
+    }
+
+    async fn answer(&self, request: Request, call: Call) -> Response {
+        let origin = match browsers::listed_origin(&self.config, &request) {
+            Ok(origin) => origin,
+            Err(refusal) => return refused(&refusal),
+        };
+        let mut response = match origin {
+            Some(_) if request.method == "OPTIONS" => browsers::preflight(&request),
+            _ => self.route(&request, call).await.unwrap_or_else(|refusal| refused(&refusal)),
+        };
+        if response.status == 401 {
+            response = response.with_header("www-authenticate", self.logins.challenge());
+        }
+        match origin {
+            Some(origin) => browsers::share_with(origin, response),
+            None => response,
+        }
+    }
+
+    fn tidy(&self) -> bool {
+        self.logins.tidy()
+    }
+}
+
+/// Whether a path has the steps of a route's pattern. It may end with a slash.
+fn matches(pattern: &str, path: &str) -> bool {
+    let mut steps = path.strip_suffix('/').unwrap_or(path).split('/');
+    let fits = |wanted: &str| {
+        steps
+            .next()
+            .is_some_and(|step| step == wanted || wanted.starts_with('{') && !step.is_empty())
+    };
+    pattern.split('/').all(fits) && steps.next().is_none()
+}
+
+fn no_route(path: &str) -> Response {
+    let methods = ROUTES.iter().filter(|(_, pattern, ..)| matches(pattern, path));
+    let methods = Vec::from_iter(methods.map(|(method, ..)| *method)).join(", ");
+    if !methods.is_empty() {
+        let refusal = Refusal::new(405, format!("this path takes only {methods}"));
+        return refused(&refusal).with_header("allow", &methods.replace("GET", "GET, HEAD"));
+    }
+    let why = match path.starts_with("/consumers") {
+        true => "there are no consumer instances: read with a cursor at /topics/NAME/records, or \
+                 let 'hutong consume --queue GROUP --post URL' send jobs to you"
+            .to_owned(),
+        false => {
+            let routes = ROUTES.map(|(method, path, ..)| format!("{method} {path}"));
+            format!("there is no such path: this port has {}", routes.join(", "))
+        }
+    };
+    refused(&Refusal::new(404, why))
+}
