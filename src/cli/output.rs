@@ -166,8 +166,16 @@ pub fn human_count(count: u64) -> String {
 
 /// A count with its noun, as in `1 partition` or `2 partitions`.
 pub fn plural(count: usize, noun: &str) -> String {
-    let s = if count == 1 { "" } else { "s" };
-    format!("{count} {noun}{s}")
+    format!("{count} {noun}{}", plural_ending(count as u64))
+}
+
+/// The same for a count that may be large, as in `1,200 records`.
+pub fn human_plural(count: u64, noun: &str) -> String {
+    format!("{} {noun}{}", human_count(count), plural_ending(count))
+}
+
+fn plural_ending(count: u64) -> &'static str {
+    if count == 1 { "" } else { "s" }
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Tests `hutong produce` and `hutong consume` against real nodes. This file runs the commands.
 
 mod daily;
-mod faults;
+pub mod faults;
 mod forms;
 mod groups;
 mod many;

@@ -1,7 +1,7 @@
 //! Lists the deleted topics that a Hutong cluster keeps, brings them back, and purges them.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
@@ -11,7 +11,7 @@ use kafka_protocol::messages::{
 };
 use uuid::Uuid;
 
-use super::offsets::offsets;
+use super::offsets::{Ends, offsets};
 use crate::cluster::{Cluster, metadata_request};
 use crate::connection::{check, code_of};
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -28,6 +28,15 @@ const TRIES: u32 = 5;
 /// The pause before another try, in which the brokers learn of those changes.
 const PAUSE: Duration = Duration::from_millis(50);
 
+/// The errors after which a topic is asked for again. Another client has been faster, or an earlier
+/// try has succeeded, or this one may have.
+const IN_DOUBT: [ErrorCode; 4] = [
+    ErrorCode::TOPIC_ALREADY_EXISTS,
+    ErrorCode::UNKNOWN_TOPIC_ID,
+    ErrorCode::NOT_CONTROLLER,
+    ErrorCode::REQUEST_TIMED_OUT,
+];
+
 /// A topic of the trash that shall come back.
 #[derive(Clone, Copy, Debug)]
 pub struct Wanted<'a> {
@@ -43,6 +52,31 @@ pub enum Outcome {
     Back { replaced: Option<String> },
     /// It stays in the trash, because another topic has the name.
     NameTaken,
+}
+
+/// A topic that shall come back, and what the tries have made of it so far.
+struct Task<'a> {
+    wanted: Wanted<'a>,
+    /// What the requests for it have asked for. Any of them may have been carried out.
+    sent: Vec<Restore>,
+    /// `None` until a try has got its response.
+    outcome: Option<Result<Outcome>>,
+}
+
+impl Task<'_> {
+    /// Whether another try may have another outcome.
+    fn is_open(&self) -> bool {
+        match &self.outcome {
+            None => true,
+            Some(Ok(_)) => false,
+            Some(Err(why)) => code_of(why).is_some_and(|code| IN_DOUBT.contains(&code)),
+        }
+    }
+
+    /// The topics that the requests have asked to rename.
+    fn replaced(&self) -> impl Iterator<Item = &Replaced> {
+        self.sent.iter().filter_map(|sent| sent.replaces.as_ref())
+    }
 }
 
 /// The trash, as far as the user may see it. Its sizes aren't complete before [`measure`].
@@ -93,76 +127,87 @@ pub fn brokers(cluster: &mut Cluster) -> Result<Vec<i32>> {
 }
 
 /// Takes topics out of the trash, and returns the outcome for each. With `replace`, a topic that
-/// has a wanted name gets another name in the same step.
+/// has a wanted name gets another name in the same step. After a lost response, the cluster is
+/// asked what has happened.
 pub fn undelete(
     cluster: &mut Cluster,
     all: &[Wanted<'_>],
     replace: bool,
 ) -> Result<Vec<Result<Outcome>>> {
-    let mut outcomes = Vec::new();
-    for some in all.chunks(RESTORES_PER_REQUEST_MAX) {
-        let mut told = try_to_undelete(cluster, some, replace)?;
-        for _ in 1..TRIES {
-            let has_raced = |at: &usize| {
-                let code = told[*at].as_ref().err().and_then(code_of);
-                matches!(code, Some(ErrorCode::TOPIC_ALREADY_EXISTS | ErrorCode::UNKNOWN_TOPIC_ID))
-            };
-            let raced = Vec::from_iter((0..some.len()).filter(has_raced));
-            if raced.is_empty() {
+    let mut tasks =
+        Vec::from_iter(all.iter().map(|&wanted| Task { wanted, sent: Vec::new(), outcome: None }));
+    for some in tasks.chunks_mut(RESTORES_PER_REQUEST_MAX) {
+        let until = Instant::now() + 2 * Duration::from_millis(cluster.timeout_ms() as u64);
+        let mut tries = 0;
+        loop {
+            let tried = try_to_undelete(cluster, some, replace);
+            let is_late = Instant::now() >= until;
+            match tried {
+                Ok(()) => tries += 1,
+                Err(why) if some.iter().all(|task| task.sent.is_empty()) => return Err(why),
+                Err(why) if is_late => {
+                    return Err(why.context(
+                        "can't tell which topics are back: see 'hutong topic list --deleted'",
+                    ));
+                }
+                // The controller may have died.
+                Err(_) => _ = cluster.turn_to_up_to_date(),
+            }
+            if tries == TRIES || is_late || !some.iter().any(Task::is_open) {
                 break;
             }
             std::thread::sleep(PAUSE);
-            let again = Vec::from_iter(raced.iter().map(|at| some[*at]));
-            for (at, outcome) in raced.into_iter().zip(try_to_undelete(cluster, &again, replace)?) {
-                told[at] = outcome;
-            }
         }
-        outcomes.extend(told);
     }
-    Ok(outcomes)
+    tasks.into_iter().map(|task| task.outcome.context("a response leaves a topic out")).collect()
 }
 
-fn try_to_undelete(
-    cluster: &mut Cluster,
-    all: &[Wanted<'_>],
-    replace: bool,
-) -> Result<Vec<Result<Outcome>>> {
-    let owners = owners(cluster, all.iter().map(|wanted| wanted.name.to_owned()).collect())?;
+/// Sends one request for the open tasks, and notes their outcomes.
+fn try_to_undelete(cluster: &mut Cluster, tasks: &mut [Task<'_>], replace: bool) -> Result<()> {
+    let mut open = Vec::from_iter(tasks.iter_mut().filter(|task| task.is_open()));
+    let names = open
+        .iter()
+        .flat_map(|task| task.replaced().map(|it| it.new_name.as_str()).chain([task.wanted.name]));
+    let owners = owners(cluster, names.map(str::to_owned).collect())?;
     let mut request = CreateTopicsRequest::default().with_timeout_ms(cluster.timeout_ms());
-    let mut outcomes = Vec::new();
-    for &Wanted { id, name } in all {
+    for task in &mut open {
+        let Wanted { id, name } = task.wanted;
+        task.outcome = None;
         let replaces = match owners.get(name) {
             // An earlier try has succeeded, or somebody else's.
-            Some(owner) if *owner == id => {
-                outcomes.push(Ok(Outcome::Back { replaced: None }));
+            Some(owner) if *owner == id || *owner == id.renamed(name) => {
+                let is_renamed = |Replaced { id, new_name }: &&Replaced| {
+                    owners.get(new_name) == Some(&id.renamed(new_name))
+                };
+                let replaced = task.replaced().find(is_renamed).map(|it| it.new_name.clone());
+                task.outcome = Some(Ok(Outcome::Back { replaced }));
                 continue;
             }
             Some(_) if !replace => {
-                outcomes.push(Ok(Outcome::NameTaken));
+                task.outcome = Some(Ok(Outcome::NameTaken));
                 continue;
             }
-            Some(&id) => Some(Replaced { id, new_name: Some(free_name(cluster, name)?) }),
+            Some(&id) => Some(Replaced { id, new_name: free_name(cluster, name)? }),
             None => None,
         };
-        let replaced = replaces.as_ref().and_then(|replaced| replaced.new_name.clone());
-        outcomes.push(Ok(Outcome::Back { replaced }));
-        request.topics.push(Restore { id, replaces }.named(name));
+        let restore = Restore { id, replaces };
+        request.topics.push(restore.named(name));
+        task.sent.push(restore);
     }
     if request.topics.is_empty() {
-        return Ok(outcomes);
+        return Ok(());
     }
     let answer = cluster.ask_controller(&request, |answer| {
         answer.topics.iter().map(|topic| topic.error_code).collect()
     })?;
-    for told in answer.topics.iter().filter(|told| told.error_code != 0) {
-        let named = all.iter().zip(&mut outcomes).filter(|(it, _)| it.name == told.name.as_str());
-        for (_, outcome) in named {
-            if let Err(why) = check(told.error_code, told.error_message.as_ref()) {
-                *outcome = Err(why);
-            }
-        }
+    for task in open.into_iter().filter(|task| task.outcome.is_none()) {
+        let told = answer.topics.iter().find(|told| told.name.as_str() == task.wanted.name);
+        let replaced = task.sent.last().and_then(|sent| sent.replaces.as_ref());
+        let back = Outcome::Back { replaced: replaced.map(|it| it.new_name.clone()) };
+        task.outcome =
+            told.map(|it| check(it.error_code, it.error_message.as_ref()).map(|()| back));
     }
-    Ok(outcomes)
+    Ok(())
 }
 
 /// The ids of those among these topics that exist. The controller is the first to know.
@@ -189,27 +234,34 @@ fn free_name(cluster: &mut Cluster, name: &str) -> Result<String> {
 
 /// How many offsets an existing topic has. `None` unless all its leaders tell.
 pub fn records_of(cluster: &mut Cluster, name: &str) -> Option<u64> {
-    let topics = cluster.metadata(Some(&[name.to_owned()])).ok()?.topics;
-    let found = offsets(cluster, &topics);
-    let is_whole = found.len() == topics.first()?.partitions.len().max(1);
-    let each = found.into_values().map(|ends| ends.ok().map(|it| it.records_end - it.earliest));
-    each.sum::<Option<i64>>().filter(|_| is_whole).map(|sum| sum.max(0) as u64)
+    ends_of(cluster, &[name]).pop().map(|(_, ends)| count(&ends))
 }
 
 /// The topics among these that have had records, and have none left. Topics whose leaders don't
 /// tell are left out.
 pub fn emptied(cluster: &mut Cluster, names: &[&str]) -> Vec<String> {
+    let is_emptied = |ends: &[Ends]| count(ends) == 0 && ends.iter().any(|it| it.earliest > 0);
+    let all = ends_of(cluster, names).into_iter();
+    all.filter(|(_, ends)| is_emptied(ends)).map(|(name, _)| name).collect()
+}
+
+/// The ends of the partitions of those among these topics whose leaders all tell them.
+fn ends_of(cluster: &mut Cluster, names: &[&str]) -> Vec<(String, Vec<Ends>)> {
     let names = Vec::from_iter(names.iter().map(|name| (*name).to_owned()));
     let Ok(told) = cluster.metadata(Some(&names)) else { return Vec::new() };
-    let (mut had_records, mut may_have_records) = (BTreeSet::new(), BTreeSet::new());
-    for ((topic, _), ends) in offsets(cluster, &told.topics) {
-        match ends {
-            Ok(ends) if ends.records_end > ends.earliest => may_have_records.insert(topic),
-            Ok(ends) => ends.earliest > 0 && had_records.insert(topic),
-            Err(_) => may_have_records.insert(topic),
-        };
-    }
-    had_records.difference(&may_have_records).map(|topic| topic.to_string()).collect()
+    let mut found = offsets(cluster, &told.topics);
+    let whole =
+        told.topics.iter().filter(|topic| !topic.partitions.is_empty()).filter_map(|topic| {
+            let name = topic.name.as_ref()?;
+            let keys = topic.partitions.iter().map(|it| (name.clone(), it.partition_index));
+            let ends = keys.map(|key| found.remove(&key)?.ok()).collect::<Option<_>>()?;
+            Some((name.to_string(), ends))
+        });
+    whole.collect()
+}
+
+fn count(partitions: &[Ends]) -> u64 {
+    partitions.iter().map(|ends| (ends.records_end - ends.earliest).max(0) as u64).sum()
 }
 
 /// Deletes topics of the trash for good, and returns the outcome for each. The ids must be from a

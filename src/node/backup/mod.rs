@@ -257,6 +257,7 @@ impl Backup {
         let Some(catalog) = copies.last_mut() else { return Ok(()) };
         self.end(catalog, until, committed, pace)?;
         let first = whole::catalog_so_far(&self.target, self.last_node())?;
+        whole::check_trash_in(&unled, &first)?;
         for group in unled.into_iter().filter(|group| !whole::is_needed(*group, &first)) {
             copies.retain(|copy| copy.journal.group() != group);
             self.target.remove(group)?;

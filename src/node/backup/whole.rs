@@ -1,5 +1,6 @@
 //! Checks that a backup's files have all records that its checkpoints expect in them.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::Path;
 
@@ -49,6 +50,25 @@ pub(super) fn is_needed(group: RaftGroupId, first: &Checkpoint) -> bool {
     first.catalog.as_ref().is_none_or(|catalog| {
         group.0 < catalog.layout().formed_groups || catalog.topics_in(group).next().is_some()
     })
+}
+
+/// Fails if a backup only needs these Raft groups without a leader for topics in the trash, and
+/// names the purge that lets it go on. That is no advice while other groups hold it up, too.
+pub(super) fn check_trash_in(unled: &[RaftGroupId], first: &Checkpoint) -> anyhow::Result<()> {
+    let Some(catalog) = &first.catalog else { return Ok(()) };
+    let Some(group) = unled.iter().find(|group| is_needed(**group, first)) else { return Ok(()) };
+    let topics = || unled.iter().flat_map(|group| catalog.topics_in(*group));
+    if unled.iter().any(|group| group.0 < catalog.layout().formed_groups)
+        || topics().any(|topic| catalog.trash().get(&topic.id).is_none())
+    {
+        return Ok(());
+    }
+    let names = BTreeSet::from_iter(topics().map(|topic| &*topic.name));
+    let names = Vec::from_iter(names.into_iter().take(NAMED_TOPICS_MAX)).join(" ");
+    anyhow::bail!(
+        "group {group} has no leader, and only has topics that are in the trash: start its nodes, \
+         or delete those for good with 'hutong topic purge {names}'"
+    )
 }
 
 /// Checks that a group's dense files have all records that are neither in its journal nor in tiered
@@ -112,6 +132,9 @@ pub fn check(
         )),
     }
 }
+
+/// How many topics an error names.
+const NAMED_TOPICS_MAX: usize = 10;
 
 const CURE: &str = "try again when 'hutong cluster status' finds nothing wrong, or copy another \
                     node. If there is none, restore the file from an earlier copy, or delete the \

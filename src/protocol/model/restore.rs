@@ -1,6 +1,8 @@
 //! Which topic leaves the trash, and which one gives its name up for it. Requests and the catalog's
 //! commands have the same bytes for that.
 
+use aws_lc_rs::digest::{SHA256, digest};
+
 use super::codec::{DecodeError, Reader, put_option, put_text};
 use super::ids::TopicId;
 
@@ -17,8 +19,19 @@ pub struct Restore {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replaced {
     pub id: TopicId,
-    /// The name under which it goes on, with a new id. Without one it goes to the trash.
-    pub new_name: Option<String>,
+    /// The name under which it goes on, with a new id.
+    pub new_name: String,
+}
+
+impl TopicId {
+    /// The id that this topic gets with another name. Clients that produce or fetch by id would
+    /// otherwise follow it unawares. The id isn't random, so that a client whose response is lost
+    /// can tell the renamed topic from a new one.
+    pub fn renamed(self, name: &str) -> TopicId {
+        let hash = digest(&SHA256, &[&self.0[..], name.as_bytes()].concat());
+        let first = *hash.as_ref().first_chunk().expect("the hash has 32 bytes");
+        TopicId(uuid::Builder::from_custom_bytes(first).into_uuid().into_bytes())
+    }
 }
 
 impl Restore {
@@ -27,7 +40,7 @@ impl Restore {
         out.extend(self.id.0);
         put_option(out, self.replaces.as_ref(), |out, replaced| {
             out.extend(replaced.id.0);
-            put_option(out, replaced.new_name.as_deref(), put_text);
+            put_text(out, &replaced.new_name);
         });
     }
 
@@ -38,9 +51,7 @@ impl Restore {
     pub fn decode(reader: &mut Reader<'_>, name_bytes_max: usize) -> Result<Restore, DecodeError> {
         let id = reader.topic_id()?;
         let replaces = reader.option(|reader| {
-            let id = reader.topic_id()?;
-            let new_name = reader.option(|reader| reader.text(name_bytes_max))?;
-            Ok(Replaced { id, new_name: new_name.map(str::to_owned) })
+            Ok(Replaced { id: reader.topic_id()?, new_name: reader.text(name_bytes_max)?.into() })
         })?;
         Ok(Restore { id, replaces })
     }

@@ -2,6 +2,8 @@
 //! just these.
 
 use bytes::Bytes;
+use hutong_core::shard::message::ShardMessage;
+use hutong_core::shard::output::Output;
 use hutong_core::shard::peers::visit::Change;
 use hutong_protocol::kafka::admin_fields::{Cause, Certainty, LOSSES_TAG, Loss};
 use hutong_protocol::kafka::record_batch::{self, NewRecord, build_full_batch};
@@ -10,7 +12,7 @@ use hutong_testkit::admin::{ALTER_CONFIGS, On, allow, replace, set};
 use hutong_testkit::node::Node;
 use hutong_testkit::requests::{create_topic, list_offsets_at, produce_batch};
 use hutong_testkit::shares::{Worker, alter_start};
-use hutong_testkit::transactions::{Layout, Partition, produced};
+use hutong_testkit::transactions::{FAR, Layout, Partition, produced};
 use hutong_testkit::{Cluster, Outcome, errors};
 use kafka_protocol::messages::IncrementalAlterConfigsRequest;
 
@@ -258,6 +260,23 @@ fn a_partition_without_a_leader_is_no_sign_that_nothing_is_lost() {
     cluster.run_ms(3000);
     assert_eq!(losses(cluster, other, &shorter)[0].certainty, Certainty::Unknown);
     assert_eq!(losses(cluster, other, &[(TOPIC, "retention.ms", "-1")]), []);
+}
+
+#[test]
+fn a_shard_that_does_not_answer_holds_no_request_up_and_its_late_answer_does_no_harm() {
+    let cluster = &mut aged(Layout::Shards, &[(TOPIC, "retention.ms", "-1")]);
+    let silent = [FAR, HERE].map(|of| cluster.leader_of(of)).into_iter().max().unwrap();
+    cluster.hang(silent, |output| {
+        matches!(output, Output::SendShard { message: ShardMessage::Losses { .. }, .. })
+    });
+    let (shorter, began) = ([(TOPIC, "retention.ms", "1")], cluster.now_ms());
+    assert_eq!(losses(cluster, 0, &shorter)[0].certainty, Certainty::Unknown);
+    assert!(cluster.now_ms() - began < 5000, "the web UI waits that long");
+    let told = cluster.call(0, 2, &replace(TOPIC, "segment.ms", "1000")).responses.remove(0);
+    assert_ne!(told.error_code, 0);
+
+    cluster.hang(silent, |_| false);
+    assert_deletes(cluster, &shorter, 5);
 }
 
 #[test]

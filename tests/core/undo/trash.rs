@@ -75,8 +75,8 @@ fn restore(cluster: &mut Cluster, id: TopicId, name: &str) {
 }
 
 /// Restores a topic in place of the one that has this name, which gets `new_name`.
-fn replace(cluster: &mut Cluster, id: TopicId, name: &str, new_name: Option<&str>) -> ErrorCode {
-    let replaced = Replaced { id: id_of(cluster, name), new_name: new_name.map(str::to_owned) };
+fn replace(cluster: &mut Cluster, id: TopicId, name: &str, new_name: &str) -> ErrorCode {
+    let replaced = Replaced { id: id_of(cluster, name), new_name: new_name.to_owned() };
     try_restore(cluster, id, name, Some(replaced))
 }
 

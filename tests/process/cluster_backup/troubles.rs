@@ -49,9 +49,12 @@ fn groups_without_a_leader_only_stop_a_backup_if_they_have_partitions() {
     run(&nodes, "seq 4 5 | hutong produce t");
     let (from, to) = (nodes.all[0].data_dir(), dir.path.join("copy"));
     let copy = || ask(&nodes.bootstrap(), &format!("backup {} {}", from.display(), to.display()));
-    back_up(&nodes, &place, "").expect_line(1, "has no leader");
-    copy().expect_line(1, "has no leader");
-    run(&nodes, "hutong topic delete few --purge");
+    back_up(&nodes, &place, "").expect_line(1, "has no leader that answers: try again");
+    copy().expect_line(1, "has no leader, who would know");
+    run(&nodes, "hutong topic delete few");
+    back_up(&nodes, &place, "").expect_line(1, "'hutong topic purge few'");
+    copy().expect_line(1, "'hutong topic purge few'");
+    run(&nodes, "hutong topic purge few");
     back_up(&nodes, &place, "").ok();
     copy().ok();
     let script = "hutong topic create few --replication-factor 2 --partitions 6 >/dev/null

@@ -4,6 +4,8 @@ use std::io::{self, Read};
 use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use kafka_protocol::messages::ApiKey;
+
 use super::*;
 use crate::broker::Broker;
 use crate::nodes::Nodes;
@@ -16,32 +18,42 @@ fn frame(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
     Ok(frame)
 }
 
-/// Passes requests on, but hangs up instead of every second response to Produce.
-fn relay(mut client: TcpStream, broker: &str, produced: &AtomicUsize) -> io::Result<()> {
+/// Passes requests on, but hangs up instead of every second response of one API.
+fn relay(mut client: TcpStream, broker: &str, api: ApiKey, count: &AtomicUsize) -> io::Result<()> {
     let mut broker = TcpStream::connect(broker)?;
     loop {
         let request = frame(&mut client)?;
         broker.write_all(&request)?;
         let response = frame(&mut broker)?;
-        if request[4..6] == [0, 0] && produced.fetch_add(1, Ordering::SeqCst).is_multiple_of(2) {
+        if request[4..6] == (api as i16).to_be_bytes()
+            && count.fetch_add(1, Ordering::SeqCst).is_multiple_of(2)
+        {
             return Ok(());
         }
         client.write_all(&response)?;
     }
 }
 
-#[test]
-fn a_lost_acknowledgement_writes_no_record_twice() {
-    static PRODUCED: AtomicUsize = AtomicUsize::new(0);
+/// Starts a broker behind a [`relay`], and returns the relay's address, too. `count` counts the
+/// requests of that API.
+pub fn losing_responses(api: ApiKey, count: &'static AtomicUsize) -> (Broker, String) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let at = &listener.local_addr().unwrap().to_string();
-    let mut broker = Broker::start(1, &["--advertise", at]);
+    let at = listener.local_addr().unwrap().to_string();
+    let broker = Broker::start(1, &["--advertise", &at]);
     let behind = broker.address();
     std::thread::spawn(move || {
         for (client, behind) in listener.incoming().zip(std::iter::repeat(behind)) {
-            std::thread::spawn(move || relay(client?, &behind, &PRODUCED));
+            std::thread::spawn(move || relay(client?, &behind, api, count));
         }
     });
+    (broker, at)
+}
+
+#[test]
+fn a_lost_acknowledgement_writes_no_record_twice() {
+    static PRODUCED: AtomicUsize = AtomicUsize::new(0);
+    let (mut broker, relay) = losing_responses(ApiKey::Produce, &PRODUCED);
+    let at = &relay;
     produce(at, "t -p 0", keyed(0..30_000));
     assert!(PRODUCED.load(Ordering::SeqCst) >= 4);
     assert!(consume(at, "t") == keyed(0..30_000));

@@ -1,10 +1,13 @@
 //! The commands for the trash.
 
 use std::fs;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
+use kafka_protocol::messages::ApiKey;
 use serde_json::Value;
 
 use crate::broker::{Broker, Scratch};
+use crate::console::faults::losing_responses;
 use crate::console::queues::partitions;
 use crate::console::{Tool, consume, produce, run, sorted_numbers};
 use crate::nodes::Nodes;
@@ -82,6 +85,28 @@ fn a_taken_name_and_namesakes_need_a_choice() {
     let all = ["old", "t", "t.replaced.2"].map(|topic| consume(at, topic));
     assert_eq!(all, ["first\n", "second\nsecond\n", &"live\n".repeat(12)]);
     ask(at, "topic undelete t").expect_line(1, "the trash has no topic t");
+}
+
+#[test]
+fn an_undelete_whose_response_is_lost_tells_what_has_happened() {
+    static UNDELETES: AtomicUsize = AtomicUsize::new(0);
+    let (_broker, relay) = losing_responses(ApiKey::CreateTopics, &UNDELETES);
+    let at = &relay;
+    let undelete = |line: &str| {
+        UNDELETES.store(0, Ordering::SeqCst);
+        run(at, &format!("topic undelete {line}"))
+    };
+    produce(at, "t", "old\n");
+    run(at, "topic delete t");
+    assert_eq!(undelete("t --as u"), "topic t is back as u\n");
+    run(at, "topic delete u");
+    produce(at, "u", "new\n");
+    let said = undelete("u --replace");
+    assert_eq!(said, "topic u is back. The one that had its name is now u.replaced\n");
+    run(at, "topic delete u.replaced");
+    let said = undelete("u.replaced --as u --replace");
+    assert!(said.ends_with("back as u. The one that had its name is now u.replaced\n"), "{said}");
+    assert_eq!([consume(at, "u"), consume(at, "u.replaced")], ["new\n", "old\n"]);
 }
 
 #[test]

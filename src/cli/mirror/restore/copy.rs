@@ -51,6 +51,49 @@ impl Unfinished {
     }
 }
 
+/// Notices when a mirror's records stop coming.
+struct Watch {
+    /// The bytes that the mirror had written and the records that it lacked at its last step.
+    progress: (u64, i64),
+    changed_at: Instant,
+    /// Whether the mirror was told to measure its lag since then.
+    is_measured: bool,
+    /// The time before which the mirror isn't hurried.
+    not_before: Instant,
+}
+
+/// What a [`Watch`] makes of a step of the mirror.
+enum Verdict {
+    GoesOn,
+    /// The records have stopped coming, so they may be complete.
+    MayBeComplete,
+    Stalled,
+}
+
+impl Watch {
+    fn new() -> Watch {
+        let now = Instant::now();
+        Watch { progress: (0, i64::MAX), changed_at: now, is_measured: true, not_before: now }
+    }
+
+    /// Notes that the mirror has made a round since `began`.
+    fn note_round(&mut self, began: Instant) {
+        self.not_before = Instant::now() + ROUND_SHARE * began.elapsed();
+    }
+
+    fn judge(&mut self, progress: (u64, i64), patience: Duration) -> Verdict {
+        if progress != self.progress {
+            (self.progress, self.changed_at, self.is_measured) = (progress, Instant::now(), false);
+        } else if !self.is_measured && Instant::now() >= self.not_before {
+            self.is_measured = true;
+            return Verdict::MayBeComplete;
+        } else if self.is_measured && self.changed_at.elapsed() > patience {
+            return Verdict::Stalled;
+        }
+        Verdict::GoesOn
+    }
+}
+
 /// Restores the topics, and returns the names of those that an earlier run hadn't finished.
 /// `check_node` fails if the temporary node has ended.
 pub fn run(
@@ -215,15 +258,13 @@ fn copy_records(
     args: &RestoreArgs,
     check_node: &mut dyn FnMut() -> Result<()>,
 ) -> Result<AllEnds> {
-    let mut line = Progress::new();
-    let (mut written, mut written_at, mut is_measured) = ((0, i64::MAX), Instant::now(), true);
-    let (mut last_failure, mut not_before) = (None, Instant::now());
+    let (mut line, mut watch, mut last_failure) = (Progress::new(), Watch::new(), None);
     loop {
         check_node()?;
         let began = Instant::now();
         let has_worked = mirror.step()?;
         if has_worked {
-            not_before = Instant::now() + ROUND_SHARE * began.elapsed();
+            watch.note_round(began);
         }
         ensure!(mirror.stopped() == 0, "a partition has stopped");
         let lag = mirror.progress.iter().fold(0, |sum, topic| topic.lag.saturating_add(sum));
@@ -234,17 +275,16 @@ fn copy_records(
             }
         }
         let bytes = mirror.written_bytes();
-        if std::mem::replace(&mut written, (bytes, lag)) != (bytes, lag) {
-            (written_at, is_measured) = (Instant::now(), false);
-        } else if Instant::now() >= not_before && !std::mem::replace(&mut is_measured, true) {
-            // The records have stopped coming, so they may be complete.
-            mirror.hurry();
-        } else if is_measured && written_at.elapsed() > args.wait.limit() {
-            let stalled = Stalled(args.wait.limit().as_secs());
-            return Err(match last_failure.filter(|_| lag == 0) {
-                Some(why) => why.context(stalled),
-                None => stalled.into(),
-            });
+        match watch.judge((bytes, lag), args.wait.limit()) {
+            Verdict::GoesOn => {}
+            Verdict::MayBeComplete => mirror.hurry(),
+            Verdict::Stalled => {
+                let stalled = Stalled(args.wait.limit().as_secs());
+                return Err(match last_failure.filter(|_| lag == 0) {
+                    Some(why) => why.context(stalled),
+                    None => stalled.into(),
+                });
+            }
         }
         line.show(|| {
             format!("{} copied, {} records to go", human_bytes(bytes), human_count(lag as u64))

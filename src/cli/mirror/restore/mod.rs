@@ -20,7 +20,7 @@ use regex::RegexSet;
 use super::choice::{is_in, names_or_patterns};
 use super::wait::WaitArgs;
 use crate::cli::UsageError;
-use crate::cli::output::{human_bytes, human_count, plural, print};
+use crate::cli::output::{human_bytes, human_plural, plural, print};
 use crate::cli::progress::Progress;
 use crate::cli::settings::Setting;
 use crate::cli::stored::{StoredArgs, ago, identity, named};
@@ -196,13 +196,8 @@ fn outcome(Chosen { stored, name }: &Chosen, is_new: bool, args: &RestoreArgs) -
     let groups = stored.consumer_groups.iter().chain(&stored.share_groups);
     format!(
         "topic {name} is restored: {} in {}, {}\n",
-        records(stored.records),
+        human_plural(stored.records, "record"),
         plural(stored.partitions, "partition"),
         plural(groups.filter(|id| args.has_group(id)).count(), "group")
     )
-}
-
-/// A number of records, as in `1,200 records`.
-fn records(count: u64) -> String {
-    format!("{} record{}", human_count(count), if count == 1 { "" } else { "s" })
 }

@@ -3,8 +3,8 @@
 use anyhow::{Result, bail};
 use serde_json::json;
 
-use super::{BACKUP, RestoreArgs, records};
-use crate::cli::output::{human_count, print_as, table};
+use super::{BACKUP, RestoreArgs};
+use crate::cli::output::{human_count, human_plural, print_as, table};
 use crate::cli::stored::{ago, described, named};
 use hutong_node::backup::extract::Chosen;
 use hutong_node::backup::stored::Stored;
@@ -105,6 +105,7 @@ fn remarks(topic: &StoredTopic) -> impl Iterator<Item = String> {
 }
 
 fn as_option(topic: &StoredTopic) -> String {
-    let facts = Vec::from_iter([records(topic.records)].into_iter().chain(remarks(topic)));
+    let records = human_plural(topic.records, "record");
+    let facts = Vec::from_iter([records].into_iter().chain(remarks(topic)));
     format!("--id {} ({})", topic.id, facts.join(", "))
 }

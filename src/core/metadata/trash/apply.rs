@@ -3,12 +3,12 @@
 use std::rc::Rc;
 
 use super::refusals::{check_unlocked, has_own_lock};
-use super::settings::TRASH_MS;
 use super::{Cause, Comeback, Expiry, Purged, Restoration, TrashChange, Trashed};
 use crate::metadata::{Applied, Catalog, CatalogError, Topic};
 use hutong_protocol::limits::{PARTITIONS_MAX, TRASH_PARTITIONS_MAX};
 use hutong_protocol::model::ids::{PartitionKey, TopicId};
 use hutong_protocol::model::letters::PREFIX;
+use hutong_protocol::model::restore::Replaced;
 use hutong_protocol::model::time::Wallclock;
 
 /// A topic that clients no longer see, and the keys of the copies that its moves had begun.
@@ -81,56 +81,53 @@ impl Catalog {
 
     /// Returns the version since which the topic has been in the trash, and the topic that gives
     /// its name up. That one may be gone already.
-    fn checked_restore(
+    fn checked_restore<'a>(
         &self,
-        Restoration { asked, name, new_ids, .. }: &Restoration,
-    ) -> Result<(u64, Option<TopicId>), CatalogError> {
+        Restoration { asked, name, .. }: &'a Restoration,
+    ) -> Result<(u64, Option<&'a Replaced>), CatalogError> {
         let trashed = self.trash.get(&asked.id).ok_or(CatalogError::NotInTrash)?;
-        check_other_name(&trashed.topic, name)?;
-        new_ids.iter().try_for_each(|id| self.check_new_id(id))?;
-        if new_ids[0] == new_ids[1] {
-            return Err(CatalogError::InvalidTopicId(new_ids[0]));
-        }
+        self.check_other_name(&trashed.topic, name)?;
         let owner = self.topic(name.as_bytes()).zip(asked.replaces.as_ref());
         let Some((owner, replaced)) = owner.filter(|(owner, asked)| owner.id == asked.id) else {
             return self.checked_name(name).map(|()| (trashed.since, None));
         };
-        match &replaced.new_name {
-            Some(new_name) => {
-                self.checked_name(new_name)?;
-                check_other_name(owner, new_name)?;
-                // A lock on the whole cluster is often the first answer to a mass deletion, and
-                // must not keep that from being undone.
-                if has_own_lock(owner) {
-                    check_unlocked(owner)?;
-                }
-            }
-            None if owner.config.trash_ms == 0 => {
-                return Err(CatalogError::InvalidConfig(format!(
-                    "Topic {name} has {TRASH_MS}=0, so replacing it would lose its records: let \
-                     it have another name."
-                )));
-            }
-            None => check_unlocked(owner)?,
+        self.checked_name(&replaced.new_name)?;
+        self.check_other_name(owner, &replaced.new_name)?;
+        // A lock on the whole cluster is often the first answer to a mass deletion, and must not
+        // keep that from being undone.
+        if has_own_lock(owner) {
+            check_unlocked(owner)?;
         }
-        Ok((trashed.since, Some(owner.id)))
+        Ok((trashed.since, Some(replaced)))
+    }
+
+    /// Refuses a name under which a topic would lose what protects it.
+    fn check_other_name(&self, topic: &Topic, name: &str) -> Result<(), CatalogError> {
+        let old = &topic.name;
+        let why = if **old == *name {
+            return Ok(());
+        } else if topic.config.is_mirror {
+            format!("Topic {old} is a mirror's copy, which only fits under that name: keep it.")
+        } else if topic.letter_sources().next().is_some() && !name.starts_with(PREFIX) {
+            format!("Topic {old} has dead letters: choose a name that begins with '{PREFIX}'.")
+        } else {
+            return self.check_new_id(&topic.id.renamed(name));
+        };
+        Err(CatalogError::InvalidName(why))
     }
 
     fn restore(&mut self, restoration: &Restoration) -> Result<Applied, CatalogError> {
-        let (since, owner) = self.checked_restore(restoration)?;
-        let Restoration { asked, name, new_ids: [new_id, other_id], terms, at } = restoration;
+        let (since, replaced) = self.checked_restore(restoration)?;
+        let Restoration { name, terms, .. } = restoration;
         let Trashed { topic, floor, has_successor, .. } =
             self.remove_trashed(since).expect("it was checked");
         let foreign_from = (has_successor || *topic.name != **name).then_some(floor);
         let mut keys = topic.keys();
-        let (replaced, copies) = owner.map(|id| self.withdraw(&id, terms)).unzip();
-        keys.extend(replaced.iter().flat_map(Topic::keys));
-        self.bring_back(topic, name, *new_id, foreign_from, terms);
-        let other_name = asked.replaces.as_ref().and_then(|asked| asked.new_name.as_ref());
-        match (replaced, other_name) {
-            (Some(topic), Some(name)) => self.bring_back(topic, name, *other_id, None, terms),
-            (Some(topic), None) => self.put_in_trash(topic, *at),
-            (None, _) => {}
+        let (owner, copies) = replaced.map(|it| self.withdraw(&it.id, terms)).unzip();
+        self.bring_back(topic, name, foreign_from, terms);
+        if let Some((owner, Replaced { new_name, .. })) = owner.zip(replaced) {
+            keys.extend(owner.keys());
+            self.bring_back(owner, new_name, None, terms);
         }
         Ok(Applied::TopicRestored { keys, copies: copies.unwrap_or_default() })
     }
@@ -147,8 +144,7 @@ impl Catalog {
     fn put_in_trash(&mut self, topic: Topic, at: Wallclock) {
         self.shrink_trash(TRASH_PARTITIONS_MAX - topic.partitions.len());
         let (since, floor) = (self.version, self.epoch_floor.get());
-        let has_successor = self.topic(topic.name.as_bytes()).is_some();
-        self.insert_trashed(Trashed { topic, since, at, floor, has_successor });
+        self.insert_trashed(Trashed { topic, since, at, floor, has_successor: false });
     }
 
     /// Shows a topic to clients again. If they may have known another topic under the name, that
@@ -157,11 +153,11 @@ impl Catalog {
         &mut self,
         mut topic: Topic,
         name: &str,
-        id: TopicId,
         foreign_from: Option<i32>,
         terms: &[u32],
     ) {
         if *topic.name != *name {
+            let id = topic.id.renamed(name);
             self.share_groups.pass_on(topic.id, id);
             self.trash.forget(&topic.id);
             topic = Topic { name: Rc::from(name), id, id_bytes: Rc::from(id.0), ..topic };
@@ -189,19 +185,4 @@ impl Catalog {
         let keys = self.forget_topic(&topic);
         self.trash.purged.push(Purged { name: topic.name, keys, cause });
     }
-}
-
-/// Refuses a name under which a topic would lose what protects it.
-fn check_other_name(topic: &Topic, name: &str) -> Result<(), CatalogError> {
-    let old = &topic.name;
-    let why = if **old == *name {
-        return Ok(());
-    } else if topic.config.is_mirror {
-        format!("Topic {old} is a mirror's copy, which only fits under that name: keep it.")
-    } else if topic.letter_sources().next().is_some() && !name.starts_with(PREFIX) {
-        format!("Topic {old} has dead letters: choose a name that begins with '{PREFIX}'.")
-    } else {
-        return Ok(());
-    };
-    Err(CatalogError::InvalidName(why))
 }

@@ -37,13 +37,8 @@ pub struct Restoration {
     /// since a running producer would take the name again between two.
     pub asked: Restore,
     pub name: String,
-    /// Random ids for the restored and the replaced topic. Each is only used if its topic gets
-    /// another name. Clients that produce or fetch by id would otherwise follow it unawares.
-    pub new_ids: [TopicId; 2],
     /// As in `Command::DeleteTopic`.
     pub terms: Terms,
-    /// The time at which the replaced topic is deleted, unless it gets another name.
-    pub at: Wallclock,
 }
 
 /// A topic that has been in the trash for `ms` milliseconds. It stays if its setting has been
@@ -75,13 +70,11 @@ impl TrashChange {
                 out.extend(at.0.to_le_bytes());
             }
             TrashChange::Restore(restoration) => {
-                let Restoration { asked, name, new_ids, terms, at } = &**restoration;
+                let Restoration { asked, name, terms } = &**restoration;
                 out.push(2);
                 asked.encode(out);
                 put_text(out, name);
-                out.extend(new_ids.map(|id| id.0).as_flattened());
                 put_terms(out, terms);
-                out.extend(at.0.to_le_bytes());
             }
             TrashChange::Purge { id, since } => {
                 out.push(3);
@@ -113,9 +106,7 @@ impl TrashChange {
             2 => TrashChange::Restore(Box::new(Restoration {
                 asked: Restore::decode(reader, TOPIC_NAME_BYTES_MAX)?,
                 name: reader.text(TOPIC_NAME_BYTES_MAX)?.to_owned(),
-                new_ids: [reader.topic_id()?, reader.topic_id()?],
                 terms: read_terms(reader)?,
-                at: Wallclock(reader.i64()?),
             })),
             3 => TrashChange::Purge { id: reader.topic_id()?, since: reader.u64()? },
             4 => TrashChange::Expire(read_list(reader, EXPIRIES_PER_COMMAND_MAX, |reader| {

@@ -22,9 +22,8 @@ impl Catalog {
                 let renamed = if old == *new { String::new() } else { format!(" as {new}") };
                 let replaced = match replaces {
                     None => String::new(),
-                    Some(Replaced { new_name: None, .. }) => format!(", delete topic {new}"),
-                    Some(Replaced { new_name: Some(other), .. }) => {
-                        format!(", rename topic {new} to {other}")
+                    Some(Replaced { new_name, .. }) => {
+                        format!(", rename topic {new} to {new_name}")
                     }
                 };
                 format!("{what} {old} with id {id}{renamed}{replaced}")

@@ -10,8 +10,12 @@
 
 use std::time::Duration;
 
+use crate::metadata::Trashed;
+use crate::metadata::retention_rules::RetentionRules;
 use crate::shard::boundary::ages::{AgeNotes, Jump, Spared};
+use crate::shard::log::retention::Stored;
 use hutong_protocol::limits::CLOCKS_APART_MS_MAX;
+use hutong_protocol::model::ids::FirstKey;
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::{Now, Time};
 
@@ -120,9 +124,30 @@ impl AgeClock {
         self.ago_despite_jumps(now, ms, ms)
     }
 
-    /// The same for records that producers have dated. `newest` is the largest timestamp in their
-    /// partition, if a producer has set it.
-    pub fn ago_for_records(&self, now: Now, ms: i64, newest: Option<i64>) -> i64 {
+    /// The timestamp before which a partition's records have outlived a retention of `ms`
+    /// milliseconds. `None` while the partition is spared.
+    pub fn expired_before(
+        &self,
+        now: Now,
+        ms: i64,
+        stored: &Stored<'_>,
+        rules: RetentionRules,
+    ) -> Option<i64> {
+        if rules.has_deadline {
+            return Some(now.wallclock.0.saturating_sub(ms));
+        }
+        let newest = stored.partition.largest_timestamp_of_producers();
+        (!self.spares(stored.first_key())).then(|| self.ago_for_records(now, ms, newest))
+    }
+
+    /// Whether a topic has had its time in the trash.
+    pub fn has_expired(&self, now: Now, Trashed { topic, at, .. }: &Trashed) -> bool {
+        !self.spares(topic.partitions[0].first_key) && at.0 <= self.ago(now, topic.config.trash_ms)
+    }
+
+    /// Like [`AgeClock::ago`], for records that producers have dated. `newest` is the largest
+    /// timestamp in their partition, if a producer has set it.
+    fn ago_for_records(&self, now: Now, ms: i64, newest: Option<i64>) -> i64 {
         let by_clock = self.ago(now, ms);
         if self.notes.arrival_times_age_ms.is_none_or(|age_ms| age_ms >= ms) {
             return by_clock;
@@ -150,6 +175,12 @@ impl AgeClock {
     /// The restored partitions, as long as they are spared.
     pub fn spared(&self) -> Option<Spared> {
         self.notes.spared.filter(|spared| spared.left_ms > 0)
+    }
+
+    /// Whether nothing of a partition may be deleted because of its age, since it was restored
+    /// lately.
+    pub fn spares(&self, key: FirstKey) -> bool {
+        self.spared().is_some_and(|spared| key <= spared.last_key)
     }
 
     /// Takes over what another node spares, unless this node knows of the restore. So a node that

@@ -15,12 +15,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::metadata::Trashed;
+use crate::metadata::retention_rules::{Limit, RetentionRules};
 use crate::partition::Partition;
 use crate::partition::index::Retention;
 use crate::shard::boundary::config::ShardConfig;
 use crate::shard::log::Log;
 use crate::shard::log::age_clock::AgeClock;
 use crate::shard::log::partitions::PartitionSlot;
+use crate::shard::log::retention::Stored;
 use hutong_protocol::model::ids::{FirstKey, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::{Now, Time, Wallclock};
@@ -180,7 +183,12 @@ impl Evidence<'_> {
     /// Whether nothing of a partition may be deleted because of its age, since it was restored
     /// lately.
     pub fn spares(&self, key: FirstKey) -> bool {
-        self.clock.spared().is_some_and(|spared| key <= spared.last_key)
+        self.clock.spares(key)
+    }
+
+    /// Whether a topic had had its time in the trash at the moment of this evidence.
+    pub(crate) fn has_expired(&self, trashed: &Trashed) -> bool {
+        self.agreed.is_some_and(|now| self.clock.has_expired(now, trashed))
     }
 
     /// The offset from which on a partition's records were committed after its catalog was
@@ -195,17 +203,18 @@ impl Evidence<'_> {
     pub(crate) fn retention(
         &self,
         log: &Log,
-        partition: &Partition,
-        ms: Option<i64>,
-        bytes: Option<u64>,
+        stored: &Stored<'_>,
+        rules: RetentionRules,
+        Limit { ms, bytes }: Limit,
     ) -> Retention {
+        let partition = stored.partition;
         let with_newer = |bytes: u64| {
             let then = self.noted(log, partition)?.bytes_appended;
             Some(bytes.saturating_add(partition.index.bytes_appended().saturating_sub(then)))
         };
-        let newest = || partition.largest_timestamp_of_producers();
-        let ago = |(now, ms)| self.clock.ago_for_records(now, ms, newest());
-        Retention { timestamp: self.agreed.zip(ms).map(ago), bytes: bytes.and_then(with_newer) }
+        let before = |(now, ms)| self.clock.expired_before(now, ms, stored, rules);
+        let timestamp = self.agreed.zip(ms).and_then(before);
+        Retention { timestamp, bytes: bytes.and_then(with_newer) }
     }
 
     /// The timestamp before which something was `ms` milliseconds old at the moment of this

@@ -277,15 +277,8 @@ fn moves(
         if is_held && !rules.has_deadline {
             continue;
         }
-        let is_restored = evidence.spares(stored.first_key());
-        let Cut { expired, start } = stored.cut(rules, |Limit { ms, bytes }| {
-            let mut retention =
-                evidence.retention(log, partition, ms.filter(|_| !is_restored), bytes);
-            if rules.has_deadline {
-                retention.timestamp = ms.and_then(|ms| evidence.ago_with_jumps(ms));
-            }
-            retention
-        });
+        let Cut { expired, start } =
+            stored.cut(rules, |limit| evidence.retention(log, &stored, rules, limit));
         expiries.note(log, partition.key, expired);
         let offset = start.min(evidence.end(log, partition));
         if offset <= partition.log_start() {

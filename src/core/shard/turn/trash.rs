@@ -46,11 +46,8 @@ impl Shard {
         let leads = self.groups.get(CATALOG_GROUP).is_some_and(|group| group.log.is_serving());
         let may_purge = leads && !catalog.broker_config().holds_retention;
         let Some(evidence) = self.gate.evidence(now).filter(|_| may_purge) else { return };
-        let expired = catalog.trash().iter().filter_map(|trashed| {
-            let (since, ms) = (trashed.since, trashed.topic.config.trash_ms);
-            let is_spared = evidence.spares(trashed.topic.partitions[0].first_key);
-            (!is_spared && trashed.at.0 <= evidence.ago(Some(ms))?).then_some(Expiry { since, ms })
-        });
+        let expired = catalog.trash().iter().filter(|trashed| evidence.has_expired(trashed));
+        let expired = expired.map(|it| Expiry { since: it.since, ms: it.topic.config.trash_ms });
         let expired = Vec::from_iter(expired.take(EXPIRIES_PER_COMMAND_MAX));
         if !expired.is_empty() {
             self.propose_purge(TrashChange::Expire(expired));

@@ -19,6 +19,9 @@ impl Shard {
     /// Answers requests whose deadlines have passed.
     pub(crate) fn expire(&mut self, now: Now) {
         self.admin_requests.expire(now.time, &mut self.connections);
+        if self.admin_requests.has_questions() {
+            self.admin(now).expire_questions();
+        }
         self.producer_ids.expire(now.time, &mut self.connections);
         if self.produce.has_mirror_trims() {
             self.tend_mirror_trims(now);

@@ -239,6 +239,8 @@ impl Backup<'_> {
         if !is_known && let Some(earlier) = &self.earlier {
             earlier.check_descendant(&first)?;
         }
+        let unled = Vec::from_iter(all.iter().copied().filter(|group| !is_led(group)));
+        whole::check_trash_in(&unled, &first)?;
         Ok(all
             .iter()
             .copied()

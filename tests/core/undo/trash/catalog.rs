@@ -52,9 +52,7 @@ fn restore(catalog: &mut Catalog, number: u8) {
     let restoration = Restoration {
         asked: Restore { id: id(number), replaces: None },
         name: format!("t{number}"),
-        new_ids: [id(200), id(201)],
         terms: vec![4],
-        at: Wallclock(10),
     };
     change(catalog, TrashChange::Restore(Box::new(restoration))).unwrap();
 }

@@ -68,7 +68,7 @@ fn epochs_rise_and_only_a_position_in_the_replaced_topic_is_sent_back() {
         create(cluster, "t", &[]);
         put(cluster, T, &["x"]);
         let foreign = epoch(cluster);
-        assert_eq!(replace(cluster, id, "t", Some("t.replaced")), ErrorCode::NONE);
+        assert_eq!(replace(cluster, id, "t", "t.replaced"), ErrorCode::NONE);
         assert!(second < foreign && foreign < epoch(cluster));
 
         // A search tells the epoch of the record that it has found.
@@ -95,7 +95,7 @@ fn an_idempotent_producer_jumps_once_over_what_it_has_sent_to_the_replaced_topic
         let id = delete(cluster, "t");
         create(cluster, "t", &[]);
         assert_eq!([2, 3].map(|sequence| send(cluster, 0, sequence)), [Ok(0), Ok(1)]);
-        assert_eq!(replace(cluster, id, "t", Some("t.replaced")), ErrorCode::NONE);
+        assert_eq!(replace(cluster, id, "t", "t.replaced"), ErrorCode::NONE);
         if restarts {
             cluster.restart_all();
         }
@@ -122,7 +122,7 @@ fn a_client_that_goes_by_id_does_not_follow_a_topic_to_another_name() {
     let old = delete(cluster, "t");
     let new = create(cluster, "t", &[]);
     let waiting = cluster.send_fetch(0, "t", 0, 10_000);
-    assert_eq!(replace(cluster, old, "t", Some("t.replaced")), ErrorCode::NONE);
+    assert_eq!(replace(cluster, old, "t", "t.replaced"), ErrorCode::NONE);
     let gone = Outcome::Error(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     let told = cluster.fetched(&waiting, 0).expect("it is answered");
     assert!(told == gone || told == Outcome::Elsewhere(0), "{told:?}");

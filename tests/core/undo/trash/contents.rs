@@ -54,7 +54,7 @@ fn a_topic_comes_back_with_its_records_settings_and_offsets_also_after_a_restart
 }
 
 #[test]
-fn a_replaced_topic_keeps_its_records_and_offsets_under_another_name_or_in_the_trash() {
+fn a_replaced_topic_keeps_its_records_and_offsets_under_another_name() {
     let cluster = &mut Layout::Shards.start();
     put(cluster, ("t", 0), &["old", "older"]);
     commit_offset(cluster, "t", 2);
@@ -63,15 +63,16 @@ fn a_replaced_topic_keeps_its_records_and_offsets_under_another_name_or_in_the_t
     put(cluster, ("t", 0), &["new"]);
     commit_offset(cluster, "t", 1);
     assert_eq!(try_restore(cluster, old, "t", None), ErrorCode::TOPIC_ALREADY_EXISTS);
-    assert_eq!(replace(cluster, old, "t", Some("t")), ErrorCode::TOPIC_ALREADY_EXISTS);
+    assert_eq!(replace(cluster, old, "t", "t"), ErrorCode::TOPIC_ALREADY_EXISTS);
 
-    assert_eq!(replace(cluster, old, "t", None), ErrorCode::NONE);
+    assert_eq!(replace(cluster, old, "t", "t.replaced"), ErrorCode::NONE);
     assert_eq!(cluster.written(("t", 0)), ["old", "older"]);
-    assert_eq!(replace(cluster, new, "t", Some("t.replaced")), ErrorCode::NONE);
-    assert_eq!(cluster.written(("t", 0)), ["new"]);
-    assert_eq!(cluster.written(("t.replaced", 0)), ["old", "older"]);
-    assert_eq!(offsets_of_group(cluster), [("t".to_owned(), 1), ("t.replaced".to_owned(), 2)]);
-    assert_eq!(try_restore(cluster, new, "again", None), ErrorCode::UNKNOWN_TOPIC_ID);
+    assert_eq!(cluster.written(("t.replaced", 0)), ["new"]);
+    assert_eq!(offsets_of_group(cluster), [("t".to_owned(), 2), ("t.replaced".to_owned(), 1)]);
+    let ids = ["t", "t.replaced"].map(|name| id_of(cluster, name));
+    assert_eq!(ids, [old, new.renamed("t.replaced")]);
+    assert_ne!(ids[1], new);
+    assert_eq!(try_restore(cluster, old, "again", None), ErrorCode::UNKNOWN_TOPIC_ID);
 }
 
 #[test]

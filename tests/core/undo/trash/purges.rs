@@ -168,7 +168,7 @@ fn a_lock_keeps_a_topic_or_all_topics_and_does_not_keep_a_deletion_from_being_un
         [Deletion::Usual, Deletion::Final].map(|how| fate(cluster, "t", how)),
         [DISABLED; 2]
     );
-    assert_eq!(replace(cluster, old, "t", Some("new")), ErrorCode::TOPIC_DELETION_DISABLED);
+    assert_eq!(replace(cluster, old, "t", "new"), ErrorCode::TOPIC_DELETION_DISABLED);
 
     cluster.set(Some("t"), DELETE_ENABLE, "true").unwrap();
     cluster.purge_topic(0, "t");
@@ -177,18 +177,8 @@ fn a_lock_keeps_a_topic_or_all_topics_and_does_not_keep_a_deletion_from_being_un
     cluster.restart_all();
     assert_eq!(fate_of(cluster, &delete_topics(6, &["t"])), DISABLED);
     assert_eq!(fate_of(cluster, &purge_request(old)), DISABLED);
-    assert_eq!(replace(cluster, old, "t", None), ErrorCode::TOPIC_DELETION_DISABLED);
-    assert_eq!(replace(cluster, old, "t", Some("new")), ErrorCode::NONE);
+    assert_eq!(replace(cluster, old, "t", "new"), ErrorCode::NONE);
     delete(cluster, "scratch");
-}
-
-#[test]
-fn a_replaced_topic_without_a_time_in_the_trash_needs_another_name() {
-    let cluster = &mut Cluster::with_topic(1);
-    let old = delete(cluster, "t");
-    create(cluster, "t", &[(TRASH_MS, "0")]);
-    assert_eq!(replace(cluster, old, "t", None), ErrorCode::INVALID_CONFIG);
-    assert_eq!(replace(cluster, old, "t", Some("new")), ErrorCode::NONE);
 }
 
 #[test]

@@ -21,12 +21,12 @@ fn deleted() -> (Node, TopicId) {
 
 /// Checks that a restore needs each of these rights, and no other.
 #[track_caller]
-fn needs(name: &str, new_name: Option<Option<&str>>, has: &[(i8, &str)], rights: &[(i8, &str)]) {
+fn needs(name: &str, new_name: Option<&str>, has: &[(i8, &str)], rights: &[(i8, &str)]) {
     for lacking in 0..=rights.len() {
         let (mut node, id) = deleted();
         let replaced = new_name.map(|new_name| {
             node.must(&create_topics(&[name], 1));
-            Replaced { id: id_of(&node.cluster, name), new_name: new_name.map(str::to_owned) }
+            Replaced { id: id_of(&node.cluster, name), new_name: new_name.to_owned() }
         });
         let given = rights.iter().enumerate().filter(|(at, _)| *at != lacking).map(|(_, it)| it);
         for (operation, on) in given.chain(has) {
@@ -40,7 +40,6 @@ fn needs(name: &str, new_name: Option<Option<&str>>, has: &[(i8, &str)], rights:
 #[test]
 fn a_restore_needs_the_rights_to_delete_and_to_create() {
     needs("orders", None, &[], &[(DELETE, "orders"), (CREATE, "orders")]);
-    needs("orders", Some(None), &[], &[(DELETE, "orders"), (CREATE, "orders")]);
 }
 
 #[test]
@@ -48,9 +47,10 @@ fn another_name_brings_nobody_the_right_to_read_or_to_write() {
     let rights = [(DELETE, "orders"), (READ, "orders"), (CREATE, "mine")];
     needs("mine", None, &[], &rights);
     needs("mine", None, &[(WRITE, "orders")], &[&rights[..], &[(WRITE, "mine")]].concat());
-    needs("mine", Some(None), &rights, &[(DELETE, "mine")]);
+    let replacing = [(DELETE, "mine"), (READ, "mine"), (CREATE, "aside")];
+    needs("mine", Some("aside"), &rights, &replacing);
     let own = [(DELETE, "orders"), (CREATE, "orders")];
-    needs("orders", Some(Some("aside")), &own, &[(READ, "orders"), (CREATE, "aside")]);
+    needs("orders", Some("aside"), &own, &[(READ, "orders"), (CREATE, "aside")]);
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn the_audit_log_has_each_deletion_restore_and_purge() {
     let [orders, hidden] = ["orders", "hidden"].map(|name| id_of(&node.cluster, name));
     node.cluster.audit.clear();
     node.must(&delete_topics(6, &["orders"]));
-    let replaced = Replaced { id: hidden, new_name: Some("aside".into()) };
+    let replaced = Replaced { id: hidden, new_name: "aside".into() };
     let restored = node.must(&restore_request(orders, "hidden", Some(replaced))).topics[0].topic_id;
     let restored = TopicId(restored.into_bytes());
     node.must(&delete_topics(6, &["hidden"]));

@@ -224,6 +224,8 @@ pub enum Lie {
     ExpiresEarly,
     /// Some shards drop the partitions of a topic that goes into the trash.
     DropsTrashedPartitions,
+    /// The shards without a partition of such a topic forget the topic.
+    ForgetsTrashedTopic,
     /// The encoded catalog lacks the trash.
     EncodesNoTrash,
     /// A restored topic keeps its old leader epochs.

@@ -135,8 +135,7 @@ impl Swapper {
             }
         } else if !own.trashed.is_empty() && (!is_loaded || world.random.chance(50)) {
             self.sequence += 1;
-            let renames = !is_loaded || world.random.chance(40);
-            let new_name = renames.then(|| format!("{NAME}-{}", self.sequence));
+            let new_name = format!("{NAME}-{}", self.sequence);
             let replaces = own.current.map(|id| Replaced { id, new_name });
             let asked = Restore { id: world.random.pick(&own.trashed), replaces };
             world.ask(connection, 7, What::Reuse, None, &restore(&asked, NAME, TIMEOUT_MS));

@@ -79,8 +79,9 @@ impl World {
         }
         let (shards, catalog) =
             (process.shards.len() as u16, process.shards[usize::from(to.0)].shard.catalog());
-        move_lies::falsified(self.lie, &message, &Receiver { shard: to, shards, catalog })
-            .or_else(|| trash_lies::falsified(self.lie, &message))
+        let to = Receiver { shard: to, shards, catalog };
+        move_lies::falsified(self.lie, &message, &to)
+            .or_else(|| trash_lies::falsified(self.lie, &message, &to))
             .unwrap_or(message)
     }
 

@@ -50,7 +50,13 @@ fn an_early_expiry_is_found() {
 #[test]
 #[ignore = "takes long"]
 fn a_shard_that_drops_the_partitions_of_the_trash_is_found() {
-    breaks(with_trash(nodes(1)), Lie::DropsTrashedPartitions, 2, "has another trash");
+    breaks(with_trash(nodes(1)), Lie::DropsTrashedPartitions, 2, "lacks partition");
+}
+
+#[test]
+#[ignore = "takes long"]
+fn a_shard_that_forgets_a_topic_of_the_trash_is_found() {
+    breaks(with_trash(nodes(1)), Lie::ForgetsTrashedTopic, 2, "has another trash");
 }
 
 #[test]

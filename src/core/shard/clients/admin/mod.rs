@@ -258,9 +258,19 @@ impl AdminRequests {
         !self.elections.is_empty()
     }
 
-    /// The next deadline of a request.
+    /// Whether a question about losses waits for another shard or node.
+    #[inline]
+    pub(crate) fn has_questions(&self) -> bool {
+        self.losses.next_deadline().is_some()
+    }
+
+    /// The next deadline of a request, or of a question about losses.
     pub fn next_deadline(&self) -> Option<Time> {
-        self.deadlines.first().map(|(deadline, _)| *deadline)
+        let of_request = self.deadlines.first().map(|(deadline, _)| *deadline);
+        match self.losses.next_deadline() {
+            None => of_request,
+            Some(of_question) => Some(of_request.map_or(of_question, |it| it.min(of_question))),
+        }
     }
 }
 

@@ -57,7 +57,7 @@ impl Admin<'_> {
 
     /// The command for a part of a CreateTopics request that restores a topic under `name`.
     pub(super) fn restore_command(
-        &mut self,
+        &self,
         name: &str,
         asked: Result<Restore, DecodeError>,
     ) -> Result<Command, Refusal> {
@@ -70,24 +70,17 @@ impl Admin<'_> {
         }
         if let Some(replaced) = &asked.replaces {
             self.needs(ApiKey::DeleteTopics, name)?;
-            if let Some(new_name) = &replaced.new_name {
-                self.may_name(new_name)?;
-                self.may_rename(name, new_name)?;
-            }
+            self.may_name(&replaced.new_name)?;
+            self.may_rename(name, &replaced.new_name)?;
         }
-        Ok(Command::Trash(TrashChange::Restore(Box::new(Restoration {
-            asked,
-            name: name.to_owned(),
-            new_ids: [TopicId(self.random.uuid()), TopicId(self.random.uuid())],
-            terms: self.cluster.terms(),
-            at: self.date,
-        }))))
+        let restoration = Restoration { asked, name: name.to_owned(), terms: self.cluster.terms() };
+        Ok(Command::Trash(TrashChange::Restore(Box::new(restoration))))
     }
 
     /// Describes a topic as it is once it has been restored.
     pub(super) fn describe_restored(&self, result: &mut CreatableTopicResult, asked: &Restoration) {
         let Some(topic) = self.control.catalog.stored_topic(&asked.asked.id) else { return };
-        let id = if *topic.name == *asked.name { topic.id } else { asked.new_ids[0] };
+        let id = if *topic.name == *asked.name { topic.id } else { topic.id.renamed(&asked.name) };
         result.topic_id = Uuid::from_bytes(id.0);
         result.num_partitions = topic.partitions.len() as i32;
         result.replication_factor = topic.replication_factor;

@@ -10,7 +10,6 @@ use crate::partition::index::Retention;
 use crate::shard::clients::admin::Admin;
 use crate::shard::log::Log;
 use crate::shard::log::retention::Stored;
-use hutong_protocol::model::ids::FirstKey;
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::{Now, Wallclock};
 
@@ -25,13 +24,9 @@ impl Admin<'_> {
     ) -> Option<Figure> {
         let (catalog, clock) = (&self.control.catalog, &self.gate.clock);
         let stored = Stored::of(log, partition, catalog)?;
-        let (is_restored, then) = (self.spares(stored.first_key()), self.next_retention());
-        let newest = partition.largest_timestamp_of_producers();
+        let then = self.next_retention();
         let start_under = |rules: RetentionRules| {
-            let ago = |ms: i64| match rules.has_deadline {
-                true => Some(then.wallclock.0.saturating_sub(ms)),
-                false => (!is_restored).then(|| clock.ago_for_records(then, ms, newest)),
-            };
+            let ago = |ms| clock.expired_before(then, ms, &stored, rules);
             let measure = |Limit { ms, bytes }| Retention { timestamp: ms.and_then(ago), bytes };
             stored.cut(rules, measure).start
         };
@@ -50,13 +45,7 @@ impl Admin<'_> {
     pub(super) fn purges(&self, catalog: &Catalog, topic: &Topic) -> bool {
         let Some(trashed) = catalog.trash().get(&topic.id) else { return false };
         !catalog.broker_config().holds_retention
-            && !self.spares(topic.partitions[0].first_key)
-            && trashed.at.0 <= self.gate.clock.ago(self.next_retention(), topic.config.trash_ms)
-    }
-
-    /// Whether nothing of a partition is deleted for its age, since it was restored lately.
-    fn spares(&self, key: FirstKey) -> bool {
-        self.gate.clock.spared().is_some_and(|spared| key <= spared.last_key)
+            && self.gate.clock.has_expired(self.next_retention(), trashed)
     }
 
     /// The time by which retention will have been checked again.

@@ -2,7 +2,8 @@
 //!
 //! An *inquiry* has a question for each Raft group that it concerns. A question goes to the shard
 //! that runs the group, and from there to the group's leader. Only the leader knows all committed
-//! records and those in the bucket. If it can't be asked, a current replica answers.
+//! records and those in the bucket. If it can't be asked, a current replica answers. A
+//! question whose answer doesn't come in time counts as one that no replica can answer.
 //!
 //! - `expiring`: foresees what the next check of retention would delete under other settings
 //! - `count`: tells a command how many records a change of settings would delete
@@ -18,6 +19,7 @@ mod expiring;
 mod queue_starts;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -33,12 +35,18 @@ use expiring::records_in;
 use hutong_protocol::limits::PARTITIONS_MAX;
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list, read_list};
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId, ShardId, shard_of_group};
+use hutong_protocol::model::time::Time;
+
+/// How long a question waits for its answer. Commands and the web UI wait longer for a response, so
+/// they learn that the count is unknown.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The inquiries that wait, and the questions that this shard has sent.
 #[derive(Debug, Default)]
 pub(crate) struct Inquiries {
     waiting: BTreeMap<u64, Inquiry>,
-    questions: BTreeMap<u64, Asker>,
+    /// Each has its deadline, so the first one is due first.
+    questions: BTreeMap<u64, (Time, Asker)>,
     /// The number of the next inquiry or question. None is used again.
     next: u64,
 }
@@ -140,8 +148,18 @@ impl Admin<'_> {
 
     /// Another shard or node has answered a question, or will not answer it.
     pub(crate) fn on_losses(&mut self, number: u64, answer: &[u8]) {
-        if let Some(asker) = self.requests.losses.questions.remove(&number) {
+        if let Some((_, asker)) = self.requests.losses.questions.remove(&number) {
             self.pass_on(asker, decode_answer(answer));
+        }
+    }
+
+    /// Gives up the questions whose deadlines have passed.
+    pub(crate) fn expire_questions(&mut self) {
+        while let Some(first) = self.requests.losses.questions.first_entry()
+            && first.get().0 <= self.now.time
+        {
+            let (_, asker) = first.remove();
+            self.pass_on(asker, None);
         }
     }
 
@@ -163,7 +181,7 @@ impl Admin<'_> {
                 return self.pass_on(asker, self.own_answer(question));
             }
         }
-        self.requests.losses.questions.insert(number, asker);
+        self.requests.losses.questions.insert(number, (self.now.time + ANSWER_TIMEOUT, asker));
     }
 
     /// The answer of this shard's replica of a group.
@@ -229,6 +247,12 @@ impl Admin<'_> {
 }
 
 impl Inquiries {
+    /// When the oldest question is given up.
+    #[inline]
+    pub(super) fn next_deadline(&self) -> Option<Time> {
+        self.questions.first_key_value().map(|(_, (deadline, _))| *deadline)
+    }
+
     fn number(&mut self) -> u64 {
         self.next += 1;
         self.next
