@@ -26,6 +26,7 @@ PARTS: dict[str, Callable[[Bench], None]] = {
     "topics": objects.topics,
     "partitions": objects.partitions,
     "members": objects.members,
+    "clients": objects.clients,
     "transactions": objects.transactions,
     "access": objects.access,
     "backups": operations.backups,

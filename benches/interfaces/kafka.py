@@ -1,4 +1,4 @@
-"""Makes many consumer groups and transactions on a single node, which no command does."""
+"""Makes many clients, consumer groups and transactions on a single node, which no command does."""
 
 import socket
 import struct
@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from rig import Bench, Failure
 
-OFFSET_COMMIT, JOIN_GROUP, SYNC_GROUP, INIT_PRODUCER_ID, ADD_PARTITIONS_TO_TXN = 8, 11, 14, 22, 24
+FETCH, OFFSET_COMMIT, JOIN_GROUP, SYNC_GROUP, INIT_PRODUCER_ID, ADD_PARTITIONS_TO_TXN = 1, 8, 11, 14, 22, 24
 # The errors of a coordinator that isn't ready yet.
 EARLY = {14, 15, 16}
 # Longer than a part takes, so that no member and no transaction expires.
@@ -31,7 +31,8 @@ def numbers(count: int) -> bytes:
 
 
 class Client:
-    def __init__(self, bench: Bench) -> None:
+    def __init__(self, bench: Bench, client_id: str = "interfaces") -> None:
+        self.client_id = client_id
         host, port = bench.nodes[0].address.split(":")
         self.socket = bench.enter_context(socket.create_connection((host, int(port))))
         self.responses = bench.enter_context(self.socket.makefile("rb"))
@@ -39,7 +40,7 @@ class Client:
     def send(self, api: int, version: int, body: bytes, error_at: int) -> bytes:
         """Returns the response's body, which has its error code at `error_at`."""
         for _ in range(200):
-            self.socket.sendall(sized(struct.pack(">hhi", api, version, 0) + text("interfaces") + body))
+            self.socket.sendall(sized(struct.pack(">hhi", api, version, 0) + text(self.client_id) + body))
             response = self.responses.read(int.from_bytes(self.responses.read(4)))[4:]
             (code,) = struct.unpack_from(">h", response, error_at) if response else (-1,)
             if code == 0:
@@ -48,6 +49,12 @@ class Client:
                 break
             time.sleep(0.05)
         raise Failure(f"a request with the API key {api} has got the error {code}")
+
+    def fetch(self, topic: str) -> None:
+        """Reads the first partition of a topic, without a wait."""
+        partition = struct.pack(">iqi", 0, 0, 1024)
+        request = struct.pack(">iiiib", -1, 0, 0, 1024, 0) + array([text(topic) + array([partition])])
+        self.send(FETCH, 4, request, error_at=16 + len(text(topic)))
 
     def commit(self, group: str, topics: Sequence[str], partitions: int) -> None:
         """Commits the offset 0 in all partitions of these topics."""

@@ -1,5 +1,6 @@
-"""The rows for many topics, partitions, groups, transactions, users, ACLs and quotas."""
+"""The rows for many clients, topics, partitions, groups, transactions, users, ACLs and quotas."""
 
+import resource
 from pathlib import Path
 
 import inputs
@@ -145,6 +146,20 @@ def members(bench: Bench) -> None:
     bench.route("GET page/api/groups")
     bench.route("GET page/api/lagging")
     bench.route("GET metrics/metrics")
+
+
+def clients(bench: Bench) -> None:
+    ids = inputs.names(bench.random, bench.size(1000, "connections, each with its own client id, that read a topic"))
+    _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
+    bench.serve("data")
+    bench.run("hutong topic create orders")
+    for name in ids:
+        Client(bench, name).fetch("orders")
+    bench.row("hutong client list")
+    bench.row("hutong client list --topic orders --json")
+    bench.row("hutong topic describe orders")
+    bench.route("GET page/api/clients")
 
 
 def transactions(bench: Bench) -> None:

@@ -15,6 +15,7 @@
 //! - `retry`: how long `produce` and `consume` keep trying
 //! - `topic/`, `group/`, `transaction/`: these commands are ordinary Kafka clients, and work with
 //!   any Kafka cluster
+//! - `client_cmd`: `hutong client` shows who is connected
 //! - `settings`: the settings of topics, groups and the cluster, as users type and see them
 //! - `confirm`: says which records a change would delete, and asks for a confirmation
 //! - `user/`, `acl/`, `quota`, `access_settings`: `hutong user`, `acl` and `quota` are ordinary
@@ -45,6 +46,7 @@ mod apply;
 mod backup;
 mod bucket;
 mod cert;
+mod client_cmd;
 mod cluster_cmd;
 mod confirm;
 mod consume;
@@ -128,6 +130,7 @@ enum Command {
     Topic(topic::TopicArgs),
     Group(group::GroupArgs),
     Transaction(transaction::TransactionArgs),
+    Client(client_cmd::ClientArgs),
     Cluster(cluster_cmd::ClusterArgs),
     User(user::UserArgs),
     Acl(acl::AclArgs),
@@ -210,6 +213,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Topic(args) => topic::run(args),
         Command::Group(args) => group::run(args),
         Command::Transaction(args) => transaction::run(&args),
+        Command::Client(args) => client_cmd::run(&args),
         Command::Cluster(args) => cluster_cmd::run(&args),
         Command::User(args) => user::run(&args),
         Command::Acl(args) => acl::run(&args),

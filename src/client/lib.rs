@@ -11,6 +11,7 @@
 //! - `group/`: questions about consumer groups, and a member of one
 //! - `queue/`: questions about share groups, and a consumer of one
 //! - `transaction/`: questions about transactions, and their abort
+//! - `clients`: who is connected to a Hutong cluster, and which topics each client uses
 //! - `quorum`: the leaders and replicas of a Hutong cluster's Raft groups
 //! - `access`: users, ACLs and quotas
 //! - `rights`: asks for a right before a change of several parts
@@ -20,6 +21,7 @@
 #![forbid(unsafe_code)]
 
 pub mod access;
+pub mod clients;
 pub mod cluster;
 pub mod command_line;
 pub mod connection;

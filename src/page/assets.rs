@@ -24,6 +24,7 @@ const FILES: &[(&str, &str)] = embedded![
     "/table.js",
     "/views/access.js",
     "/views/changes.js",
+    "/views/clients.js",
     "/views/groups.js",
     "/views/latency.js",
     "/views/login.js",

@@ -730,6 +730,29 @@ pub const METRICS_READER_QUIET: Duration = Duration::from_secs(60);
 /// A client id is cut to this length in the metrics.
 pub const METRICS_CLIENT_ID_BYTES_MAX: usize = 128;
 
+// The list of clients.
+
+/// A client id is cut to this length in the list.
+pub const CLIENT_ID_BYTES_MAX: usize = 256;
+/// The name of a client's library is cut to this length, and so is its version.
+pub const CLIENT_LIBRARY_BYTES_MAX: usize = 64;
+/// A client's rate is the average of the present period of this length, and of the one before.
+pub const CLIENT_RATE_PERIOD: Duration = Duration::from_secs(5);
+/// For how many topics a connection's writes are counted, and for how many its reads.
+pub const CLIENT_TOPICS_MAX: usize = 4096;
+/// How many such counts all connections of a shard have, beside the first of each. One takes about
+/// 100 bytes.
+pub const SHARD_CLIENT_TOPICS_MAX: usize = 1 << 16;
+/// How many clients a shard remembers after they have disconnected.
+pub const DEPARTED_CLIENTS_MAX: usize = 2000;
+/// How many counts of topics those clients have together, beside the first of each.
+pub const DEPARTED_TOPICS_MAX: usize = 1 << 14;
+/// For how long such a client is remembered.
+pub const DEPARTED_CLIENT_TIME: Duration = Duration::from_secs(24 * 3600);
+/// A page of the list ends after so many clients and further topics, which take a shard less than a
+/// millisecond.
+pub const CLIENTS_PAGE_ITEMS: usize = 500;
+
 // Transactions.
 
 /// The longest transactional id.

@@ -107,9 +107,10 @@ fn letter_sources(
     let topics = Vec::from_iter(topics.map(|topic| Of::Topic(topic.name)));
     let told = if topics.is_empty() { Vec::new() } else { describe(cluster, &topics)? };
     let sources = told.into_iter().map(|(name, settings)| {
-        let sources = settings.ok().map(|settings| {
+        let sources = settings.ok().and_then(|settings| {
             let list = value_of(&settings, letters::SOURCES).unwrap_or_default();
-            list.split(',').filter(|name| !name.is_empty()).map(str::to_owned).collect()
+            let names = list.split(',').filter(|name| !name.is_empty());
+            (!letters::hides_some(list)).then(|| names.map(str::to_owned).collect())
         });
         (name, sources)
     });

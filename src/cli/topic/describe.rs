@@ -10,9 +10,11 @@ use kafka_protocol::messages::metadata_response::{
 };
 use serde_json::{Value, json};
 
+use crate::cli::client_cmd::{Producer, producers_to_json, producers_to_text};
 use crate::cli::complain;
 use crate::cli::output::{human_bytes, or_dash, plural, print, print_each, table};
 use crate::cli::settings;
+use hutong_client::clients::{Clients, Unlisted, clients};
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::{error_name, server_error};
 use hutong_client::group::list::{Filter, groups_of_all};
@@ -29,13 +31,15 @@ const TOPICS_AT_ONCE: usize = 1000;
 
 #[derive(Debug, Args)]
 #[command(
-    about = "Show topics: their partitions, offsets, sizes, settings and consumers",
+    about = "Show topics: their partitions, offsets, sizes, settings, producers and consumers",
     long_about = "Show topics: their partitions, leaders, replicas, offsets, sizes, the settings \
-                  in effect with their origins, and the groups that read them. Without a name, \
-                  the text leaves out the settings that are the default.\n\n\
+                  in effect with their origins, the clients that write to them, and the groups \
+                  that read them. Without a name, the text leaves out the settings that are the \
+                  default.\n\n\
                   EARLIEST is the first offset that can be read, LATEST the one after the last. \
                   SIZE is that of one replica, with its records in the bucket. It needs the right \
-                  DESCRIBE on the cluster.\n\n\
+                  DESCRIBE on the cluster, and so do the producers. Their RATE is the average \
+                  of the last 5 to 10 seconds, and 0 CONNECTIONS mean that they have gone.\n\n\
                   Examples:\n\n  \
                   hutong topic describe orders\n  \
                   hutong topic describe --json | jq '.[] | {name, id}'"
@@ -71,7 +75,10 @@ pub fn run(cluster: &mut Cluster, args: &DescribeArgs) -> anyhow::Result<()> {
             consumers.entry(topic).or_default().push(group);
         }
     }
-    let told = Told { offsets, sizes, consumers };
+    let only = if let [name] = args.names.as_slice() { Some(name.as_str()) } else { None };
+    let found = clients(cluster, only, None);
+    let producers = Producers::of(&found);
+    let told = Told { offsets, sizes, producers, consumers };
     let has_defaults = args.json || asked.is_some();
     if topics.is_empty() && !args.json {
         return print("there are no topics\n");
@@ -115,7 +122,54 @@ fn only_set(all: &[Described]) -> &[Described] {
 struct Told<'a> {
     offsets: Offsets,
     sizes: Sizes,
+    producers: Producers<'a>,
     consumers: BTreeMap<&'a str, Vec<&'a Standing>>,
+}
+
+/// The producers of the topics, as far as they are known.
+struct Producers<'a> {
+    /// `None` if no broker has listed its clients.
+    by_topic: Option<BTreeMap<&'a str, Vec<Producer<'a>>>>,
+    is_denied: bool,
+    /// Why some or all are missing.
+    problem: Option<String>,
+}
+
+impl<'a> Producers<'a> {
+    /// Sorts clients by the topics that they write to. It warns of missing ones, unless the cluster
+    /// never lists any for this user.
+    fn of(found: &'a anyhow::Result<Clients>) -> Producers<'a> {
+        let found = match found {
+            Ok(found) => found,
+            Err(why) => {
+                let unlisted = why.downcast_ref::<Unlisted>();
+                if unlisted.is_none() {
+                    complain(&format!("producers are left out: {why:#}"));
+                }
+                let is_denied = unlisted == Some(&Unlisted::Denied);
+                return Producers { by_topic: None, is_denied, problem: Some(format!("{why:#}")) };
+            }
+        };
+        let mut by_topic = BTreeMap::<_, Vec<_>>::new();
+        for client in &found.all {
+            for used in client.writes.iter().filter(|used| !used.is_deleted) {
+                by_topic.entry(used.topic.as_str()).or_default().push((client, used));
+            }
+        }
+        let uncounted = found.all.iter().find(|client| client.has_more_topics).map(|client| {
+            format!("client {} uses more topics than are counted", client.identity.client_id)
+        });
+        let problem = found.problem().or(uncounted);
+        if let Some(problem) = &problem {
+            complain(&format!("producers may be missing: {problem}"));
+        }
+        Producers { by_topic: Some(by_topic), is_denied: false, problem }
+    }
+
+    fn of_topic(&self, topic: &MetadataResponseTopic) -> Option<&[Producer<'a>]> {
+        let own = self.by_topic.as_ref()?.get(name(topic).as_str());
+        Some(own.map_or(&[][..], Vec::as_slice))
+    }
 }
 
 impl Told<'_> {
@@ -157,6 +211,10 @@ fn to_text(topic: &MetadataResponseTopic, all: Option<&[Described]>, told: &Told
         )
     });
     text += &table(2, &headings, rows);
+    text.extend(told.producers.of_topic(topic).map(producers_to_text));
+    if told.producers.is_denied {
+        text.push_str("  its producers need the right DESCRIBE on the cluster\n");
+    }
     let consumers = told.consumers(topic);
     let rows = consumers.iter().map(|(group, lag)| {
         [printable(&group.id), printable(&group.state), printable(&group.kind), or_dash(*lag)]
@@ -257,6 +315,8 @@ json!({ "group": id, "state": state, "type": kind, "lag": lag }) });
     json["partitions"] = partitions.collect();
     json["configs"] = all.map(only_set).map(settings::to_json).into();
     json["configs_in_effect"] = all.map(settings::to_json).into();
+    json["producers"] = told.producers.of_topic(topic).map(producers_to_json).into();
+    json["producers_error"] = told.producers.problem.as_deref().into();
     json["consumers"] = consumers.collect();
     json
 }

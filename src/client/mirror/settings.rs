@@ -10,7 +10,7 @@ use super::survey::{Pair, State, Topic};
 use crate::access::are_acls_on;
 use crate::cluster::Cluster;
 use crate::command_line::UsageError;
-use crate::connection::code_of;
+use crate::connection::{check, code_of};
 use crate::records::now_ms;
 use crate::settings::{
     Described, Of, RESOURCES_PER_REQUEST, SOURCE_TOPIC, alter, validate, value_of, values,
@@ -72,7 +72,8 @@ pub fn follow(pair: &mut Pair, topics: &[&Topic], options: &str, dry: bool) -> R
                 let told = all.remove(name).context("the answer leaves them out").flatten();
                 told.with_context(|| format!("can't read its settings at the {side}"))
             };
-            let source = own(&mut sources, "source").map(|source| defaults.translate(source));
+            let source = own(&mut sources, "source").and_then(with_all_sources);
+            let source = source.map(|source| defaults.translate(source));
             if source.as_ref().is_ok_and(|source| value_of(source, TIERING) == Some("true")) {
                 tiered.push(*topic);
             }
@@ -91,6 +92,16 @@ pub fn follow(pair: &mut Pair, topics: &[&Topic], options: &str, dry: bool) -> R
     }
     followed.note_tiering(&mut pair.target, &tiered);
     Ok(followed)
+}
+
+/// Fails if the list of a topic's sources lacks some. Its copy would give dead letters to the wrong
+/// readers.
+fn with_all_sources(settings: Vec<Described>) -> Result<Vec<Described>> {
+    if value_of(&settings, letters::SOURCES).is_some_and(letters::hides_some) {
+        check(ErrorCode::TOPIC_AUTHORIZATION_FAILED.code(), None)
+            .context("it has dead letters of a topic that the user may not read")?;
+    }
+    Ok(settings)
 }
 
 /// Whether a cluster has a bucket. `None` if it doesn't say, as to a user who may not describe it.

@@ -280,7 +280,12 @@ impl LetterTopics {
             }
             let told = told.with_context(|| format!("can't read the settings of topic {name}"))?;
             let is_automatic = value_of(&told, letters::GROUP).is_some_and(|id| !id.is_empty());
-            let jobs = value_of(&told, letters::SOURCES).and_then(|all| all.split(',').next());
+            let sources = value_of(&told, letters::SOURCES);
+            // Such a topic isn't copied either, and is asked about again.
+            if sources.is_some_and(letters::hides_some) {
+                continue;
+            }
+            let jobs = sources.and_then(|all| all.split(',').next());
             let jobs = jobs.filter(|_| is_automatic).map(str::to_owned);
             self.known.extend(ids.get(name.as_str()).map(|id| (*id, jobs)));
         }

@@ -27,7 +27,7 @@ use super::topic_settings::{
 use hutong_protocol::limits::RECORD_BATCH_BYTES_MAX;
 use hutong_protocol::model::ids::TopicId;
 use hutong_protocol::model::letters::{
-    AND_MORE, CHOSEN, GROUP, OVERRIDES, PREFIX, SOURCES, TOPICS,
+    AND_MORE, CHOSEN, GROUP, HIDDEN, OVERRIDES, PREFIX, SOURCES, TOPICS,
 };
 use hutong_protocol::model::release::FeatureLevel;
 
@@ -316,7 +316,9 @@ impl Catalog {
             return Ok(next);
         }
         let (mut raw, mut seen) = (next.raw.clone(), BTreeSet::new());
-        let sources = topic.letter_sources().chain(next.items(SOURCES));
+        // A tool may send back the list that it has read.
+        let added = next.items(SOURCES).filter(|name| *name != HIDDEN);
+        let sources = topic.letter_sources().chain(added);
         let sources = Vec::from_iter(sources.filter(|name| seen.insert(*name)));
         raw.insert(SOURCES.to_owned(), sources.join(","));
         // A mirror sets all settings as they are in the other cluster.

@@ -2,6 +2,7 @@
 
 mod access;
 pub mod changes;
+mod clients;
 mod groups;
 mod lagging;
 mod nodes;
@@ -27,7 +28,7 @@ use crate::page::limits::{PAGE_PARTITIONS_MAX, PAGE_ROWS_MAX};
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::explained;
 use hutong_node::metrics::NodeFacts;
-use hutong_node::metrics::pulses::ByNode;
+use hutong_node::metrics::pulses::{BalancerMove, ByNode};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::security::acl::Operation;
 
@@ -49,6 +50,7 @@ pub fn handler(path: &str) -> Result<Handler> {
         "/api/group" => groups::one,
         "/api/reset" => changes::preview_reset,
         "/api/transactions" => transactions::list,
+        "/api/clients" => clients::list,
         "/api/users" => access::users,
         "/api/acls" => access::acls,
         "/api/quotas" => access::quotas,
@@ -124,9 +126,14 @@ impl<'a> Visitor<'a> {
     }
 
     /// Returns the live metrics of each node. They aren't read with the visitor's own login, so the
-    /// right DESCRIBE on the cluster is checked here.
+    /// right DESCRIBE on the cluster is checked here. The names of topics in them need ALTER.
     fn pulses(&self) -> Result<ByNode> {
-        Ok(if self.may_describe_cluster() { (self.pulses)()? } else { ByNode::new() })
+        let mut all = if self.may_describe_cluster() { (self.pulses)()? } else { ByNode::new() };
+        if !self.may(Operation::Alter) {
+            let moves = all.values_mut().flatten().flat_map(|node| &mut node.pulse.balancer_moves);
+            moves.for_each(BalancerMove::hide_topic);
+        }
+        Ok(all)
     }
 
     fn seconds(&self, at: Instant) -> f64 {

@@ -6,6 +6,7 @@ import { logOut, poll, session } from "./api.js";
 import { button, href, muted, tab } from "./dom.js";
 import { visible } from "./format.js";
 import { access } from "./views/access.js";
+import { clients } from "./views/clients.js";
 import { group, groups } from "./views/groups.js";
 import { login } from "./views/login.js";
 import { nodes } from "./views/nodes.js";
@@ -20,6 +21,7 @@ const SECTIONS = [
   ["Topics", { topics, topic }],
   ["Consumers", { groups, group }],
   ["Transactions", { transactions }],
+  ["Clients", { clients }],
   ["Access", { access }],
   ["Nodes", { nodes }],
 ];

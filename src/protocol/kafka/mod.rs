@@ -20,6 +20,7 @@
 //! - `mirror_fields`: the tagged fields by which a mirror copies offsets, queues and ACLs
 //! - `move_fields`: the tagged fields by which commands move partitions, and watch their moves
 //! - `trash_fields`: the tagged fields by which commands list, restore and purge deleted topics
+//! - `client_fields`: the tagged field by which DescribeCluster lists a broker's clients
 //! - `replica_fields`: the tagged field of a partition that is being reassigned, and the rack that
 //!   stands for a node
 //! - `snapshot_progress`, `replica_lag`: the tagged fields in which DescribeQuorum says how far a
@@ -42,6 +43,7 @@ pub mod authorized_operations;
 mod batch_builder;
 pub mod bounds;
 pub mod bucket_fields;
+pub mod client_fields;
 pub mod compact;
 mod compression;
 pub mod control_batch;

@@ -7,6 +7,14 @@ pub const PREFIX: &str = "dlq.";
 pub const GROUP: &str = "hutong.letters.group";
 /// The topic setting with the topics whose dead letters the topic has.
 pub const SOURCES: &str = "hutong.letters.sources";
+/// Stands in [`SOURCES`] for the topics that the reader may not describe. No topic has this name.
+pub const HIDDEN: &str = "(hidden)";
+
+/// Whether a list of sources lacks some.
+pub fn hides_some(sources: &str) -> bool {
+    sources.split(',').any(|name| name == HIDDEN)
+}
+
 /// The topic setting with the settings that a user has set in place of the cluster.
 pub const OVERRIDES: &str = "hutong.letters.overrides";
 /// The settings that the cluster chooses for such a topic, unless a user sets them.

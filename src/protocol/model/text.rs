@@ -45,9 +45,11 @@ pub fn odd_space_in(piece: &str) -> Option<String> {
 }
 
 /// Replaces control characters in a text from a server or a file, which could otherwise control the
-/// terminal.
+/// terminal. So are those that break a line, or turn the direction of the text behind them.
 pub fn printable(text: &str) -> String {
-    text.chars().map(|c| if c.is_control() { '?' } else { c }).collect()
+    let controls =
+        |c: char| c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    text.chars().map(|c| if controls(c) { '?' } else { c }).collect()
 }
 
 #[cfg(test)]
@@ -91,5 +93,6 @@ mod tests {
     #[test]
     fn control_characters_are_not_passed_on() {
         assert_eq!(printable("a\x1b[2Jb\n"), "a?[2Jb?");
+        assert_eq!(printable("a\u{202e}b\u{9b}\u{e9}"), "a?b?\u{e9}");
     }
 }

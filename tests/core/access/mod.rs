@@ -4,10 +4,12 @@
 
 mod acls;
 mod audit;
+mod clients;
 mod every_api;
 mod fetch_sessions;
 mod gate;
 mod groups;
+mod hidden_topics;
 mod logins;
 mod quotas;
 mod restarts;

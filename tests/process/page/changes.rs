@@ -131,7 +131,10 @@ fn a_command_makes_no_part_of_a_change_if_another_is_refused() {
     ] {
         admin(line);
     }
-    let state = || ["topic describe own other", "group describe own", "user list"].map(admin);
+    // The lines of producers change with the time.
+    let lasting = |text: String| String::from_iter(text.lines().filter(|it| !it.ends_with(" ago")));
+    let lines = ["topic describe own other", "group describe own", "user list"];
+    let state = || lines.map(admin).map(lasting);
     let before = state();
     for (line, words) in [
         ("topic alter own -c retention.ms=1h -p 9", "TOPIC_AUTHORIZATION_FAILED"),

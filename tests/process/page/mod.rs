@@ -3,6 +3,7 @@
 mod access;
 pub mod browser;
 mod changes;
+mod clients;
 pub mod lag;
 mod schemas;
 

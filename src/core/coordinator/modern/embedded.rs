@@ -1,5 +1,6 @@
 //! The messages that consumers of the classic protocol exchange through the broker. The broker only
-//! reads them to switch a group between the protocols, or to serve members of both in one group.
+//! reads them to switch a group between the protocols, to serve members of both in one group, and
+//! to hide topics from a client that describes a group.
 //!
 //! ```text
 //! subscription  version i16 | topics | user data, from 1: | partitions it has, from 2: |
@@ -22,6 +23,8 @@ pub(crate) const CONSUMER: &str = "consumer";
 /// The newest version. Later ones are read as this one.
 const VERSION_MAX: i16 = 3;
 
+const NO_USER_DATA: [u8; 4] = (-1i32).to_be_bytes();
+
 /// A consumer's subscription, as its metadata states it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Said<'a> {
@@ -31,6 +34,8 @@ pub struct Said<'a> {
     pub topics: Vec<&'a str>,
     /// The partitions that it still owns. Empty if it releases all before each rebalance.
     pub owned: Vec<(&'a str, Vec<i32>)>,
+    /// The generation in which it got those partitions.
+    pub generation: Option<i32>,
     /// The rack in which it runs.
     pub rack_id: Option<&'a str>,
 }
@@ -91,20 +96,62 @@ pub fn known(named: &[(&str, Vec<i32>)], topics: &dyn Topics) -> Known {
 
 /// The assignment of these partitions, encoded for a member with this version.
 pub(crate) fn to_assignment(version: i16, partitions: &Partitions, topics: &dyn Topics) -> Bytes {
-    let named = partitions.by_topic().filter_map(|(id, run)| Some((topics.name(&id)?, run)));
-    let named: Vec<_> = named.collect();
-    let mut out = Vec::new();
-    out.extend(version.clamp(0, VERSION_MAX).to_be_bytes());
-    out.extend((named.len() as i32).to_be_bytes());
-    for (name, run) in named {
-        out.extend((name.len() as i16).to_be_bytes());
-        out.extend(name.as_bytes());
-        out.extend((run.len() as i32).to_be_bytes());
-        run.iter().for_each(|partition| out.extend(partition.partition.to_be_bytes()));
-    }
-    // There is no user data.
-    out.extend((-1i32).to_be_bytes());
+    let named = partitions.by_topic().filter_map(|(id, run)| {
+        Some((topics.name(&id)?, run.iter().map(|partition| partition.partition).collect()))
+    });
+    encode_assignment(version, &Vec::from_iter(named))
+}
+
+fn encode_assignment(version: i16, partitions: &[(impl AsRef<str>, Vec<i32>)]) -> Bytes {
+    let mut out = Vec::from(version.clamp(0, VERSION_MAX).to_be_bytes());
+    put_partitions(&mut out, partitions);
+    out.extend(NO_USER_DATA);
     out.into()
+}
+
+/// A subscription with only the topics that are `shown`. It has no user data, in which assignors
+/// also name topics. Bytes that aren't a subscription give none.
+pub(crate) fn subscription_within(metadata: &[u8], shown: &dyn Fn(&str) -> bool) -> Bytes {
+    let Some(mut said) = subscription(metadata) else { return Bytes::new() };
+    said.topics.retain(|topic| shown(topic));
+    said.owned.retain(|(topic, _)| shown(topic));
+    let mut out = Vec::from(said.version.min(VERSION_MAX).to_be_bytes());
+    out.extend((said.topics.len() as i32).to_be_bytes());
+    said.topics.iter().for_each(|topic| put_text(&mut out, Some(topic)));
+    out.extend(NO_USER_DATA);
+    if said.version >= 1 {
+        put_partitions(&mut out, &said.owned);
+    }
+    if said.version >= 2 {
+        out.extend(said.generation.unwrap_or(-1).to_be_bytes());
+    }
+    if said.version >= 3 {
+        put_text(&mut out, said.rack_id);
+    }
+    out.into()
+}
+
+/// The same for an assignment.
+pub(crate) fn assignment_within(bytes: &[u8], shown: &dyn Fn(&str) -> bool) -> Bytes {
+    let Some((version, mut given)) = Reader(bytes).i16().zip(assignment(bytes)) else {
+        return Bytes::new();
+    };
+    given.partitions.retain(|(topic, _)| shown(topic));
+    encode_assignment(version, &given.partitions)
+}
+
+fn put_text(out: &mut Vec<u8>, text: Option<&str>) {
+    out.extend(text.map_or(-1, |text| text.len() as i16).to_be_bytes());
+    out.extend(text.unwrap_or_default().as_bytes());
+}
+
+fn put_partitions(out: &mut Vec<u8>, partitions: &[(impl AsRef<str>, Vec<i32>)]) {
+    out.extend((partitions.len() as i32).to_be_bytes());
+    for (topic, numbers) in partitions {
+        put_text(out, Some(topic.as_ref()));
+        out.extend((numbers.len() as i32).to_be_bytes());
+        numbers.iter().for_each(|number| out.extend(number.to_be_bytes()));
+    }
 }
 
 struct Reader<'a>(&'a [u8]);
@@ -158,7 +205,7 @@ impl<'a> Reader<'a> {
             said.owned = self.list(6, Reader::partitions)?;
         }
         if said.version >= 2 {
-            self.i32()?;
+            said.generation = Some(self.i32()?);
         }
         if said.version >= 3 {
             said.rack_id = self.text();

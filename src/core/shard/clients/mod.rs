@@ -24,6 +24,7 @@
 //! - `fetch/`: Fetch, ListOffsets and OffsetForLeaderEpoch: reads records, and answers with them
 //! - `admin/topics`: CreateTopics, DeleteTopics and CreatePartitions
 //! - `admin/trash`: lists, restores and purges deleted topics
+//! - `admin/clients`: lists this shard's clients, which `connections/activity` knows
 //! - `admin/configs`: describes and changes the settings of topics, brokers and consumer groups
 //! - `admin/resets`: refuses an AlterConfigs request whose resets would delete records
 //! - `admin/describe`: requests that only read: Metadata, DescribeCluster, DescribeTopicPartitions

@@ -11,6 +11,8 @@ pub const STAGES: [&str; 4] = ["queue", "flush", "commit", "total"];
 pub(crate) const BUCKETS: usize = 105;
 /// How many moves of the balancer a shard remembers.
 pub(crate) const BALANCER_MOVES_MAX: usize = 64;
+/// The first word of each move that names a topic.
+const PARTITION: &str = "partition";
 
 /// A leader or a partition that the balancer has moved, in words for operators.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,6 +22,20 @@ pub struct BalancerMove {
     /// From where to where.
     pub way: String,
     pub why: String,
+}
+
+impl BalancerMove {
+    /// The `what` of a partition's move.
+    pub(crate) fn of_partition(topic: &str, partition: i32) -> String {
+        format!("{PARTITION} {partition} of topic {topic}")
+    }
+
+    /// Takes out the name of the topic, if a partition was moved.
+    pub fn hide_topic(&mut self) {
+        if self.what.starts_with(PARTITION) {
+            self.what = format!("a {PARTITION}");
+        }
+    }
 }
 
 /// The numbers of a shard, or the sums of several. Counters begin at the start of the process.
@@ -120,6 +136,18 @@ mod tests {
     fn a_bucket_includes_its_end() {
         let nanos = [0, 1000, 1001, 2000, 1_024_000, u64::MAX];
         assert_eq!(nanos.map(Pulse::bucket), [0, 0, 1, 4, 40, BUCKETS - 1]);
+    }
+
+    #[test]
+    fn a_move_can_be_told_without_its_topic() {
+        let hidden = |what: String| {
+            let (way, why) = Default::default();
+            let mut moved = BalancerMove { at: Wallclock(7), what, way, why };
+            moved.hide_topic();
+            moved.what
+        };
+        assert_eq!(hidden(BalancerMove::of_partition("salaries", 3)), "a partition");
+        assert_eq!(hidden("the leader of group 2".into()), "the leader of group 2");
     }
 
     #[test]

@@ -203,7 +203,7 @@ impl Shard {
         let command = |Relief { topic, partition, from, to, bytes_per_second, cause }| {
             let made = BalancerMove {
                 at: now.wallclock,
-                what: format!("partition {partition} of topic {}", topic.name),
+                what: BalancerMove::of_partition(&topic.name, partition),
                 way: format!("from group {from} to group {to}"),
                 why: format!("it got {}, {cause}", rate_in_words(bytes_per_second)),
             };

@@ -171,6 +171,9 @@ impl Shard {
         }
         let frame = &read.slice(frame);
         let ticket = Ticket { id: request_id, header };
+        if request_id.sequence == 0 {
+            self.connections.note_client_id(ticket, frame);
+        }
         self.on_other_request(now, Attempt { ticket, frame, resumed: None });
     }
 

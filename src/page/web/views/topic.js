@@ -1,4 +1,4 @@
-// One topic: its records, its partitions, its consumers or its settings.
+// One topic: its records, its partitions, its producers, its consumers or its settings.
 
 import { get, poll } from "../api.js";
 import { badge, h, heading, link, muted, tabs } from "../dom.js";
@@ -6,6 +6,7 @@ import { count, visible } from "../format.js";
 import { recordRates } from "../history.js";
 import { numbers, polledTable, Table } from "../table.js";
 import { alterTopic, deleteTopic, sendRecord } from "./changes.js";
+import { producers } from "./clients.js";
 import { GROUPS } from "./groups.js";
 import { records } from "./records.js";
 import { GROWTH } from "./topics.js";
@@ -76,6 +77,7 @@ const SETTINGS = {
 const TABS = {
   Records: records,
   Partitions: partitions,
+  Producers: producers,
   Consumers: ({ topic }, signal) => polledTable(CONSUMERS, "groups", { topic }, signal),
   Settings: ({ topic }, signal) => polledTable(SETTINGS, "settings", { topic }, signal),
 };

@@ -116,6 +116,19 @@ impl<'a> Rights<'a> {
         self.for_api(ApiKey::Metadata).has(ResourceKind::Topic, name)
     }
 
+    /// Whether a list for administrators may have a topic or a group. A client with ALTER on the
+    /// cluster can give itself any right, and must see all partitions that it moves.
+    pub(crate) fn may_list(self, kind: ResourceKind, name: &str) -> bool {
+        let describes = Operation::Describe.bit() | Operation::DescribeConfigs.bit();
+        self.operations(kind, name) & describes != 0
+            || self.operations(ResourceKind::Cluster, CLUSTER_NAME) & Operation::Alter.bit() != 0
+    }
+
+    /// Whether ACLs can keep anything from the client.
+    pub(crate) fn is_restricted(self) -> bool {
+        self.catalog.access().authorizer && !self.is_super()
+    }
+
     /// Whether the client may know of a transactional id.
     pub(crate) fn may_describe_transaction(self, id: &str) -> bool {
         self.for_api(ApiKey::DescribeTransactions).has(ResourceKind::TransactionalId, id)

@@ -27,7 +27,9 @@ use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::admin::{Admin, Refusal, Response, each_once, named_twice, split, text};
 use hutong_protocol::kafka::admin_fields::{LOSSES_TAG, ONLY_SET_TAG};
 use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::model::letters;
 use hutong_protocol::model::release::FeatureLevel;
+use hutong_protocol::security::acl::ResourceKind;
 use hutong_protocol::security::names::PeerSecurity;
 
 /// Kafka's numbers for the types of resources.
@@ -67,6 +69,7 @@ impl Admin<'_> {
                                 || wanted.iter().any(|name| **name == *config.name))
                     });
                     let topic = resource.resource_type == TOPIC;
+                    let configs = configs.map(|config| self.without_hidden_topics(config));
                     let configs = configs.map(|config| describe_config(config, topic, request));
                     result.with_configs(configs.collect())
                 }
@@ -77,6 +80,22 @@ impl Admin<'_> {
         });
         let response = DescribeConfigsResponse::default().with_results(results.collect());
         self.connections.respond(ticket, &response);
+    }
+
+    /// Takes the topics that the client may not know of out of the lists that the cluster keeps in
+    /// settings. A list of sources says that it lacks some, since it guards its dead letters.
+    fn without_hidden_topics(&self, mut config: DescribedConfig) -> DescribedConfig {
+        if [letters::TOPICS, letters::SOURCES].contains(&config.name) {
+            let all = config.value.split(',').map(str::trim).filter(|name| !name.is_empty());
+            let (mut shown, hidden): (Vec<&str>, Vec<&str>) = all.partition(|name| {
+                *name == letters::AND_MORE || self.rights().may_list(ResourceKind::Topic, name)
+            });
+            if !hidden.is_empty() {
+                shown.extend((config.name == letters::SOURCES).then_some(letters::HIDDEN));
+                config.value = shown.join(",");
+            }
+        }
+        config
     }
 
     /// Answers a ListConfigResources request. Of the consumer groups, it lists those with settings
@@ -102,9 +121,13 @@ impl Admin<'_> {
                     response.config_resources.extend(resources);
                 }
             };
-            list(GROUP, &mut catalog.group_configs().ids().map(text));
+            let (rights, groups) = (self.rights(), catalog.group_configs().ids());
+            let groups = groups.filter(|id| rights.may_list(ResourceKind::Group, id));
+            list(GROUP, &mut groups.map(text));
             list(BROKER, &mut self.cluster.broker_ids().map(|id| text(&id.to_string())));
-            list(TOPIC, &mut catalog.live_topics().map(|topic| text(&topic.name)));
+            let topics = catalog.live_topics().map(|topic| &*topic.name);
+            let topics = topics.filter(|name| rights.may_list(ResourceKind::Topic, name));
+            list(TOPIC, &mut topics.map(text));
         }
         self.connections.respond(ticket, &response);
     }

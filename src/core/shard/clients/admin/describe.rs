@@ -31,6 +31,7 @@ use hutong_protocol::kafka::api::{
 use hutong_protocol::kafka::authorized_operations::{
     CLUSTER_OPERATIONS, TOPIC_OPERATIONS, told_if,
 };
+use hutong_protocol::kafka::client_fields::WantedClients;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::metadata_response::{EncodedMetadata, EncodedTopics};
 use hutong_protocol::kafka::mirror::SOURCE_TAG;
@@ -91,6 +92,10 @@ impl Admin<'_> {
         let named = ticket.version() < SOFTWARE_NAME_FROM
             || (is_valid_software_name(&request.client_software_name)
                 && is_valid_software_name(&request.client_software_version));
+        if named && ticket.version() >= SOFTWARE_NAME_FROM {
+            let (name, version) = (&request.client_software_name, &request.client_software_version);
+            self.connections.note_library(ticket.connection(), name, version);
+        }
         let error = if named { ErrorCode::NONE } else { ErrorCode::INVALID_REQUEST };
         let level = self.control.has_catalog().then(|| self.control.catalog.level().0);
         let mut response = api_versions_response(ticket.version(), error.code(), level);
@@ -365,6 +370,9 @@ impl Admin<'_> {
     pub(crate) fn describe_cluster(&mut self, ticket: Ticket, request: &DescribeClusterRequest) {
         /// Kafka's number for brokers. 2 would mean Kafka's separate controllers.
         const BROKERS: i8 = 1;
+        if let Some(wanted) = WantedClients::of(request) {
+            return self.list_clients(ticket, wanted);
+        }
         let listener = self.connections.listener(ticket.connection());
         let mut response = DescribeClusterResponse::default()
             .with_cluster_id(text(self.cluster.id()))

@@ -24,6 +24,7 @@ use crate::shard::cluster::replicas::Naming;
 use crate::shard::log::evidence::EVIDENCE_OVERDUE;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::node_health::NodeHealth;
+use hutong_protocol::security::acl::ResourceKind;
 
 impl Admin<'_> {
     /// Handles a DescribeLogDirs request. The response is sent once the disk's size is known.
@@ -44,7 +45,7 @@ impl Admin<'_> {
     /// doesn't know it.
     pub(crate) fn disk_measured(&mut self, space: Option<DiskSpace>) {
         for (ticket, request) in std::mem::take(&mut self.requests.log_dirs) {
-            let mut result = self.health().tag(self.log_dir(&request));
+            let mut result = self.health().tag(self.log_dir(ticket, &request));
             if let Some(DiskSpace { total, free }) = space {
                 result.total_bytes = i64::try_from(total).unwrap_or(i64::MAX);
                 result.usable_bytes = i64::try_from(free).unwrap_or(i64::MAX);
@@ -55,8 +56,8 @@ impl Admin<'_> {
     }
 
     /// The partitions of this shard with their sizes, and an error if the disk is full.
-    fn log_dir(&self, request: &DescribeLogDirsRequest) -> DescribeLogDirsResult {
-        let mut topics = Vec::new();
+    fn log_dir(&self, ticket: Ticket, request: &DescribeLogDirsRequest) -> DescribeLogDirsResult {
+        let (mut topics, rights) = (Vec::new(), self.rights().of(ticket.into()));
         // `hutong topic describe` names every topic, so a search in the list would be quadratic.
         let mut named: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
         for topic in request.topics.iter().flatten() {
@@ -74,7 +75,7 @@ impl Admin<'_> {
                 Some(self.describe_held(placement)?.with_partition_index(number))
             });
             let partitions: Vec<_> = partitions.collect();
-            if !partitions.is_empty() {
+            if !partitions.is_empty() && rights.may_list(ResourceKind::Topic, &topic.name) {
                 let name = TopicName(text(&topic.name));
                 let described = DescribeLogDirsTopic::default().with_name(name);
                 topics.push(described.with_partitions(partitions));

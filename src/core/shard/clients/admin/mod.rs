@@ -46,6 +46,7 @@ use hutong_protocol::model::time::{Now, Time, Wallclock};
 
 pub mod acls;
 pub mod bucket_health;
+mod clients;
 mod configs;
 pub mod describe;
 mod elections;

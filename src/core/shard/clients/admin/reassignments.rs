@@ -33,6 +33,7 @@ use hutong_protocol::limits::MOVES_MAX;
 use hutong_protocol::model::ids::{RaftGroupId, ShardId};
 use hutong_protocol::model::moves::Cancellation;
 use hutong_protocol::model::release::FeatureLevel;
+use hutong_protocol::security::acl::ResourceKind;
 
 /// A partition in a list.
 struct Row<'a> {
@@ -75,6 +76,7 @@ impl Admin<'_> {
             }));
             rows.retain(|row| named.contains(&(&*row.topic.name, row.number)));
         }
+        rows.retain(|row| self.rights().may_list(ResourceKind::Topic, &row.topic.name));
         rows.sort_by_key(|row| row.number);
         let mut topics = BTreeMap::<&str, Vec<_>>::new();
         for row in rows {

@@ -5,6 +5,9 @@
 //! the journal, such as a long poll or a change of the catalog. As in Kafka, these hold up all
 //! later requests of the connection. Produce requests don't, so a connection can have thousands of
 //! them in progress.
+//!
+//! - `throttle`: pauses a connection that is over a quota
+//! - `activity`, `flows`: who each client is, and how much it writes and reads of each topic
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
@@ -25,12 +28,17 @@ use hutong_protocol::kafka::api::{
 };
 use hutong_protocol::kafka::frame::frame_at;
 use hutong_protocol::kafka::response_errors::ErrorCodes;
-use hutong_protocol::limits::{CONNECTION_UNSENT_BYTES_MAX, METRICS_CLIENT_ID_BYTES_MAX};
+use hutong_protocol::limits::CONNECTION_UNSENT_BYTES_MAX;
 use hutong_protocol::model::ids::{ConnectionId, ListenerId};
 use hutong_protocol::model::time::Time;
 
+mod activity;
+mod flows;
 mod throttle;
 
+use activity::{Activity, Departed};
+pub(crate) use activity::{Direction, Listed};
+pub(crate) use flows::Flows;
 pub use throttle::throttle_ms;
 
 /// Received bytes with complete frames, and how far these have been handled.
@@ -52,13 +60,16 @@ const TAIL_BYTES_RESERVED_MAX: usize = 64 << 10;
 /// How many times connections are checked within one idle timeout.
 const CHECKS_PER_IDLE_TIMEOUT: u32 = 16;
 
+/// No connection has this id. An `Option` would cost each request several comparisons.
+const NO_CONNECTION: ConnectionId = ConnectionId(u64::MAX);
+
 /// All client connections of a shard.
 #[derive(Debug)]
 pub struct Connections {
     slots: Slab<Connection>,
     by_id: FxHashMap<ConnectionId, usize>,
     /// The connection that was looked up last, and its slot.
-    last: Option<(ConnectionId, usize)>,
+    last: (ConnectionId, usize),
     /// Connections that have responses to send at the end of the turn.
     dirty: Vec<ConnectionId>,
     /// Connections whose backlog may be handled now.
@@ -75,6 +86,9 @@ pub struct Connections {
     idle_max: Option<Duration>,
     /// When the connections are next checked for whether they are idle.
     next_idle_check: Time,
+    /// How many flows of the open connections take memory of their own.
+    allocated_flows: usize,
+    departed: Departed,
 }
 
 /// How long responses had to wait for those of earlier requests on the same connection.
@@ -104,8 +118,7 @@ struct Connection {
     id: ConnectionId,
     /// The client's address in the form that Kafka uses.
     host: Rc<str>,
-    /// The client id of the connection's first request for records.
-    reader_id: Option<Box<str>>,
+    activity: Activity,
     /// The listener to which the client has connected.
     listener: ListenerId,
     next_request: u64,
@@ -139,7 +152,7 @@ impl Connections {
         Connections {
             slots: Slab::new(),
             by_id: FxHashMap::default(),
-            last: None,
+            last: (NO_CONNECTION, 0),
             dirty: Vec::new(),
             runnable: Vec::new(),
             throttled: BTreeSet::new(),
@@ -149,6 +162,8 @@ impl Connections {
             order: Order { now: Time(0), waited: durations() },
             idle_max,
             next_idle_check: Time(0),
+            allocated_flows: 0,
+            departed: Departed::default(),
         }
     }
 
@@ -208,8 +223,7 @@ impl Connections {
 
     /// Adds the connection of a new client.
     pub fn open(&mut self, id: ConnectionId, host: String, listener: ListenerId) {
-        let connection = Connection::new(id, Rc::from(format!("/{host}")), listener);
-        let slot = self.slots.insert(connection);
+        let slot = self.slots.insert(Connection::new(id, host, listener));
         self.by_id.insert(id, slot);
     }
 
@@ -219,25 +233,6 @@ impl Connections {
         connection.map_or_else(|| Rc::from(""), |connection| connection.host.clone())
     }
 
-    /// Notes the client id of a request for records, if it is the connection's first one. The
-    /// request's frame is gone when its records have come from the disk.
-    #[inline]
-    pub(crate) fn note_reader(&mut self, ticket: Ticket, frame: &[u8]) {
-        if let Some(connection) = self.find(ticket.connection())
-            && connection.reader_id.is_none()
-        {
-            let id = ticket.header.client_id(frame).unwrap_or_default();
-            let id = &id[..id.floor_char_boundary(METRICS_CLIENT_ID_BYTES_MAX)];
-            connection.reader_id = Some(id.into());
-        }
-    }
-
-    /// The client id with which a connection reads records. It is empty once that is closed.
-    pub(crate) fn reader_id(&self, id: ConnectionId) -> &str {
-        let connection = self.by_id.get(&id).map(|slot| &self.slots[*slot]);
-        connection.and_then(|connection| connection.reader_id.as_deref()).unwrap_or_default()
-    }
-
     /// The listener to which a client has connected.
     pub fn listener(&self, id: ConnectionId) -> ListenerId {
         let connection = self.by_id.get(&id).map(|slot| &self.slots[*slot]);
@@ -245,9 +240,11 @@ impl Connections {
     }
 
     fn remove(&mut self, id: ConnectionId) -> Option<Connection> {
-        self.last = None;
+        self.last = (NO_CONNECTION, 0);
         let slot = self.by_id.remove(&id)?;
-        let connection = self.slots.remove(slot);
+        let mut connection = self.slots.remove(slot);
+        self.allocated_flows -= connection.activity.allocated_flows();
+        self.departed.add(std::mem::take(&mut connection.activity), self.order.now);
         if let Some(until) = connection.throttled_until {
             self.throttled.remove(&(until, id));
         }
@@ -364,13 +361,12 @@ impl Connections {
     /// their responses. So the connection that was found last is checked first.
     #[inline]
     fn slot_of(&mut self, id: ConnectionId) -> Option<usize> {
-        if let Some((last, slot)) = self.last
-            && last == id
-        {
+        let (last, slot) = self.last;
+        if last == id {
             return Some(slot);
         }
         let slot = *self.by_id.get(&id)?;
-        self.last = Some((id, slot));
+        self.last = (id, slot);
         Some(slot)
     }
 
@@ -582,11 +578,11 @@ impl Connections {
 }
 
 impl Connection {
-    fn new(id: ConnectionId, host: Rc<str>, listener: ListenerId) -> Connection {
+    fn new(id: ConnectionId, host: String, listener: ListenerId) -> Connection {
         Connection {
             id,
-            host,
-            reader_id: None,
+            host: Rc::from(format!("/{host}")),
+            activity: Activity::new(host),
             listener,
             next_request: 0,
             next_answer: 0,

@@ -130,7 +130,7 @@ impl Coordination<'_> {
     }
 
     fn describe_member(&self, version: i16, told: &DescribedMember) -> Member {
-        let names = told.subscription.names.iter();
+        let names = told.subscription.names.iter().filter(|name| self.rights.sees_topic(name));
         let mut member = Member::default()
             .with_member_id(text(&told.member_id))
             .with_instance_id(told.instance_id.as_deref().map(text))

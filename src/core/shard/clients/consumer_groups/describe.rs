@@ -13,12 +13,13 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::{ConsumerGroups, Coordination, Reply, code_of, group_of, text};
 use crate::coordinator::classic::{ClassicGroup, State};
-use crate::coordinator::modern::embedded::CONSUMER;
+use crate::coordinator::modern::embedded::{CONSUMER, assignment_within, subscription_within};
 use crate::coordinator::{LiveGroup, Members, StoredGroup};
 use crate::metadata::{Command, ShareChange};
 use crate::replicated::Caller;
 use crate::shard::boundary::output::Output;
 use crate::shard::boundary::request_ids::Ticket;
+use crate::shard::clients::access::rights::Rights;
 use crate::shard::clients::connections::Connections;
 use crate::shard::clients::shares::{check_empty, is_share_group};
 use crate::shard::cluster::catalog_control::CommandWaiter;
@@ -64,7 +65,7 @@ impl Coordination<'_> {
         let id = described.group_id.to_string();
         let coordinator = self.coordinator(raft_group).expect("route has found it");
         if let Some(LiveGroup::Classic(group)) = coordinator.group(&id) {
-            return describe_members(group, described);
+            return describe_members(group, described, self.rights);
         }
         let stored = group_of(self.groups, raft_group).log.stores.consumer_groups.group(&id);
         let modern = stored.is_some_and(|stored| stored.modern().is_some());
@@ -245,8 +246,15 @@ fn protocol_type(stored: &StoredGroup) -> &str {
     }
 }
 
-/// Subscriptions and assignments are only included while the group is stable.
-fn describe_members(group: &ClassicGroup, described: DescribedGroup) -> DescribedGroup {
+/// Subscriptions and assignments are only included while the group is stable. Those of consumers
+/// name topics, so a client only gets the parts that it may know of.
+fn describe_members(
+    group: &ClassicGroup,
+    described: DescribedGroup,
+    rights: Rights<'_>,
+) -> DescribedGroup {
+    let is_screened = group.protocol_type == CONSUMER && rights.is_restricted();
+    let sees = |topic: &str| rights.sees_topic(topic);
     let stable = group.state == State::Stable;
     let members = group.members().iter().map(|(id, member)| {
         let mut told = DescribedGroupMember::default()
@@ -257,6 +265,10 @@ fn describe_members(group: &ClassicGroup, described: DescribedGroup) -> Describe
         if stable {
             told.member_metadata = member.metadata(group.protocol.as_deref());
             told.member_assignment = member.assignment.clone();
+        }
+        if is_screened {
+            told.member_metadata = subscription_within(&told.member_metadata, &sees);
+            told.member_assignment = assignment_within(&told.member_assignment, &sees);
         }
         told
     });

@@ -26,6 +26,7 @@
 //! - `response`: the response to a fetch
 //! - `list_offsets`, `lookups`: ListOffsets and OffsetForLeaderEpoch
 //! - `for_broker`: reads for share groups and for moves, which answer by themselves
+//! - `counting`: counts what each client reads of each topic
 //! - `disk_readers`: counts which clients get records from the disk
 //! - `known_readers`: remembers where each reader is, so that the cache keeps what it still needs
 
@@ -66,6 +67,7 @@ pub mod blocks;
 mod catalog_changes;
 mod chunks;
 mod context;
+mod counting;
 mod disk_readers;
 mod for_broker;
 mod ids;
@@ -394,6 +396,7 @@ impl Fetches {
                     return answer_empty(fetch.ticket, code, NO_SESSION, context);
                 }
                 self.count(now, &job, fetch.ticket.connection(), context);
+                context.count_fetch(fetch, &job.progress.parts);
                 let (connection, key) = (fetch.ticket.connection(), QuotaKey::FetchedBytes);
                 if context.quotas.spend(connection, key, job.progress.taken, now) {
                     context.quotas.throttle(connection, key, now, context.connections);

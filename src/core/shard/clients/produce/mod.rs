@@ -16,9 +16,9 @@ use bytes::Bytes;
 use slab::Slab;
 
 use crate::metadata::{Catalog, Topic};
-use crate::shard::boundary::request_ids::RequestId;
+use crate::shard::boundary::request_ids::{RequestId, Ticket};
 use crate::shard::clients::access::Sessions;
-use crate::shard::clients::connections::Connections;
+use crate::shard::clients::connections::{Connections, Direction};
 use crate::shard::clients::produce::answers::{
     LastTemplate, Leaders, encode_appended, encode_multi, encode_outcome, encode_refusal,
 };
@@ -41,6 +41,7 @@ use hutong_protocol::kafka::produce::{
 use hutong_protocol::kafka::record_batch;
 use hutong_protocol::limits::PRODUCE_DECOMPRESSED_BYTES_MAX;
 use hutong_protocol::model::ack_level::AckLevel;
+use hutong_protocol::model::ids::TopicId;
 use hutong_protocol::model::time::{Now, Time};
 
 pub mod answers;
@@ -204,6 +205,7 @@ impl<'a> Produce<'a> {
         match checked {
             Ok((topic, checked)) => {
                 let (partition, records) = (only.partition, only.records.unwrap_or_default());
+                self.count_write(request_id, &header, frame, &topic.id, records.len());
                 let answer = self.single_answer::<BY_ID>(
                     request_id,
                     &header,
@@ -280,6 +282,8 @@ impl<'a> Produce<'a> {
         let mut failed = false;
         let mut bytes_left = PRODUCE_DECOMPRESSED_BYTES_MAX;
         let mut partitions = request.partitions();
+        // The partitions of a topic follow each other, so their bytes are counted together.
+        let mut written: Option<(&Topic, usize)> = None;
         for part in 0..count {
             let Some(Ok(partition)) = partitions.next() else { unreachable!("it was checked") };
             let clock = now.wallclock;
@@ -298,6 +302,16 @@ impl<'a> Produce<'a> {
                         ProduceAnswer::Multi { request: slot, part }
                     };
                     let records = partition.records.unwrap_or_default();
+                    match &mut written {
+                        Some((last, bytes)) if std::ptr::eq(*last, topic) => {
+                            *bytes += records.len()
+                        }
+                        _ => {
+                            if let Some((last, bytes)) = written.replace((topic, records.len())) {
+                                self.count_write(request_id, &header, frame, &last.id, bytes);
+                            }
+                        }
+                    }
                     if MIRROR && records.len() == FROM_BYTES {
                         self.hold_mirror_trim(MirrorTrim {
                             topic: topic.id,
@@ -319,6 +333,9 @@ impl<'a> Produce<'a> {
                 }
             }
         }
+        if let Some((last, bytes)) = written {
+            self.count_write(request_id, &header, frame, &last.id, bytes);
+        }
         self.state.decompressed_bytes += PRODUCE_DECOMPRESSED_BYTES_MAX - bytes_left;
         if silent {
             self.state.requests.remove(slot);
@@ -330,6 +347,31 @@ impl<'a> Produce<'a> {
         }
         self.count_part(slot);
         Ok(())
+    }
+
+    /// Counts the bytes that a client writes to a topic, for the list of clients.
+    #[inline(always)]
+    fn count_write(
+        &mut self,
+        request_id: RequestId,
+        header: &RequestHeader,
+        frame: &[u8],
+        topic: &TopicId,
+        bytes: usize,
+    ) {
+        if !self.connections.count_records(request_id.connection, Direction::Write, topic, bytes) {
+            self.count_first_write(Ticket { id: request_id, header: *header }, frame, topic, bytes);
+        }
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn count_first_write(&mut self, ticket: Ticket, frame: &[u8], topic: &TopicId, bytes: usize) {
+        let connection = ticket.connection();
+        if let Some(client) = self.sessions.client(connection) {
+            self.connections.note_client_id(ticket, frame);
+            self.connections.begin_flow(connection, client.user(), Direction::Write, *topic, bytes);
+        }
     }
 
     /// Refuses a batch that was sent with `acks=0`. There is no response that could have the error.

@@ -357,6 +357,7 @@ impl Sharing<'_> {
         for part in &mut call.parts {
             if is_open { part.taken.seal() } else { part.taken = Taken::new() }
         }
+        self.count_reads(call);
         let has_news = |part: &Part| !part.error.is_none() || part.taken.bytes() > 0;
         call.parts.retain(|part| part.acknowledged.is_some() || has_news(part));
         let (key, now) = (QuotaKey::FetchedBytes, self.now.time);
@@ -397,6 +398,18 @@ impl Sharing<'_> {
         }
         response.bytes(&frame.bytes[at..]);
         self.connections.answer_with(api, ticket.id, response.finish());
+    }
+
+    /// Counts what the client gets of each topic, for the list of clients.
+    fn count_reads(&mut self, call: &Call) {
+        let (_, mut context) = self.fetching();
+        for of_topic in call.parts.chunk_by(|part, next| part.named.0 == next.named.0) {
+            if of_topic.iter().any(|part| part.is_read && part.error.is_none()) {
+                let (topic, _) = of_topic[0].named;
+                let bytes = of_topic.iter().map(|part| part.taken.bytes()).sum();
+                context.count_read(call.ticket.connection(), topic, bytes);
+            }
+        }
     }
 
     fn in_response<'p>(&self, part: &'p Part) -> SharePartition<'p> {

@@ -1,0 +1,43 @@
+//! Counts the records that each client reads, for the list of clients.
+
+use crate::shard::clients::connections::Direction;
+use crate::shard::clients::fetch::context::FetchContext;
+use crate::shard::clients::fetch::job::{Fetch, Named};
+use crate::shard::clients::fetch::progress::FetchPartition;
+use hutong_protocol::kafka::fetch::NO_SESSION;
+use hutong_protocol::model::ids::{ConnectionId, TopicId};
+
+impl FetchContext<'_> {
+    /// Counts the bytes that a client gets of a topic. With none, it is still the topic's reader.
+    pub(crate) fn count_read(&mut self, connection: ConnectionId, topic: TopicId, bytes: usize) {
+        if !self.connections.count_records(connection, Direction::Read, &topic, bytes)
+            && let Some(client) = self.sessions.client(connection)
+        {
+            self.connections.begin_flow(connection, client.user(), Direction::Read, topic, bytes);
+        }
+    }
+
+    /// Counts the response to a fetch, which has these parts.
+    pub(super) fn count_fetch(&mut self, fetch: &Fetch, mut parts: &[FetchPartition]) {
+        let connection = fetch.ticket.connection();
+        // The response in a session only has what is new, so a topic may be in just one.
+        let notes_idle = fetch.session_id != NO_SESSION
+            || self.connections.are_idle_topics_due(connection, fetch.topics.len());
+        for (named, count) in &fetch.topics {
+            let Some(of_topic) = parts.split_off(..*count) else { return };
+            let served = || of_topic.iter().filter(|part| part.error.is_none());
+            let readers = served().filter_map(|part| part.reader.as_ref());
+            let bytes = readers.map(|reader| reader.answer_bytes()).sum();
+            if bytes == 0 && !(notes_idle && served().next().is_some()) {
+                continue;
+            }
+            let topic = match named {
+                Named::Id(id) => Some(*id),
+                Named::Name(name) => self.catalog.topic(name.as_bytes()).map(|topic| topic.id),
+            };
+            if let Some(topic) = topic {
+                self.count_read(connection, topic, bytes);
+            }
+        }
+    }
+}
