@@ -93,6 +93,8 @@ groups:
             max by (job, namespace, consumer_group, topic, partition) (min_over_time(hutong_consumer_group_lag_records[2m])) > 0
             unless on (job, namespace, consumer_group, topic, partition)
             changes(hutong_consumer_group_committed_offset[5m]) > 0
+            and on (job, namespace, consumer_group, topic, partition)
+            (last_over_time(hutong_consumer_group_committed_offset[2m]) or delta(hutong_consumer_group_lag_records[1h]) > 0)
           )
         for: 10m
         labels: {severity: warning}

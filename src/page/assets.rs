@@ -26,6 +26,7 @@ const FILES: &[(&str, &str)] = embedded![
     "/views/changes.js",
     "/views/clients.js",
     "/views/groups.js",
+    "/views/jobs.js",
     "/views/latency.js",
     "/views/login.js",
     "/views/nodes.js",

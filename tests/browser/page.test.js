@@ -243,7 +243,7 @@ test("a share group shows what its records wait for", async () => {
   node.run("consume jobs --queue workers --from beginning --count 1");
   await open("group?group=workers");
   await see("Oldest record");
-  const cells = await page.getByRole("row", { name: "jobs" }).locator("td").allTextContents();
+  const cells = await page.getByRole("region", { name: "Queues" }).locator("td").allTextContents();
   assert.deepEqual(cells.slice(-7, -2), ["23", "0", "17", "0", "0"]);
   await look("queue");
   node.run("topic trim jobs --before end --execute");

@@ -29,13 +29,14 @@ use hutong_protocol::model::text::printable;
                   COMMITTED is the offset that the group reads next, LATEST the one after the last \
                   record, LAG how many records lie between, without those that were deleted and \
                   without the markers of transactions at the end. Where a member has never \
-                  committed, the lag is unknown. The first line has the sum, as the metrics do. \
-                  Consumers of committed records wait where a \
+                  committed, all records count, although it may have begun at the end. The first \
+                  line has the sum, as the metrics do. Consumers of committed records wait where a \
                   transaction is open, which a line below the table names. Settings that the \
                   group has of its own come last, if you have the right DESCRIBE_CONFIGS.\n\n\
                   A share group has finished all records before START. The others are READY for a \
                   consumer, LOCKED by one, WAITING for a delay or a backoff, or DYING until their \
-                  dead letters are written. DEAD counts since the partition got its leader.\n\n\
+                  dead letters are written. DEAD counts the jobs that were given up. 'hutong \
+                  group jobs' says what happens to each job.\n\n\
                   Examples:\n\n  \
                   hutong group describe billing\n  \
                   hutong group describe billing --json | jq '[.[].partitions[].lag] | add'"
@@ -142,7 +143,7 @@ fn rows(told: &Told) -> Vec<Row<'_>> {
     let rows = known.into_iter().filter(is_read).map(|key| {
         let committed = told.committed.get(key).copied();
         let ends = told.ends.get(key).and_then(|ends| ends.as_ref().ok());
-        let lag = ends.zip(committed).map(|(ends, committed)| lag(*ends, committed));
+        let lag = ends.map(|ends| lag(*ends, committed));
         let first_unread = ends.map(|ends| first_unread(*ends, committed));
         let holder = told.holders.get(key).map(String::as_str);
         let latest = ends.map(|ends| ends.latest);
@@ -167,8 +168,11 @@ fn rows(told: &Told) -> Vec<Row<'_>> {
 fn to_text(told: &Told) -> String {
     let group = &told.group;
     let rows = rows(told);
-    let lag: Option<i64> = rows.iter().filter_map(|row| row.lag).reduce(|sum, lag| sum + lag);
-    let lag = lag.or(sum(told.queues.values()).map(|state| state.lag));
+    // A sum that lacks a partition would look like progress.
+    let lag = match rows.is_empty() {
+        true => sum(told.queues.values()).map(|state| state.lag),
+        false => rows.iter().map(|row| row.lag).sum::<Option<i64>>(),
+    };
     let is_silent =
         |row: &&Row<'_>| row.member.is_some() && row.committed.is_none() && row.latest != Some(0);
     let silent = match rows.iter().filter(is_silent).count() {
@@ -304,7 +308,7 @@ mod tests {
             queues: Queues::new(),
         };
         assert!(to_text(&told).starts_with(
-            "g  Stable  consumer range  1 member  coordinator 0  lag -, 3 partitions never \
+            "g  Stable  consumer range  1 member  coordinator 0  lag 45, 3 partitions never \
                      committed\n"
         ));
 
@@ -315,8 +319,8 @@ mod tests {
         let lags: Vec<_> = rows(&told).iter().map(|row| (row.member, row.lag)).collect();
         let m = Some("m");
         // Records 3 and 4 of partition 0 are deleted, so they are not part of the lag.
-        assert_eq!(lags, [(m, Some(5)), (m, Some(0)), (m, None), (None, Some(10))]);
-        assert!(to_text(&told).contains("  lag 15, 1 partition never committed\n"));
+        assert_eq!(lags, [(m, Some(5)), (m, Some(0)), (m, Some(25)), (None, Some(10))]);
+        assert!(to_text(&told).contains("  lag 40, 1 partition never committed\n"));
 
         told.held_at.insert((topic("t"), 2), 5);
         told.holders.insert((topic("t"), 2), "pay-1".into());

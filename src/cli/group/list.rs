@@ -1,6 +1,5 @@
 //! The `hutong group list` command.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
@@ -11,7 +10,8 @@ use crate::cli::output::{human_age, or_dash, print, print_json, table};
 use hutong_client::cluster::Cluster;
 use hutong_client::group::list::{Filter, groups_of_all};
 use hutong_client::group::standing::{Standing, standings};
-use hutong_client::queue::describe::sum;
+use hutong_client::queue::describe::{SHARE, sum};
+use hutong_client::queue::letters::{self, Count};
 use hutong_client::topic::offsets::offsets;
 use hutong_protocol::model::text::printable;
 
@@ -21,7 +21,10 @@ use hutong_protocol::model::text::printable;
     long_about = "List the groups of all brokers, with their states and their lag.\n\n\
                   LAG is the number of records that a group has yet to read, and BEHIND the age of \
                   the oldest of them. That age needs the right READ on the topics, and is left out \
-                  where three seconds don't suffice to find it.\n\n\
+                  where three seconds don't suffice to find it. A lag is 'up to' a number if a \
+                  member has never committed in a partition, and may have begun at its end.\n\n\
+                  Groups of the type share are queues. LETTERS counts their dead letters that \
+                  weren't sent back.\n\n\
                   Examples:\n\n  \
                   hutong group list\n  \
                   hutong group list --state empty --json"
@@ -74,15 +77,17 @@ pub fn run(cluster: &mut Cluster, args: &ListArgs) -> anyhow::Result<()> {
     let groups = standings(cluster, listed, |_| true);
     let lags = lags(cluster, &groups)?;
     if args.json {
-        let objects = groups.iter().zip(lags).map(|(group, Lag { records, behind })| {
+        let objects = groups.iter().zip(lags).map(|(group, lag)| {
             json!({
                 "group": group.id,
                 "state": group.state,
                 "type": group.kind,
                 "protocol_type": group.protocol_type,
                 "coordinator": group.coordinator,
-                "lag": records,
-                "lag_ms": behind.map(|age| age.as_millis()),
+                "lag": lag.records,
+                "lag_is_upper_bound": lag.is_bound,
+                "lag_ms": lag.behind.map(|age| age.as_millis()),
+                "dead_letters": lag.letters.map(|count| count.letters),
             })
         });
         return print_json(&objects.collect());
@@ -90,30 +95,46 @@ pub fn run(cluster: &mut Cluster, args: &ListArgs) -> anyhow::Result<()> {
     if groups.is_empty() {
         return print("there are no groups\n");
     }
+    let headings =
+        ["GROUP", "STATE", "TYPE", "PROTOCOL", "COORDINATOR", "LAG", "BEHIND", "LETTERS"];
+    let has_queues = groups.iter().any(|group| group.kind == SHARE);
+    let headings = &headings[..headings.len() - usize::from(!has_queues)];
     let rows = groups.iter().zip(lags).map(|(group, lag)| {
-        [
+        let cells = [
             printable(&group.id),
             field(&group.state),
             field(&group.kind),
             field(&group.protocol_type),
             group.coordinator.to_string(),
-            or_dash(lag.records),
+            up_to(lag.is_bound, or_dash(lag.records)),
             or_dash(lag.behind.map(human_age)),
-        ]
+            or_dash(lag.letters.map(|count| up_to(count.is_bound, count.letters.to_string()))),
+        ];
+        cells.into_iter().take(headings.len())
     });
-    print(&table(0, &["GROUP", "STATE", "TYPE", "PROTOCOL", "COORDINATOR", "LAG", "BEHIND"], rows))
+    print(&table(0, headings, rows))
+}
+
+/// Marks an amount that is only an upper bound.
+pub fn up_to(is_bound: bool, amount: String) -> String {
+    if is_bound { format!("up to {amount}") } else { amount }
 }
 
 /// How far a group is behind, as far as that is known.
 struct Lag {
     /// How many records the group has yet to read.
     records: Option<i64>,
+    /// Whether there may be fewer such records.
+    is_bound: bool,
     /// The age of the oldest record that the group has yet to read.
     behind: Option<Duration>,
+    /// The dead letters of a share group that weren't sent back.
+    letters: Option<Count>,
 }
 
 fn lags(cluster: &mut Cluster, groups: &[Standing]) -> anyhow::Result<Vec<Lag>> {
-    let names = BTreeSet::from_iter(groups.iter().flat_map(Standing::topics));
+    let mut names = letters::topics_of(groups);
+    names.extend(groups.iter().flat_map(Standing::topics));
     let topics =
         cluster.metadata(Some(&Vec::from_iter(names.into_iter().map(String::from))))?.topics;
     let ends = offsets(cluster, &topics);
@@ -124,7 +145,9 @@ fn lags(cluster: &mut Cluster, groups: &[Standing]) -> anyhow::Result<Vec<Lag>> 
             Some(state) => Some(Duration::from_millis(state.age_ms as u64)),
             None => lag.and_then(|_| ages.oldest(cluster, group.unread(&ends))),
         };
-        Lag { records: lag, behind }
+        let is_bound = lag.is_some() && group.is_lag_bound(&ends, None);
+        let letters = letters::count(cluster, group, groups, &ends);
+        Lag { records: lag, is_bound, behind, letters }
     });
     Ok(lags.collect())
 }

@@ -1,12 +1,13 @@
 //! The `hutong group` command: lists, describes, changes, resets and deletes consumer groups and
 //! share groups over the Kafka protocol.
 //!
-//! Nothing here is specific to Hutong, so the same commands work against any Kafka.
+//! Only `jobs` needs Hutong. The other commands work against any Kafka.
 
 mod alter;
 mod behind;
 mod delete;
 mod describe;
+mod jobs;
 pub(super) mod list;
 mod plan;
 mod queues;
@@ -27,6 +28,7 @@ use hutong_client::cluster::ConnectArgs;
                   Examples:\n\n  \
                   hutong group list\n  \
                   hutong group describe billing\n  \
+                  hutong group jobs workers\n  \
                   hutong group alter billing --config consumer.session.timeout.ms=10s\n  \
                   hutong group reset-offsets billing --all-topics --to-earliest\n  \
                   hutong group reset-offsets billing --topic orders:0,3 --shift-by -100\n  \
@@ -43,6 +45,7 @@ pub struct GroupArgs {
 enum GroupCommand {
     List(list::ListArgs),
     Describe(describe::DescribeArgs),
+    Jobs(jobs::JobsArgs),
     Alter(alter::AlterArgs),
     ResetOffsets(reset::ResetArgs),
     ResendDead(resend::ResendArgs),
@@ -57,6 +60,7 @@ pub fn run(args: GroupArgs) -> anyhow::Result<()> {
         // A group's settings may be set before the group exists, so no similar name is suggested.
         GroupCommand::Alter(args) => return alter::run(cluster, &args),
         GroupCommand::Describe(args) => (describe::run(cluster, &args), args.groups),
+        GroupCommand::Jobs(args) => (jobs::run(cluster, &args), vec![args.group]),
         GroupCommand::ResetOffsets(args) => (reset::run(cluster, &args), vec![args.group]),
         GroupCommand::ResendDead(own) => (resend::run(cluster, &own), vec![own.group]),
         GroupCommand::Delete(args) => (delete::run(cluster, &args), args.groups),

@@ -53,7 +53,7 @@ fn problems(state: QueueState) -> impl Iterator<Item = String> {
 
 /// A JSON object for each partition of a share group.
 pub fn to_json(queues: &Queues) -> impl Iterator<Item = Value> {
-    queues.iter().map(|((topic, partition), Queue { start, state })| {
+    queues.iter().map(|((topic, partition), Queue { start, state, .. })| {
         json!({
             "topic": topic.as_str(),
             "partition": partition,

@@ -10,8 +10,11 @@ use kafka_protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsReque
 use super::consumer_group::{CONSUMER, of_classic, of_modern};
 use super::coordinator::{commits_of, group_id};
 use crate::cluster::{Cluster, Key, topic};
-use crate::queue::describe::{Queues, SHARE, queues_of, queues_request, sum};
+use crate::queue::describe::{
+    Queues, SHARE, letters_of, queues_of, queues_request, sum, with_letters,
+};
 use crate::topic::offsets::{Ends, Offsets};
+use hutong_protocol::kafka::job_fields::LetterTopics;
 
 /// The most groups that one request asks about. So many keep a broker busy for less than a
 /// millisecond.
@@ -33,6 +36,8 @@ pub struct Standing {
     pub assigned: BTreeSet<Key>,
     /// The state of a share group in each partition. A share group has no committed offsets.
     pub queues: Queues,
+    /// Where a share group's dead letters are, if the broker has told it.
+    pub letters: Option<LetterTopics>,
 }
 
 /// The first offset of a partition that a group may have yet to read.
@@ -40,10 +45,10 @@ pub fn first_unread(ends: Ends, committed: Option<i64>) -> i64 {
     committed.unwrap_or(0).max(ends.earliest).min(ends.records_end)
 }
 
-/// The lag in a partition, as the metrics count it. It needs a commit: without one, only the
-/// consumer knows whether it has begun at the first record or at the end.
-pub fn lag(ends: Ends, committed: i64) -> i64 {
-    ends.records_end - first_unread(ends, Some(committed))
+/// The lag in a partition, as the metrics count it. Without a commit, all records count: a consumer
+/// that is stuck at the first one can't be told from one that has begun at the end.
+pub fn lag(ends: Ends, committed: Option<i64>) -> i64 {
+    ends.records_end - first_unread(ends, committed)
 }
 
 /// Whether any consumer of a group in this state runs.
@@ -66,22 +71,30 @@ impl Standing {
     pub fn unread<'a>(&'a self, ends: &'a Offsets) -> impl Iterator<Item = (&'a Key, i64, i64)> {
         self.places.iter().filter_map(|(key, committed)| {
             let ends = *ends.get(key)?.as_ref().ok()?;
-            let first = first_unread(ends, Some((*committed)?));
+            let first = first_unread(ends, *committed);
             (first < ends.records_end).then_some((key, first, ends.records_end))
         })
     }
 
-    /// How many records of one topic, or of all, the group has yet to read. `None` without a
-    /// commit, or if an end offset is unknown, since a partial sum would look like progress.
+    /// How many records of one topic, or of all, the group has yet to read. `None` if it reads no
+    /// partition, or if an end offset is unknown, since a partial sum would look like
+    /// progress.
     pub fn lag(&self, ends: &Offsets, topic: Option<&str>) -> Option<i64> {
         let queues = of_topic(&self.queues, topic).map(|(_, queue)| queue);
         let mut lags = of_topic(&self.places, topic)
-            .filter_map(|(key, committed)| Some((key, (*committed)?)))
-            .map(|(key, committed)| Some(lag(*ends.get(key)?.as_ref().ok()?, committed)));
+            .map(|(key, committed)| Some(lag(*ends.get(key)?.as_ref().ok()?, *committed)));
         match lags.next() {
             Some(first) => lags.try_fold(first?, |sum, lag| Some(sum.saturating_add(lag?))),
             None => sum(queues).map(|state| state.lag),
         }
+    }
+
+    /// Whether the lag in one topic, or in all, may be less than [`Standing::lag`] says, because it
+    /// counts records of a partition in which nothing is committed.
+    pub fn is_lag_bound(&self, ends: &Offsets, topic: Option<&str>) -> bool {
+        of_topic(&self.places, topic).any(|(key, committed)| {
+            committed.is_none() && matches!(ends.get(key), Some(Ok(ends)) if lag(*ends, None) > 0)
+        })
     }
 }
 
@@ -136,9 +149,10 @@ fn ask(cluster: &mut Cluster, broker: i32, groups: &mut [&mut Standing]) -> Resu
     let index_of = |id: &str| ids.binary_search_by(|known| known.as_str().cmp(id)).ok();
     if groups[0].kind == SHARE {
         let request = queues_request(&Vec::from_iter(ids.iter().map(String::as_str)));
-        for told in cluster.broker(broker)?.send(&request)?.groups {
+        for told in cluster.broker(broker)?.send(&with_letters(request))?.groups {
             if let (Some(at), Ok(queues)) = (index_of(&told.group_id), queues_of(&told)) {
                 groups[at].queues = queues;
+                groups[at].letters = letters_of(&told);
             }
         }
         return Ok(());

@@ -15,6 +15,7 @@ use crate::connection::check;
 use crate::group::consumer_group::{ConsumerGroup, Member};
 use crate::group::coordinator::{Committed, Subject, group_id};
 use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::job_fields::{LETTERS_TAG, LetterTopics};
 use hutong_protocol::kafka::share_offsets::{
     ALTERED_START_TAG, QUEUE_STATE_TAG, QueueState, UNLESS_SET_TAG,
 };
@@ -30,6 +31,8 @@ pub struct Queue {
     pub start: Option<i64>,
     /// The counts of the queue's records by state. Only Hutong reports them.
     pub state: Option<QueueState>,
+    /// Why the queue is unknown, if its leader hasn't answered.
+    pub error: ErrorCode,
 }
 
 /// The queues of a share group, by partition.
@@ -81,13 +84,36 @@ pub fn share_group(cluster: &mut Cluster, id: &str) -> Result<Option<ConsumerGro
 
 /// The queues of all topics that a share group reads.
 pub fn queues(cluster: &mut Cluster, id: &str) -> Result<Queues> {
-    queues_of(&described(cluster, id)?)
+    queues_of(&described(cluster, id, queues_request(&[id]))?)
+}
+
+/// The queues of a share group, and where its dead letters are. Only Hutong tells the latter.
+pub fn queues_and_letters(
+    cluster: &mut Cluster,
+    id: &str,
+) -> Result<(Queues, Option<LetterTopics>)> {
+    let group = described(cluster, id, with_letters(queues_request(&[id])))?;
+    Ok((queues_of(&group)?, letters_of(&group)))
+}
+
+/// Lets a request for queues also ask where the groups' dead letters are.
+pub(crate) fn with_letters(
+    request: DescribeShareGroupOffsetsRequest,
+) -> DescribeShareGroupOffsetsRequest {
+    request.with_unknown_tagged_field(LETTERS_TAG, Default::default())
+}
+
+/// Extracts the topics of one group's dead letters from the response to such a request.
+pub(crate) fn letters_of(
+    group: &described::DescribeShareGroupOffsetsResponseGroup,
+) -> Option<LetterTopics> {
+    LetterTopics::decode(group.unknown_tagged_fields.get(&LETTERS_TAG)?).ok()
 }
 
 /// The offsets to which the starts of a share group's queues were last altered. Only Hutong reports
 /// them.
 pub fn altered_starts(cluster: &mut Cluster, id: &str) -> Result<Committed> {
-    let group = described(cluster, id)?;
+    let group = described(cluster, id, queues_request(&[id]))?;
     check(group.error_code, group.error_message.as_ref())?;
     let all = group.topics.iter().flat_map(|topic| {
         topic.partitions.iter().filter_map(|partition| {
@@ -102,8 +128,9 @@ pub fn altered_starts(cluster: &mut Cluster, id: &str) -> Result<Committed> {
 fn described(
     cluster: &mut Cluster,
     id: &str,
+    request: DescribeShareGroupOffsetsRequest,
 ) -> Result<described::DescribeShareGroupOffsetsResponseGroup> {
-    let answer = Subject::Group(id).ask(cluster, &queues_request(&[id]), |answer| {
+    let answer = Subject::Group(id).ask(cluster, &request, |answer| {
         answer.groups.iter().map(|group| group.error_code).collect()
     })?;
     answer.groups.into_iter().next().context("the answer names no group")
@@ -127,7 +154,8 @@ pub(crate) fn queues_of(
             let state = field.and_then(|bytes| QueueState::of_field(bytes).ok());
             let start = Some(partition.start_offset)
                 .filter(|start| *start >= 0 && partition.error_code == 0);
-            ((topic.topic_name.clone(), partition.partition_index), Queue { start, state })
+            let queue = Queue { start, state, error: ErrorCode(partition.error_code) };
+            ((topic.topic_name.clone(), partition.partition_index), queue)
         })
     });
     Ok(all.collect())

@@ -252,7 +252,7 @@ impl Live {
             ready: ready as i64,
             waiting: (all + uncounted - ready) as i64,
             locked: self.locks.offsets() as i64,
-            dead: self.counts.dead as i64,
+            dead: self.dead() as i64,
             lost: self.counts.lost as i64,
             stalled: self.stalled(env).is_some().into(),
             ..state

@@ -115,6 +115,14 @@ impl Chains {
         true
     }
 
+    /// The records that wait for their key, in any order. Each comes with the offset of its key's
+    /// first unfinished record.
+    pub fn all_parked(&self) -> impl Iterator<Item = (Parked, i64)> {
+        self.links.iter().filter_map(|(&offset, link)| {
+            Some((Parked { offset, deliveries: link.parked? }, self.chains[&link.hash].first))
+        })
+    }
+
     /// Releases the records before offset `end` that wait for their key. Returns them in ascending
     /// order.
     pub fn unpark(&mut self, end: i64) -> Vec<Parked> {

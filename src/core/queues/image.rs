@@ -44,6 +44,8 @@ impl Queue {
             let edits = read_edits(&mut Reader::new(edits)).ok()?;
             edits.into_iter().try_for_each(|edit| queue.edit(edit)).ok()?;
         }
+        // No image has this count, and a cluster below level 6 must not store one.
+        queue.dead = 0;
         queue.copied = Some(Copied { print: image.print, number, has_run: false });
         queue.lanes.iter().all(|lane| is_sound(lane, end)).then_some(queue)
     }

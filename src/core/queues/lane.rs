@@ -300,8 +300,13 @@ impl PriorityLane {
     pub fn listed(&self) -> impl Iterator<Item = Range<i64>> {
         let ready = [&self.fresh, &self.retries.again, &self.retries.last];
         let ready = ready.into_iter().flat_map(|ranges| ranges.iter().map(|(offsets, _)| offsets));
-        let later = self.later.iter().map(|(key, delayed)| key.start..delayed.end);
+        let later = self.later().map(|(offsets, ..)| offsets);
         ready.chain(later).chain(self.dying.iter().map(|(offsets, _)| offsets))
+    }
+
+    /// The records that wait for a time, with their deliveries and that time.
+    pub fn later(&self) -> impl Iterator<Item = (Range<i64>, u16, i64)> {
+        self.later.iter().map(|(key, later)| (key.start..later.end, later.deliveries, key.due))
     }
 
     /// How many listed records are due by a time.

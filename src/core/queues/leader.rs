@@ -213,7 +213,7 @@ impl Leader {
                 self.expiries.insert((live.next_expiry, id));
             }
         }
-        let edits = live.take_edits();
+        let edits = live.take_edits(&env.rules);
         if edits.is_empty() {
             return Some(result);
         }

@@ -41,6 +41,8 @@ pub struct Rules<'a> {
     pub expects_due_times: bool,
     /// Whether a record that is rejected or delivered too often gets a dead letter.
     pub has_letters: bool,
+    /// Whether all nodes can read the count of dead records in the journal.
+    pub stores_dead: bool,
     /// Whether the records of a key come one after the other.
     pub is_ordered: bool,
     pub is_paused: bool,
@@ -185,6 +187,10 @@ pub struct Live {
     /// Each lane's first unread offset, as the journal will have it once all changes so far are
     /// applied.
     stored_next: Vec<i64>,
+    /// How many records had died before this leader took over.
+    dead_before: u64,
+    /// How many of the records that have died under this leader are counted in the journal.
+    stored_dead: u64,
     pub(super) locks: Ranges<Lock>,
     /// No lock ends before this time.
     pub(super) next_expiry: Time,
@@ -216,6 +222,8 @@ impl Live {
             number: stored.number,
             lanes: stored.lanes.iter().map(|lane| PriorityLane::of(lane, held_until)).collect(),
             stored_next: stored.lanes.iter().map(|lane| lane.next).collect(),
+            dead_before: stored.dead,
+            stored_dead: 0,
             locks: Ranges::default(),
             next_expiry: Time::NEVER,
             log_start: 0,
@@ -230,7 +238,7 @@ impl Live {
     }
 
     /// The edits since the last call.
-    pub(super) fn take_edits(&mut self) -> Vec<(u8, Edit)> {
+    pub(super) fn take_edits(&mut self, rules: &Rules<'_>) -> Vec<(u8, Edit)> {
         let mut edits = Vec::new();
         for ((lane, stored), index) in self.lanes.iter_mut().zip(&mut self.stored_next).zip(0..) {
             edits.extend(std::mem::take(&mut lane.edits).into_iter().map(|edit| (index, edit)));
@@ -238,7 +246,21 @@ impl Live {
                 edits.push((index, Edit::Next(lane.next)));
             }
         }
+        if self.stored_dead != self.counts.dead && rules.stores_dead {
+            self.stored_dead = self.counts.dead;
+            edits.push((0, Edit::Dead(self.dead())));
+        }
         edits
+    }
+
+    /// How many records were rejected or given up since the queue began.
+    pub(super) fn dead(&self) -> u64 {
+        self.dead_before + self.counts.dead
+    }
+
+    /// How many priorities the queue has.
+    pub fn priorities(&self) -> u8 {
+        self.lanes.len() as u8
     }
 
     /// Brings the queue up to date with the time, the settings and the log start.

@@ -11,7 +11,7 @@
 //! - `leader`: the queues that a Raft group's leader works on, and its decisions
 //! - `live`, `lane`: one such queue with its locks, and what it delivers next
 //! - `retries`, `chains`: whose turn it is among failed records, and among those of one key
-//! - `census`: counts records for operators
+//! - `census`, `jobs`: count records for operators, and list them
 //! - `acknowledge`: the ends of deliveries
 //! - `sift`: sorts records by priority, filter and due time
 //! - `letters`: dead letters
@@ -23,6 +23,7 @@ mod acknowledge;
 mod census;
 mod chains;
 mod image;
+mod jobs;
 mod lane;
 mod leader;
 mod letters;
@@ -41,6 +42,7 @@ mod tests;
 pub use acknowledge::{Acknowledgement, AcknowledgementBatch, Refusal, acknowledgements};
 pub use census::Count;
 pub use chains::Backlog;
+pub use jobs::FirstSpans;
 pub use lane::Bound;
 pub use leader::Leader;
 pub use letters::{Letters, Origin};

@@ -61,6 +61,8 @@ pub enum Edit {
     Span(Range<i64>, Option<Span>),
     /// The stretch that begins at this offset is replaced or removed.
     Stretch(i64, Option<Stretch>),
+    /// So many records of all priorities were rejected or given up since the queue began.
+    Dead(u64),
 }
 
 /// A queue's memory of the last state that a mirror has given it.
@@ -182,6 +184,10 @@ impl Edit {
                     out.extend([count, bytes].map(u32::to_le_bytes).as_flattened());
                 });
             }
+            Edit::Dead(count) => {
+                out.push(4);
+                out.extend(count.to_le_bytes());
+            }
         }
     }
 
@@ -194,6 +200,7 @@ impl Edit {
             1 => Edit::Next(offset(reader)?),
             2 => Edit::Span(offset(reader)?..offset(reader)?, reader.option(Span::decode)?),
             3 => Edit::Stretch(offset(reader)?, reader.option(stretch)?),
+            4 => Edit::Dead(reader.u64()?),
             tag => return Err(DecodeError::UnknownTag { what: "edit of a queue", tag }),
         })
     }

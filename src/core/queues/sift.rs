@@ -14,7 +14,7 @@ use super::lane::PriorityLane;
 use super::live::{Env, Kind, Live, Rules, Step};
 use super::ranges::Ranges;
 use super::record::{Span, Stretch};
-use hutong_protocol::kafka::queue_headers::{due_of, priority_of};
+use hutong_protocol::kafka::queue_headers::{due_of, passes, priority_of};
 use hutong_protocol::kafka::record_batch::BatchHeader;
 use hutong_protocol::kafka::unpack::{Record, Unpacked};
 use hutong_protocol::limits::{
@@ -307,11 +307,7 @@ impl PriorityLane {
 impl Rules<'_> {
     /// Whether the group's filter lets a record through.
     pub(super) fn passes(&self, record: &Record<'_>) -> bool {
-        self.filter.is_none_or(|(name, values)| {
-            let is_listed = |value: &[u8]| values.iter().any(|listed| listed.as_bytes() == value);
-            let mut headers = record.headers;
-            headers.any(|(key, value)| key == name.as_bytes() && value.is_some_and(is_listed))
-        })
+        self.filter.is_none_or(|filter| passes(record, filter))
     }
 }
 

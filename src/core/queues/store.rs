@@ -17,6 +17,8 @@ pub struct Queue {
     pub(super) lanes: Vec<StoredLane>,
     /// Set if a mirror has given the queue its state. It outlasts a reset of the queue.
     pub copied: Option<Copied>,
+    /// How many records were rejected or given up. It is only stored from level 6 on.
+    pub(super) dead: u64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -44,7 +46,7 @@ pub struct Store {
 impl Queue {
     pub(super) fn new(number: u64, lanes: u8, next: i64) -> Queue {
         let lane = StoredLane { next, ..StoredLane::default() };
-        Queue { number, lanes: vec![lane; lanes.max(1).into()], copied: None }
+        Queue { number, lanes: vec![lane; lanes.max(1).into()], copied: None, dead: 0 }
     }
 
     /// The offset before which all records are finished.
@@ -77,7 +79,7 @@ impl Queue {
         spans.any(|(_, span)| matches!(span, Span::Dying { .. }))
     }
 
-    /// The edits that lead from an empty queue to this one.
+    /// The edits that lead from an empty queue to the unfinished records of this one.
     pub(super) fn edits(&self) -> Vec<(u8, Edit)> {
         let edits = self.lanes.iter().zip(0..).flat_map(|(lane, index)| {
             let spans = lane.spans.iter().map(|(offsets, span)| Edit::Span(offsets, Some(span)));
@@ -93,7 +95,9 @@ impl Queue {
     pub(super) fn encode(&self, id: QueueId, out: &mut Vec<u8>) {
         let (number, lanes) = (self.number, self.lanes.len() as u8);
         Record::Begin { id, number, lanes, offset: 0 }.encode(out);
-        Record::Change(id, self.edits()).encode(out);
+        let mut edits = self.edits();
+        edits.extend((self.dead > 0).then_some((0, Edit::Dead(self.dead))));
+        Record::Change(id, edits).encode(out);
         if let Some(copied) = self.copied {
             Record::Copied(id, copied).encode(out);
         }
@@ -122,6 +126,7 @@ impl Queue {
             }
             Edit::Stretch(start, Some(stretch)) => drop(lane.stretches.insert(start, stretch)),
             Edit::Stretch(start, None) => drop(lane.stretches.remove(&start)),
+            Edit::Dead(count) => self.dead = count,
         }
         Ok(())
     }

@@ -32,6 +32,7 @@ const RULES: Rules<'static> = Rules {
     has_due_times: true,
     expects_due_times: true,
     has_letters: false,
+    stores_dead: true,
     is_ordered: false,
     is_paused: false,
     filter: None,

@@ -177,7 +177,9 @@ fn consumer_groups(page: &mut Page, consumers: &ConsumerGroups) {
         for PartitionLag { topic, partition, lag, offset } in &group.each {
             let partition = partition.to_string();
             page.number(families::CONSUMER_LAG, [&group.id, topic, &partition], *lag);
-            page.number(families::CONSUMER_OFFSET, [&group.id, topic, &partition], *offset);
+            if let Some(offset) = offset {
+                page.number(families::CONSUMER_OFFSET, [&group.id, topic, &partition], *offset);
+            }
         }
     }
     page.number(families::CONSUMER_OMITTED, [], consumers.omitted);

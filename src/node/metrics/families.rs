@@ -381,15 +381,16 @@ families! {
     CONSUMER_MEMBERS "hutong_consumer_group_members" Gauge ["consumer_group"]
         "Members of a consumer group that is coordinated by this node."
     CONSUMER_PARTITIONS "hutong_consumer_group_partitions" Gauge ["consumer_group"]
-        "Partitions that a consumer group has committed offsets of."
+        "Partitions that a consumer group has committed offsets of, or that its members have."
     CONSUMER_TOTAL_LAG "hutong_consumer_group_total_lag_records" Gauge ["consumer_group"]
         "Records behind a consumer group's committed offsets, all partitions together."
     CONSUMER_LAG "hutong_consumer_group_lag_records" Gauge
         ["consumer_group", "topic", "partition"]
-        "Records behind a consumer group's committed offset of a partition."
+        "Records behind a consumer group's committed offset of a partition, or all its records \
+         if a member has it and nothing is committed."
     CONSUMER_OFFSET "hutong_consumer_group_committed_offset" Gauge
         ["consumer_group", "topic", "partition"]
-        "That offset. It stands still while the consumer is stuck."
+        "That offset, if there is one. It stands still while the consumer is stuck."
     CONSUMER_OMITTED "hutong_consumer_lag_omitted_partitions" Gauge []
         "Partitions of consumer groups that aren't told one by one, as there are too many."
     CONSUMER_UNKNOWN "hutong_consumer_lag_unknown_partitions" Gauge []

@@ -41,7 +41,7 @@ pub struct ConsumerGroups {
 pub struct ConsumerGroupLag {
     pub id: String,
     pub members: usize,
-    /// How many partitions it has committed offsets for.
+    /// How many partitions it has committed offsets for, or has assigned to a member.
     pub partitions: usize,
     /// How many records it lags behind, in all partitions together.
     pub lag: u64,
@@ -54,10 +54,10 @@ pub struct ConsumerGroupLag {
 pub struct PartitionLag {
     pub topic: String,
     pub partition: i32,
-    /// How many records lie behind the committed offset.
+    /// How many records lie behind the committed offset. Without one, all records count.
     pub lag: u64,
-    /// The consumer group's committed offset.
-    pub offset: u64,
+    /// The consumer group's committed offset, if it has one.
+    pub offset: Option<u64>,
 }
 
 /// The mailbox of a shard, if the shard answers.
@@ -190,8 +190,8 @@ impl ConsumerGroups {
             let all = committed.iter().map(|part| (&part.topics, &part.consumer_groups));
             all.flat_map(|(topics, groups)| groups.iter().map(move |group| (topics, group)))
         };
-        let lag = |key: &PartitionKey, committed: i64| {
-            let ends = ends.get(key)?;
+        let lag = |key: &PartitionKey, committed: Option<i64>| {
+            let (ends, committed) = (ends.get(key)?, committed.unwrap_or(0));
             // Deleted records don't count, since nobody can read them.
             let behind = ends.high_watermark.saturating_sub(committed.max(ends.log_start));
             Some(u64::try_from(behind).unwrap_or(0))
@@ -216,7 +216,7 @@ impl ConsumerGroups {
                     topic: topics[offset.topic].clone(),
                     partition: offset.partition,
                     lag,
-                    offset: offset.offset.max(0) as u64,
+                    offset: offset.offset.map(|offset| offset.max(0) as u64),
                 })
             });
             groups.entry(&part.id).or_default().each.extend(each);
@@ -255,7 +255,7 @@ mod tests {
             group: RaftGroupId(0),
             topic: 0,
             partition: number as i32,
-            offset: 7,
+            offset: Some(7),
         });
         ConsumerGroupOffsets { id: id.to_owned(), members: 1, offsets: offsets.collect() }
     }
@@ -299,8 +299,12 @@ mod tests {
         let told = ConsumerGroups::of(&[part(vec![reader("g", 0..3)])], &ends);
         let group = &told.groups[0];
         assert_eq!((told.unknown, group.partitions, group.lag), (1, 3, 3));
-        let at_7 =
-            |partition, lag| PartitionLag { topic: "t".to_owned(), partition, lag, offset: 7 };
+        let at_7 = |partition, lag| PartitionLag {
+            topic: "t".to_owned(),
+            partition,
+            lag,
+            offset: Some(7),
+        };
         // The offset of partition 2 was committed after its end was read, so it isn't behind.
         assert_eq!(group.each, [at_7(0, 3), at_7(2, 0)]);
     }

@@ -32,6 +32,7 @@ pub fn find(path: &str) -> Result<(Handler, &'static [&'static str])> {
     Ok(match &path[CHANGES.len()..] {
         "create-topic" => (create_topic, &["partitions", "settings"]),
         "alter-topic" => (alter_topic, &["partitions", "settings"]),
+        "resend-letters" => (super::jobs::resend, &["letters"]),
         "delete-topic" => (delete_topic, &[]),
         "undelete-topic" => (trash::undelete, &[]),
         "send-record" => (send_record, &["partition"]),

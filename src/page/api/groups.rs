@@ -16,8 +16,10 @@ use hutong_client::group::list::{Filter, groups_of_all};
 use hutong_client::group::standing::{Standing, first_unread, lag, standings};
 use hutong_client::queue::describe::{Queue, Queues, SHARE, queues, sum};
 use hutong_client::queue::holding::subscriptions;
+use hutong_client::queue::letters;
 use hutong_client::topic::offsets::{Offsets, held_back, offsets};
 use hutong_client::transaction::partitions::holders;
+use hutong_protocol::kafka::job_fields::is_bookmark;
 use hutong_protocol::kafka::share_offsets::QueueState;
 
 /// How many topics the list of groups shows for each group.
@@ -52,7 +54,8 @@ impl Survey {
             is_whole &= partitions <= PAGE_PARTITIONS_MAX && began.elapsed() < PAGE_WORK_TIME;
             is_whole
         });
-        let (topics, ends) = ends(visitor, groups.iter().flat_map(|group| group.places.keys()))?;
+        let (topics, ends) =
+            ends(visitor, names_of(groups.iter().flat_map(|group| group.places.keys())))?;
         Ok(Survey { groups, topics, ends, omitted, is_whole })
     }
 }
@@ -61,19 +64,27 @@ impl Survey {
 /// group's lag is null if there was no time to read its offsets.
 pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let (fits, only) = (form.filter(), Some(form.text("topic")).filter(|topic| !topic.is_empty()));
-    let Survey { groups, ends, omitted, is_whole, .. } =
-        Survey::ask(visitor, |group| fits(&group.group_id))?;
+    let survey = Survey::ask(visitor, |group| fits(&group.group_id))?;
+    let (_, letter_ends) = ends(visitor, letters::topics_of(&survey.groups))?;
+    let Survey { groups, ends, omitted, is_whole, .. } = survey;
     let rows = groups.iter().filter_map(|group| {
         let topics = group.topics();
         if only.is_some_and(|topic| !topics.contains(topic)) {
             return None;
         }
+        let is_queue = group.kind == SHARE;
+        let letters = letters::count(&mut visitor.cluster, group, &groups, &letter_ends);
         Some(json!({
             "name": group.id,
+            "isQueue": is_queue,
+            "isBookmark": is_queue && is_bookmark(&group.id),
+            "letters": letters.map(|count| count.letters),
+            "lettersAreBound": letters.map(|count| count.is_bound),
             "state": group.state,
             "topics": topics.iter().take(TOPICS_NAMED).collect::<Vec<_>>(),
             "moreTopics": topics.len().saturating_sub(TOPICS_NAMED),
             "lag": group.lag(&ends, only),
+            "lagIsBound": group.is_lag_bound(&ends, only),
         }))
     });
     let problem = (!is_whole).then_some("there are too many offsets: use the filter");
@@ -122,7 +133,7 @@ pub fn one(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         owned.flat_map(|(at, member)| member.partitions.iter().map(move |key| (key, Some(at))));
     let mut owners: BTreeMap<_, _> = committed.keys().map(|key| (key, None)).collect();
     owners.extend(owned.take(PAGE_PARTITIONS_MAX));
-    let (topics, ends) = ends(visitor, owners.keys().copied())?;
+    let (topics, ends) = ends(visitor, names_of(owners.keys().copied()))?;
     let places = owners.keys().map(|key| ((*key).clone(), committed.get(key).copied())).collect();
     let standing = Standing { places, ..Standing::default() };
     let open = held_back(&mut visitor.cluster, &topics, &ends);
@@ -143,7 +154,8 @@ pub fn one(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
             "partition": partition,
             "committed": committed,
             "latest": ends.map(|ends| ends.latest),
-            "lag": ends.zip(committed).map(|(ends, committed)| lag(*ends, *committed)),
+            "lag": ends.map(|ends| lag(*ends, committed.copied())),
+            "lagIsBound": committed.is_none(),
             "held": held.contains(key).then(|| holders.get(key).map_or("", String::as_str)),
             "member": member,
         })
@@ -152,6 +164,7 @@ pub fn one(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         "state": group.state,
         "protocol": group.kind,
         "lag": standing.lag(&ends, None),
+        "lagIsBound": standing.is_lag_bound(&ends, None),
         "members": members,
         "rows": rows.collect::<Value>(),
         "omitted": omitted,
@@ -166,7 +179,7 @@ fn of_queues(queues: Queues, fits: impl Fn(&str) -> bool) -> Value {
     queues.retain(|((topic, number), _)| fits(&format!("{} {number}", topic.as_str())));
     answer["protocol"] = SHARE.into();
     answer["omitted"] = cut(&mut queues, PAGE_ROWS_MAX).into();
-    let rows = queues.into_iter().map(|((topic, partition), Queue { start, state })| {
+    let rows = queues.into_iter().map(|((topic, partition), Queue { start, state, .. })| {
         let mut row = counts(state);
         row["topic"] = topic.as_str().into();
         row["partition"] = partition.into();
@@ -188,12 +201,19 @@ fn counts(state: Option<QueueState>) -> Value {
     })
 }
 
-/// The topics of these partitions, and their ends.
-fn ends<'a>(
+/// The names of the topics of these partitions.
+fn names_of<'a>(partitions: impl Iterator<Item = &'a Key>) -> BTreeSet<&'a str> {
+    partitions.map(|(topic, _)| topic.as_str()).collect()
+}
+
+/// The topics with these names, and the ends of their partitions.
+fn ends(
     visitor: &mut Visitor<'_>,
-    of: impl Iterator<Item = &'a Key>,
+    names: BTreeSet<&str>,
 ) -> Result<(Vec<MetadataResponseTopic>, Offsets)> {
-    let names: BTreeSet<&str> = of.map(|(topic, _)| topic.as_str()).collect();
+    if names.is_empty() {
+        return Ok(Default::default());
+    }
     let names: Vec<String> = names.into_iter().take(PAGE_ROWS_MAX).map(str::to_owned).collect();
     let mut topics = visitor.topics(Some(&names))?;
     topics.truncate(fitting(&topics));

@@ -41,7 +41,7 @@ pub fn list(visitor: &mut Visitor<'_>, _: &Form) -> Result<Value> {
         let is_read = |key| group.assigned.is_empty() || group.assigned.contains(key);
         for (key, committed) in group.places.iter().filter(|(key, _)| is_read(*key)) {
             let Some(Ok(ends)) = ends.get(key) else { continue };
-            let lag = committed.map(|committed| lag(*ends, committed));
+            let lag = committed.map(|committed| lag(*ends, Some(committed)));
             if lag != Some(0) {
                 lagging.push(Lagging {
                     group: &group.id,

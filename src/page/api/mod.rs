@@ -4,6 +4,7 @@ mod access;
 pub mod changes;
 mod clients;
 mod groups;
+mod jobs;
 mod lagging;
 mod nodes;
 mod records;
@@ -48,6 +49,9 @@ pub fn handler(path: &str) -> Result<Handler> {
         "/api/record" => records::one,
         "/api/groups" => groups::list,
         "/api/group" => groups::one,
+        "/api/jobs" => jobs::list,
+        "/api/letters" => jobs::letters,
+        "/api/queue" => jobs::settings,
         "/api/reset" => changes::preview_reset,
         "/api/transactions" => transactions::list,
         "/api/clients" => clients::list,

@@ -32,6 +32,7 @@
 //! - `varint`: reads and writes numbers of variable length
 //! - `compact`: rebuilds a batch without some of its records
 //! - `share`, `share_offsets`: the messages of share groups that are written by hand
+//! - `job_fields`: the tagged fields by which commands list jobs, and find dead letters
 //! - `queue_headers`: the headers of records that mean something to a queue
 //! - `slice`: makes a small batch of some records of a large one
 //! - `record_batch`, `record_check`, `compression`: read the header of a batch, count its records,
@@ -53,6 +54,7 @@ pub mod error_code;
 pub mod fetch;
 pub mod frame;
 pub mod header;
+pub mod job_fields;
 pub mod leader_hint;
 pub mod metadata_response;
 pub mod mirror;

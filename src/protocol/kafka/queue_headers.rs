@@ -59,6 +59,14 @@ pub fn priority_of(record: &Record<'_>) -> usize {
     number(record, PRIORITY).flatten().map_or(0, |number| number as usize)
 }
 
+/// Whether a record passes a share group's filter: the name of a header, and the values that pass.
+#[inline]
+pub fn passes(record: &Record<'_>, (name, values): &(String, Vec<String>)) -> bool {
+    let is_listed = |value: &[u8]| values.iter().any(|listed| listed.as_bytes() == value);
+    let mut headers = record.headers;
+    headers.any(|(key, value)| key == name.as_bytes() && value.is_some_and(is_listed))
+}
+
 /// Refuses a batch with a header that a queue would misread. Times of delivery are only checked if
 /// `delay_max_ms` is above 0. What is decompressed counts `bytes_left` down.
 #[inline(never)]

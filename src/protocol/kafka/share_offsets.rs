@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use super::error_code::ErrorCode;
 use super::header::RequestHeader;
-use super::mirror_fields::{Images, MIRROR_TAG};
+use super::job_fields::{LETTERS_TAG, LetterTopics};
 use super::share::{LAG_FROM, put_told};
 use super::varint::put_unsigned;
 use super::wire::{KafkaFields, begin_frame, end_frame, put_count, put_string};
@@ -42,7 +42,8 @@ pub struct QueueState {
     pub waiting: i64,
     /// How many records wait for their dead letters.
     pub dying: i64,
-    /// How many records were rejected or delivered too often since the partition got its leader.
+    /// How many records were rejected or delivered too often since the queue began or was reset.
+    /// Below level 6, the count begins again with each leader.
     pub dead: i64,
     /// The age of the oldest record that isn't finished, as it was measured a few seconds ago.
     pub age_ms: i64,
@@ -130,6 +131,8 @@ pub struct GroupOffsets {
     pub error: ErrorCode,
     /// The topics that were asked for.
     pub topics: Vec<TopicOffsets>,
+    /// Where the group's dead letters are, if the request asks for that.
+    pub letters: Option<LetterTopics>,
 }
 
 /// A topic of a share group in the response.
@@ -170,25 +173,32 @@ pub fn offsets_response(
             out.push(0);
         }
         put_told(out, (group.error, None));
-        out.push(0);
+        out.push(group.letters.is_some().into());
+        if let Some(letters) = &group.letters {
+            put_field(out, LETTERS_TAG, &letters.encode());
+        }
     }
     out.push(0);
     end_frame(out, 0, 0);
     frame
 }
 
-/// The frame that answers a mirror's request for the state of queues.
-pub fn images_response(header: &RequestHeader, throttle_ms: i32, images: &Images) -> Vec<u8> {
-    let (mut frame, field) = (Vec::new(), images.encode());
+/// The frame of a response that names no group, and only has one tagged field.
+pub fn field_response(header: &RequestHeader, throttle_ms: i32, tag: i32, field: &[u8]) -> Vec<u8> {
+    let mut frame = Vec::new();
     begin_frame(&mut frame, header.correlation_id, true);
     frame.extend(throttle_ms.to_be_bytes());
     put_count(&mut frame, true, 0);
-    for number in [1, MIRROR_TAG as u32, field.len() as u32] {
-        put_unsigned(&mut frame, number);
-    }
-    frame.extend(field);
+    frame.push(1);
+    put_field(&mut frame, tag, field);
     end_frame(&mut frame, 0, 0);
     frame
+}
+
+fn put_field(out: &mut Vec<u8>, tag: i32, field: &[u8]) {
+    put_unsigned(out, tag as u32);
+    put_unsigned(out, field.len() as u32);
+    out.extend(field);
 }
 
 /// The body of a response of version 1 as version 0 has it, and the lags that were taken out.

@@ -6,6 +6,7 @@ mod admin;
 mod delays;
 mod delivery;
 mod faults;
+mod jobs;
 mod letters;
 mod locks;
 mod order;

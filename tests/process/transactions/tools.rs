@@ -146,9 +146,9 @@ fn a_group_that_waits_names_its_transaction_and_the_page_aborts_it() {
         member.poll(std::time::Duration::from_millis(50));
         member.assignment().unwrap().count() == 2
     });
-    let words = "lag 678, 1 partition never committed, held back by transaction stuck";
+    let words = "lag 679, 1 partition never committed, held back by transaction stuck";
     assert_shows(&run(at, "group describe readers"), words);
-    assert_lag(std::slice::from_ref(broker), GROUP, 678);
+    assert_lag(std::slice::from_ref(broker), GROUP, 679);
     let group = browser.get("group?group=readers");
     assert_eq!(column(&group["rows"], "held"), json!(["stuck", "stuck"]));
     let open = || column(&browser.get("lagging")[0]["partitions"], "open");
@@ -163,7 +163,7 @@ fn a_group_that_waits_names_its_transaction_and_the_page_aborts_it() {
     // The coordinator doesn't wait for the markers.
     wait_until("the markers are written", PATIENCE, || open() == json!([null, null]));
     // Each partition ends in a marker, and the second one has only an aborted record.
-    assert_lag(std::slice::from_ref(broker), GROUP, 678);
+    assert_lag(std::slice::from_ref(broker), GROUP, 679);
     assert_eq!([0, 1].map(|it| due(it)["isDue"].take()), [true, false]);
     assert_eq!(consume(at, "t"), "behind\n".repeat(677));
 }

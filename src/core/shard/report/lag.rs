@@ -11,7 +11,7 @@ use crate::metadata::Catalog;
 use crate::partition::Partition;
 use crate::shard::Shard;
 use crate::shard::boundary::ends::{EndsPart, PartitionEnds};
-use crate::shard::clients::consumer_groups::new_partitions;
+use crate::shard::clients::consumer_groups::{assigned_partitions, new_partitions};
 use crate::shard::log::partitions::PartitionSlot;
 use hutong_protocol::limits::METRICS_PART_MAX;
 use hutong_protocol::model::ids::{FirstKey, PartitionKey, RaftGroupId};
@@ -50,7 +50,7 @@ pub struct ConsumerGroupOffsets {
     pub offsets: Vec<CommittedAt>,
 }
 
-/// An offset that a consumer group has committed for a partition.
+/// A partition that a consumer group reads, with the offset that it has committed.
 #[derive(Clone, Copy, Debug)]
 pub struct CommittedAt {
     pub key: PartitionKey,
@@ -60,7 +60,8 @@ pub struct CommittedAt {
     /// lag report.
     pub topic: usize,
     pub partition: i32,
-    pub offset: i64,
+    /// `None` if a member has the partition, and nothing is committed there.
+    pub offset: Option<i64>,
 }
 
 impl Shard {
@@ -135,8 +136,14 @@ impl OffsetsPart {
         let committed = stored.offsets.range(from..).take(*room + 1);
         // The lag leaves deleted records out, so 0 stands for the first record of a new partition.
         let new = new_partitions(catalog, stored).filter(|key| *key >= from).map(|key| (key, 0));
-        let all = committed.map(|(key, committed)| (*key, committed.offset)).chain(new);
-        for (key, offset) in BTreeMap::from_iter(all) {
+        let known = committed.map(|(key, committed)| (*key, committed.offset)).chain(new);
+        let mut all = BTreeMap::from_iter(known.map(|(key, offset)| (key, Some(offset))));
+        let last = all.keys().nth(*room).copied();
+        let is_in_part = |key: &FirstKey| *key >= from && last.is_none_or(|last| *key < last);
+        for key in assigned_partitions(catalog, stored).filter(is_in_part) {
+            all.entry(key).or_default();
+        }
+        for (key, offset) in all {
             if *room == 0 {
                 next = Some(key);
                 break;

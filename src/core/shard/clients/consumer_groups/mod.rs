@@ -69,7 +69,7 @@ mod retention;
 mod staging;
 mod topics;
 
-pub(crate) use new_partitions::new_partitions;
+pub(crate) use new_partitions::{assigned_partitions, new_partitions};
 
 /// The requests that wait for a shard's coordinators.
 #[derive(Debug, Default)]

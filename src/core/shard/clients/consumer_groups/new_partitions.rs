@@ -35,6 +35,25 @@ pub(crate) fn new_partitions<'a>(
     new.filter(|key| !stored.offsets.contains_key(key))
 }
 
+/// The partitions that a group's members have.
+pub(crate) fn assigned_partitions<'a>(
+    catalog: &'a Catalog,
+    stored: &'a StoredGroup,
+) -> impl Iterator<Item = FirstKey> {
+    let classic = stored.classic().into_iter().flat_map(classic_assignments);
+    let classic =
+        classic.filter_map(|(name, numbers)| Some((catalog.topic(name.as_bytes())?, numbers)));
+    let members = stored.modern().into_iter().flat_map(ModernState::members);
+    let modern = members.flat_map(|(_, member)| member.current.assigned.by_topic());
+    let modern = modern.filter_map(|(id, own)| {
+        Some((catalog.topic_by_id(&id)?, Vec::from_iter(own.iter().map(|one| one.partition))))
+    });
+    classic.chain(modern).flat_map(|(topic, numbers)| {
+        let places = numbers.into_iter().filter_map(|number| topic.partitions.get(number as usize));
+        places.map(|place| place.first_key)
+    })
+}
+
 /// A group's record of a topic, if it reads the topic.
 pub(super) fn reading<'a>(stored: &'a StoredGroup, topic: &Topic) -> Option<&'a ReadTopic> {
     stored.topics.get(&key_of_topic(topic))

@@ -10,12 +10,9 @@ use super::calls::Call;
 use super::spot::{Named, Spot, Start};
 use crate::queues::{Queue, Refusal};
 use crate::replicated::Caller;
-use crate::shard::boundary::output::ResponseSlice;
 use crate::shard::boundary::request_ids::Ticket;
-use hutong_protocol::kafka::api::api_index;
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::kafka::mirror_fields::{Image, Images, Import, Wanted};
-use hutong_protocol::kafka::share_offsets::images_response;
+use hutong_protocol::kafka::mirror_fields::{Image, Images, Import, MIRROR_TAG, Wanted};
 use hutong_protocol::limits::QUEUE_IMAGE_BYTES_MAX;
 
 const NOT_YET: Refusal = (ErrorCode::LEADER_NOT_AVAILABLE, "The queue isn't ready: try again.");
@@ -41,10 +38,7 @@ impl Sharing<'_> {
                 }
             }
         }
-        let api = api_index(ticket.header.api_key).expect("what isn't offered isn't answered");
-        let throttle_ms = self.connections.throttle_ms(ticket.connection());
-        let frame = images_response(&ticket.header, throttle_ms, &images);
-        self.connections.answer_with(api, ticket.id, vec![ResponseSlice::Bytes(frame.into())]);
+        self.answer_with_field(ticket, MIRROR_TAG, &images.encode());
     }
 
     fn spot<'s>(&'s self, group: &'s str, named: Named) -> Result<Spot<'s>, ErrorCode> {

@@ -13,6 +13,7 @@
 //! - `survey`: samples each queue for the metrics and the log
 //! - `members`: ShareGroupHeartbeat and ShareGroupDescribe
 //! - `offsets`: DescribeShareGroupOffsets
+//! - `jobs`: lists unfinished jobs for operators, and notes the letters that were sent back
 //! - `images`: gives queues to a mirror, and takes them from one
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -46,6 +47,7 @@ use upkeep::Upkeep;
 mod calls;
 mod gather;
 mod images;
+mod jobs;
 mod letters;
 mod lines;
 mod members;

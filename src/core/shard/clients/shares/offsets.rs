@@ -20,9 +20,10 @@ use crate::shard::boundary::output::{Output, ResponseSlice};
 use crate::shard::boundary::request_ids::Ticket;
 use hutong_protocol::kafka::api::api_index;
 use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::job_fields::{JOBS_TAG, LETTERS_TAG};
 use hutong_protocol::kafka::mirror_fields::MIRROR_TAG;
 use hutong_protocol::kafka::share_offsets::{
-    GroupOffsets, QueueState, TopicOffsets, offsets_response,
+    GroupOffsets, QueueState, TopicOffsets, field_response, offsets_response,
 };
 use hutong_protocol::limits::SHARE_OFFSETS_PER_REQUEST_MAX;
 use hutong_protocol::model::ids::{RaftGroupId, TopicId, shard_of_group};
@@ -105,7 +106,10 @@ impl Sharing<'_> {
     ) {
         if let Some(field) = request.unknown_tagged_fields.get(&MIRROR_TAG) {
             return self.tell_images(ticket, field);
+        } else if let Some(field) = request.unknown_tagged_fields.get(&JOBS_TAG) {
+            return self.tell_jobs(ticket, field);
         }
+        let wants_letters = request.unknown_tagged_fields.contains_key(&LETTERS_TAG);
         let mut question = Question {
             ticket,
             from: RaftGroupId(0),
@@ -114,7 +118,7 @@ impl Sharing<'_> {
             ask_at: Time(0),
             asks: 0,
         };
-        let mut room = SHARE_OFFSETS_PER_REQUEST_MAX;
+        let (mut room, mut namers) = (SHARE_OFFSETS_PER_REQUEST_MAX, None);
         for asked in &request.groups {
             let id = asked.group_id.to_string();
             let routed =
@@ -123,11 +127,21 @@ impl Sharing<'_> {
             let error = found.as_ref().err().copied().unwrap_or_default();
             let (from, topics) = found.unwrap_or((question.from, Vec::new()));
             question.from = from;
-            question.groups.push(GroupOffsets { id, error, topics });
+            let letters =
+                (wants_letters && error.is_none()).then(|| self.letter_topics(&id, &mut namers));
+            question.groups.push(GroupOffsets { id, error, topics, letters });
             self.open_queues(&mut question);
         }
         self.connections.hold(ticket.id);
         self.state.questions.waiting.insert(self.random.next_u64(), question);
+    }
+
+    /// Answers a DescribeShareGroupOffsets request with nothing but one tagged field.
+    pub(super) fn answer_with_field(&mut self, ticket: Ticket, tag: i32, field: &[u8]) {
+        let api = api_index(ticket.header.api_key).expect("what isn't offered isn't answered");
+        let throttle_ms = self.connections.throttle_ms(ticket.connection());
+        let frame = field_response(&ticket.header, throttle_ms, tag, field);
+        self.connections.answer_with(api, ticket.id, vec![ResponseSlice::Bytes(frame.into())]);
     }
 
     /// The partitions that a request asks about, still without their state. Their number is

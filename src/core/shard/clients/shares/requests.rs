@@ -17,6 +17,7 @@ use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::fetch::place;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::fetch::next_session_epoch;
+use hutong_protocol::kafka::job_fields::SENT_TAG;
 use hutong_protocol::kafka::mirror_fields::MIRROR_TAG;
 use hutong_protocol::kafka::share::{CLOSING_EPOCH, FROM_START_TAG, Flags, OPENING_EPOCH, Verdict};
 use hutong_protocol::limits::{FETCH_WAIT_MS_MAX, SHARE_SESSIONS_MAX};
@@ -100,6 +101,8 @@ impl Sharing<'_> {
         let (caller, mut call) = self.begin_call(ticket, &request.group_id);
         if let Some(field) = request.unknown_tagged_fields.get(&MIRROR_TAG) {
             return self.import_all(caller, call, field);
+        } else if let Some(field) = request.unknown_tagged_fields.get(&SENT_TAG) {
+            return self.note_sent(caller, call, field);
         }
         let session =
             self.check_names(&request.group_id, &request.member_id).and_then(|names| match request

@@ -189,7 +189,7 @@ impl<'a> Spot<'a> {
 
     /// The time, settings and limits for the queue's decisions. `None` unless this shard leads
     /// `log`.
-    fn env(&self, log: &Log, now: Now) -> Option<Env<'a>> {
+    pub(super) fn env(&self, log: &Log, now: Now) -> Option<Env<'a>> {
         let &Leader { bounds, parked, .. } = log.leaders.queues.leader.as_deref()?;
         let (config, partition) = (self.config, log.partitions.by_key(self.place.key));
         let rules = Rules {
@@ -204,6 +204,7 @@ impl<'a> Spot<'a> {
             has_due_times: self.topic.config.has_due_times,
             expects_due_times: self.topic.config.delay_max_ms > 0,
             has_letters: self.has_letters(),
+            stores_dead: self.level >= FeatureLevel::SAFE_DEFAULTS,
             is_ordered: config.is_ordered,
             is_paused: config.is_paused,
             filter: config.filter.as_ref(),

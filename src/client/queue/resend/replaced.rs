@@ -5,14 +5,13 @@ use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 use std::ops::ControlFlow;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
-use super::{Origin, Resender};
-use crate::cli::limits::{CONSOLE_DECOMPRESSED_BYTES_MAX, CONSOLE_FETCH_BYTES};
-use crate::cli::position::Position;
-use hutong_client::connection::check;
-use hutong_client::produce::Entry;
-use hutong_client::settings::{Of, describe, value_of};
+use super::{DECOMPRESSED_BYTES_MAX, FETCH_BYTES, Origin, Resender};
+use crate::connection::check;
+use crate::produce::Entry;
+use crate::settings::{Of, describe, value_of};
+use crate::topic::offsets::{EARLIEST, LATEST};
 
 /// The current values of the compacted partitions that have been read. Each is read once.
 #[derive(Default)]
@@ -63,18 +62,20 @@ impl Resender<'_> {
     }
 
     fn read_values(&mut self, topic: &str, partition: i32) -> Result<Partition> {
-        let mut find = |position: Position| -> Result<i64> {
-            let found = || position.find(self.cluster, topic, &[partition], false);
-            Ok(self.retry_timeout.retry(found)?[&partition])
-        };
-        let (start, end) = (find(Position::BEGINNING)?, find(Position::END)?);
+        let start = self.offset_at(topic, partition, EARLIEST)?;
+        let end = self.offset_at(topic, partition, LATEST)?;
         let (mut next, mut values) = (start, HashMap::new());
         while next < end {
             self.retry_timeout.check_stop()?;
-            let fetched = self.fetch(topic, partition, next, CONSOLE_FETCH_BYTES)?;
+            ensure!(
+                next == start || !self.is_late(),
+                "there is no time to check the keys of the compacted topic {topic}: use 'hutong \
+                 group resend-dead'"
+            );
+            let fetched = self.fetch(topic, partition, next, FETCH_BYTES)?;
             check(fetched.code.0, None)?;
             let hasher = &self.current.hasher;
-            next = fetched.read(&mut { CONSOLE_DECOMPRESSED_BYTES_MAX }, |record| {
+            next = fetched.read(&mut { DECOMPRESSED_BYTES_MAX }, |record| {
                 values.insert(hasher.hash_one(record.key), hasher.hash_one(record.value));
                 ControlFlow::Continue(())
             })?;

@@ -1,0 +1,118 @@
+//! Lists a queue's unfinished records for its operators, and finishes those of a bookmark.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use super::acknowledge::Refusal;
+use super::live::{Env, Live};
+use super::record::{Cause, Span};
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::job_fields::{JobSpan, JobState, SPANS_MAX};
+
+/// The first spans of a queue, in the order in which they are listed.
+#[derive(Debug)]
+pub struct FirstSpans {
+    from: Option<i64>,
+    max: usize,
+    /// The spans by whether they come behind the delivered ones, their first offset, and a serial
+    /// number. Unlisted offsets overlap with others, so the first two don't tell spans apart.
+    kept: BTreeMap<(bool, i64, usize), JobSpan>,
+    /// How many spans were offered.
+    pub offered: usize,
+}
+
+impl FirstSpans {
+    /// Keeps `max` spans: those with the lowest offsets from `from` on, or without it those that
+    /// were delivered before all others.
+    pub fn new(from: Option<i64>, max: usize) -> FirstSpans {
+        FirstSpans { from, max: max.min(SPANS_MAX), kept: BTreeMap::new(), offered: 0 }
+    }
+
+    /// Keeps a span, if it is among the first ones so far.
+    pub fn offer(&mut self, offsets: Range<i64>, deliveries: u16, state: JobState) {
+        let offsets = offsets.start.max(self.from.unwrap_or(0))..offsets.end;
+        if offsets.is_empty() {
+            return;
+        }
+        self.offered += 1;
+        let key = (self.from.is_none() && deliveries == 0, offsets.start, self.offered);
+        if self.kept.len() == self.max {
+            if self.kept.last_key_value().is_none_or(|(last, _)| *last < key) {
+                return;
+            }
+            self.kept.pop_last();
+        }
+        self.kept.insert(key, JobSpan { offsets, deliveries, state });
+    }
+
+    /// The spans, and whether any were left out.
+    pub fn finish(self) -> (Vec<JobSpan>, bool) {
+        (self.kept.into_values().collect(), self.offered > self.max)
+    }
+}
+
+impl Live {
+    /// Offers the queue's unfinished records to `first`. The work grows with the records that the
+    /// queue lists, which are bounded, and not with those that wait in the log.
+    pub fn list(&self, env: &Env<'_>, first: &mut FirstSpans) {
+        let (now, wanted) = (env.now.wallclock.0, first.from.unwrap_or(0)..i64::MAX);
+        let enough = first.max + 1;
+        for (offsets, lock) in self.locks.within(wanted.clone()).take(enough) {
+            let left = lock.until.max(env.now.time).since(env.now.time).as_millis() as i64;
+            first.offer(offsets, lock.deliveries, JobState::Locked { until: now + left });
+        }
+        for (lane, priority) in self.lanes.iter().zip(0..) {
+            for ready in [&lane.retries.last, &lane.retries.again, &lane.fresh] {
+                for (offsets, deliveries) in ready.within(wanted.clone()).take(enough) {
+                    first.offer(offsets, deliveries, JobState::Ready);
+                }
+            }
+            for (offsets, why) in lane.dying.within(wanted.clone()).take(enough) {
+                let is_rejected = why.cause == Cause::Rejected;
+                first.offer(offsets, why.deliveries, JobState::Dying { is_rejected });
+            }
+            for (offsets, deliveries, due) in lane.later() {
+                let state = if due > now { JobState::Delayed { due } } else { JobState::Ready };
+                first.offer(offsets, deliveries, state);
+            }
+            for (record, oldest) in lane.chains.iter().flat_map(|chains| chains.all_parked()) {
+                let state = JobState::BehindKey { first: oldest };
+                first.offer(record.offset..record.offset + 1, record.deliveries, state);
+            }
+            for (start, stretch) in &lane.stretches {
+                let state = JobState::Unlisted { priority, floor: Some(stretch.floor) };
+                first.offer(*start..stretch.end, 0, state);
+            }
+            first.offer(lane.next..env.end, 0, JobState::Unlisted { priority, floor: None });
+        }
+    }
+
+    /// Finishes records without delivering them. The unread records before them stay unfinished.
+    ///
+    /// # Errors
+    /// The queue would have to read those records to sort them, or it has too many gaps.
+    pub fn finish_sent(&mut self, env: &Env<'_>, all: &[Range<i64>]) -> Result<(), Refusal> {
+        let lane = match &mut self.lanes[..] {
+            [lane] if lane.chains.is_none() => lane,
+            _ => {
+                let why = "Letters with priorities or an order can only be sent all together.";
+                return Err((ErrorCode::INVALID_REQUEST, why));
+            }
+        };
+        if lane.fresh.count() >= SPANS_MAX {
+            let why = "Too many letters were sent one by one: reset the bookmark's offsets.";
+            return Err((ErrorCode::POLICY_VIOLATION, why));
+        }
+        let existing = all.iter().map(|offsets| offsets.start..offsets.end.min(env.end));
+        for offsets in existing.filter(|offsets| !offsets.is_empty()) {
+            if lane.next < offsets.start {
+                lane.put(lane.next..offsets.start, Some(Span::Open { deliveries: 0, due: 0 }));
+            }
+            lane.pass(offsets.end);
+            for (ready, _) in lane.take_ready(offsets) {
+                lane.note(ready, None);
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,225 @@
+//! Tells operators what happens to the jobs of queues and where their dead letters are, and notes
+//! the letters that were sent back. `job_fields` has the requests.
+
+use std::collections::BTreeMap;
+
+use kafka_protocol::messages::ApiKey;
+
+use super::Sharing;
+use super::calls::Call;
+use super::spot::{Spot, Start};
+use crate::metadata::{Catalog, Command, Destination, NewLetterTopic};
+use crate::queues::{FirstSpans, Refusal};
+use crate::replicated::Caller;
+use crate::shard::boundary::request_ids::Ticket;
+use hutong_protocol::kafka::error_code::ErrorCode;
+use hutong_protocol::kafka::job_fields::{
+    Fate, JOBS_TAG, JobList, JobLists, JobState, JobsWanted, LetterTopic, LetterTopics,
+    SentLetters, Sorting, bookmark_of, is_bookmark,
+};
+use hutong_protocol::model::ids::{RaftGroupId, TopicId};
+use hutong_protocol::security::acl::ResourceKind;
+
+/// A response names no further queue once so many spans were examined for it.
+const SPANS_PER_RESPONSE: usize = 10_000;
+/// Finding a topic for dead letters that doesn't exist yet can cost as much as so many spans.
+const SPANS_PER_OUTLOOK: usize = 1_000;
+
+const NOT_YET: Refusal = (ErrorCode::LEADER_NOT_AVAILABLE, "The bookmark isn't ready: try again.");
+const INVALID: Refusal = (ErrorCode::INVALID_REQUEST, "Only a bookmark takes sent letters.");
+
+/// What becomes of the jobs that a queue gives up, and why their letters can't be written now.
+type Outlook = (Fate, Option<String>);
+
+/// The outlooks that one request has found. The queues of a topic in a Raft group share theirs.
+type Outlooks = BTreeMap<(TopicId, RaftGroupId), Outlook>;
+
+/// How many share groups name each topic for their dead letters.
+pub(super) type Namers<'a> = BTreeMap<&'a str, usize>;
+
+impl<'a> Sharing<'a> {
+    /// Answers a DescribeShareGroupOffsets request for jobs. A malformed one gets no list.
+    pub(super) fn tell_jobs(&mut self, ticket: Ticket, field: &[u8]) {
+        let (mut lists, mut outlooks, mut work) = (JobLists::default(), Outlooks::new(), 0);
+        if let Ok(JobsWanted { queues, from, spans }) = JobsWanted::decode(field) {
+            for named in queues.partitions {
+                let first = FirstSpans::new(from, spans.into());
+                let spot = self.rights().group(&queues.group).and_then(|()| {
+                    let spot = Spot::find(self.catalog, &queues.group, named);
+                    let spot = spot.ok_or(ErrorCode::LEADER_NOT_AVAILABLE)?;
+                    self.rights().topic(&spot.topic.name).map(|()| spot)
+                });
+                let list = spot.and_then(|spot| self.jobs(&spot, first, &mut outlooks, &mut work));
+                lists.0.push(list);
+                if work >= SPANS_PER_RESPONSE {
+                    break;
+                }
+            }
+        }
+        self.answer_with_field(ticket, JOBS_TAG, &lists.encode());
+    }
+
+    fn jobs(
+        &mut self,
+        spot: &Spot<'_>,
+        mut first: FirstSpans,
+        outlooks: &mut Outlooks,
+        work: &mut usize,
+    ) -> Result<JobList, ErrorCode> {
+        let elsewhere = ErrorCode::NOT_LEADER_OR_FOLLOWER;
+        let log = &self.groups.get(spot.place.group).ok_or(elsewhere)?.log;
+        let env = spot.env(log, self.now).ok_or(elsewhere)?;
+        let (start, is_full) = (spot.start(log, self.now), log.refuses_records(0));
+        let priorities = match start.ok_or(elsewhere)? {
+            Start::Ahead => return Err(ErrorCode::LEADER_NOT_AVAILABLE),
+            Start::At(from) | Start::Search { from, .. } => {
+                first.offer(from..env.end, 0, JobState::Unlisted { priority: 0, floor: None });
+                1
+            }
+            Start::Begun => {
+                let listed = spot.with(self.groups, self.now, |live, env| {
+                    live.list(env, &mut first);
+                    live.priorities()
+                });
+                listed.ok_or(elsewhere)?
+            }
+        };
+        *work += first.offered;
+        let outlook = outlooks.entry((spot.topic.id, spot.place.group)).or_insert_with(|| {
+            *work += SPANS_PER_OUTLOOK;
+            self.outlook(spot)
+        });
+        let (fate, obstacle) = outlook.clone();
+        let lacks_space = is_full && matches!(fate, Fate::Letter(_));
+        let ((spans, has_more), rules) = (first.finish(), env.rules);
+        Ok(JobList {
+            spans,
+            has_more,
+            end: env.end,
+            now: self.now.wallclock.0,
+            deliveries_max: rules.deliveries_max,
+            is_paused: rules.is_paused,
+            fate,
+            obstacle: obstacle.or(lacks_space.then(|| "free some space on the full disk".into())),
+            sorting: self.may_read(&spot.topic.name).then(|| Sorting {
+                priorities,
+                committed_only: spot.config.committed_only,
+                has_due_times: rules.has_due_times,
+                delay_ms: rules.delay_ms,
+                filter: rules.filter.cloned(),
+            }),
+        })
+    }
+
+    /// Finds out where a queue's next dead letter would go, and changes nothing.
+    fn outlook(&mut self, spot: &Spot<'_>) -> Outlook {
+        if !spot.has_letters() {
+            let fate = if spot.topic.config.takes_letters { Fate::Stays } else { Fate::Dropped };
+            return (fate, None);
+        }
+        let (catalog, group) = (self.catalog, spot.place.group);
+        let named = spot.letter_topic().map(str::to_owned);
+        let refusal = |command: &Command| catalog.check(command).err().map(|why| why.to_string());
+        let (topic, obstacle) =
+            match catalog.letter_destination(spot.group, spot.letter_topic(), spot.topic) {
+                Destination::Topic(topic) => {
+                    let is_beside = topic.partitions.iter().any(|place| place.group == group);
+                    let growth = Command::AddPartitionIn { id: topic.id, group };
+                    let obstacle = if is_beside { None } else { refusal(&growth) };
+                    (Some(topic.name.to_string()), obstacle)
+                }
+                Destination::Blocked(cure) => (named, Some(cure)),
+                Destination::Unlisted(command) => (named, refusal(&command)),
+                Destination::Missing => {
+                    let (id, share_group) = (TopicId(self.random.uuid()), spot.group.to_owned());
+                    let new = NewLetterTopic { id, share_group, source: spot.topic.id, group };
+                    match catalog.checked_letter_topic(&new) {
+                        Ok((name, _)) => (Some(name), None),
+                        Err(why) => (None, Some(why.to_string())),
+                    }
+                }
+            };
+        if topic.as_ref().is_some_and(|name| !self.rights().sees_topic(name)) {
+            let cure = "ask somebody who may describe their topic, or see the broker's log";
+            return (Fate::Letter(None), obstacle.map(|_| cure.to_owned()));
+        }
+        (Fate::Letter(topic), obstacle)
+    }
+
+    fn may_read(&self, topic: &str) -> bool {
+        self.rights().for_api(ApiKey::Fetch).has(ResourceKind::Topic, topic)
+    }
+
+    /// The topics with a share group's dead letters that the client may know of. `namers` is only
+    /// counted once for all groups of a request.
+    pub(super) fn letter_topics(&self, id: &str, namers: &mut Option<Namers<'a>>) -> LetterTopics {
+        let (catalog, rights, bookmark) = (self.catalog, self.rights(), bookmark_of(id));
+        let named = catalog.group_configs().of_share(id).letter_topic.as_deref();
+        let made = catalog.describe_letter_topics(id).map(|setting| setting.value);
+        let made = made.as_deref().unwrap_or_default().split(',');
+        let all = made.filter(|name| Some(*name) != named).chain(named);
+        let seen =
+            all.filter(|name| catalog.topic(name.as_bytes()).is_some() && rights.sees_topic(name));
+        let topics = seen.map(|name| LetterTopic {
+            name: name.to_owned(),
+            is_shared: Some(name) == named
+                && namers.get_or_insert_with(|| count_namers(catalog)).get(name) > Some(&1),
+            is_readable: self.may_read(name),
+        });
+        LetterTopics {
+            topics: topics.collect(),
+            has_bookmark: catalog.share_groups().get(&bookmark).is_some()
+                && rights.has(ResourceKind::Group, &bookmark),
+            has_settings: rights.for_api(ApiKey::DescribeConfigs).has(ResourceKind::Group, id),
+        }
+    }
+
+    /// Handles a ShareAcknowledge request that names dead letters which were sent back.
+    pub(super) fn note_sent(&mut self, caller: Caller, mut call: Box<Call>, field: &[u8]) {
+        let allowed = self.rights().group(&call.group);
+        let allowed = allowed.map_err(|code| (code, "This needs Read on the group."));
+        let sent = SentLetters::decode(field).ok().filter(|_| is_bookmark(&call.group));
+        let sent = match allowed.and_then(|()| sent.ok_or(INVALID)) {
+            Ok(sent) => sent,
+            Err(refusal) => return self.refuse(caller, call, refusal, false),
+        };
+        let mut part = self.part_of(sent.partition);
+        let result = match part.error {
+            ErrorCode::NONE => self.finish_sent(&call.group, &sent),
+            code => Err((code, "")),
+        };
+        if let (Ok(()), Some(raft_group)) = (result, part.raft_group) {
+            self.confirm(caller, &mut call, raft_group);
+        }
+        part.acknowledged = Some(result);
+        call.parts.push(part);
+        self.start(caller, call);
+    }
+
+    fn finish_sent(&mut self, bookmark: &str, sent: &SentLetters) -> Result<(), Refusal> {
+        let spot = Spot::find(self.catalog, bookmark, sent.partition).ok_or(NOT_YET)?;
+        let log = &self.groups.get(spot.place.group).ok_or(NOT_YET)?.log;
+        if spot.altered().map(|(_, offset)| offset) != sent.altered {
+            return Err(NOT_YET);
+        } else if log.refuses_records(0) {
+            return Err((ErrorCode::KAFKA_STORAGE_ERROR, "The disk is full: free some space."));
+        }
+        let has_begun = match spot.start(log, self.now) {
+            Some(Start::At(offset)) => self.begin(&spot, offset),
+            start => start == Some(Start::Begun),
+        };
+        if !has_begun {
+            return Err(NOT_YET);
+        }
+        spot.with(self.groups, self.now, |live, env| live.finish_sent(env, &sent.offsets))
+            .ok_or(NOT_YET)?
+    }
+}
+
+fn count_namers(catalog: &Catalog) -> Namers<'_> {
+    let (configs, mut namers) = (catalog.group_configs(), Namers::new());
+    for topic in configs.ids().filter_map(|id| configs.of_share(id).letter_topic.as_deref()) {
+        *namers.entry(topic).or_default() += 1;
+    }
+    namers
+}
