@@ -103,9 +103,12 @@ def change_topics(bench: Bench) -> None:
     bench.row("hutong cluster config set log.retention.ms=30d", f"{brokers} --add-config message.max.bytes=2000000")
     bench.row("hutong cluster config unset log.retention.ms", f"{brokers} --delete-config message.max.bytes")
     bench.route("POST page/api/change/create-topic", topic="typed")
+    bench.route("GET page/api/topic-id", topic="typed")
+    bench.route("GET page/api/producer")
     bench.route("POST page/api/change/alter-topic", topic="typed", confirm="typed", settings="retention.ms=30d")
     bench.route("POST page/api/change/delete-topic", topic="typed", confirm="typed")
-    bench.route("POST page/api/change/reset-offsets", note="of all topics", group="all", confirm="all", to="earliest")
+    offsets = bench.ask("GET page/api/reset", group="all", to="earliest")["offsets"]
+    bench.route("POST page/api/change/reset-offsets", note="of all topics", group="all", confirm="all", offsets=offsets)
 
 
 def partitions(bench: Bench) -> None:
@@ -178,7 +181,9 @@ def transactions(bench: Bench) -> None:
     bench.row("hutong transaction describe --topic ledger", "kafka-transactions.sh describe-producers --topic ledger --partition 0")
     bench.route("GET page/api/transactions")
     bench.row("hutong transaction abort $ID")
-    bench.route("POST page/api/change/abort-transaction", id=ids[1], confirm=ids[1])
+    shown = bench.ask("GET page/api/transactions", filter=ids[1])["rows"]
+    began = next(row["began"] for row in shown if row["name"] == ids[1])
+    bench.route("POST page/api/change/abort-transaction", id=ids[1], confirm=ids[1], began=began)
 
 
 def access(bench: Bench) -> None:

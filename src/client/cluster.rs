@@ -14,7 +14,7 @@ use kafka_protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
 use kafka_protocol::protocol::Request;
 
 use super::login::{Login, LoginArgs};
-use crate::connection::{Connection, Endpoint, error_name};
+use crate::connection::{Connection, Endpoint, in_words};
 use hutong_protocol::kafka::admin_fields::UP_TO_DATE_TAG;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::mirror::SOURCE_TAG;
@@ -229,7 +229,7 @@ impl Cluster {
         self.replace_broken_seed()?;
         let answer = self.seed.metadata(request)?;
         if answer.error_code != 0 {
-            bail!("the cluster can't tell its topics: {}", error_name(answer.error_code));
+            bail!("the cluster can't tell its topics: {}", in_words(answer.error_code));
         }
         for broker in &answer.brokers {
             let port = u16::try_from(broker.port)

@@ -20,7 +20,9 @@ use kafka_protocol::protocol::{
 
 use super::cluster::Cluster;
 use super::login::Login;
-use crate::connection::{ClientError, Connection, Endpoint, error_name, server_error};
+use crate::connection::{
+    ClientError, Connection, Endpoint, check, error_name, in_words, server_error, without_code,
+};
 use hutong_protocol::kafka::error_code::ErrorCode;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -264,8 +266,17 @@ fn errors_are_named_as_kafka_names_them() {
 fn errors_carry_name_and_message() {
     let said = StrBytes::from_static_str("It is there.");
     assert_eq!(server_error(36, Some(&said)), "TOPIC_ALREADY_EXISTS: It is there.");
-    assert_eq!(server_error(36, None), "TOPIC_ALREADY_EXISTS");
-    assert_eq!(server_error(9999, None), "error code 9999");
+    assert_eq!(server_error(36, None), format!("TOPIC_ALREADY_EXISTS: {}", in_words(36)));
     let denied = server_error(29, Some(&said));
     assert!(denied.starts_with("TOPIC_AUTHORIZATION_FAILED: It is there; the user"), "{denied}");
+}
+
+#[test]
+fn each_error_code_has_words_and_they_can_stand_without_its_name() {
+    for code in (-1..200).filter(|code| *code != 0) {
+        let words = in_words(code);
+        assert!(words.matches(' ').count() >= 4, "{code}: {words}");
+        let error = check(code, None).unwrap_err().context("topic NOT_CONTROLLER");
+        assert_eq!(without_code(&error), format!("topic NOT_CONTROLLER: {words}"));
+    }
 }

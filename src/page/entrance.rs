@@ -97,7 +97,8 @@ impl Entrance {
         let connected = Cluster::connect_as(&[self.shard(0)], PAGE_BROKER_TIMEOUT, &login);
         let mut cluster = connected.map_err(|error| match error.downcast_ref() {
             Some(ClientError::Refused { why, .. }) if login.mechanism().is_some() => {
-                Problem::Unknown(why.clone())
+                // Kafka's error code, in brackets at the end, tells a visitor nothing more.
+                Problem::Unknown(why.split(" (SASL_").next().unwrap_or_default().to_owned())
             }
             _ => error.into(),
         })?;

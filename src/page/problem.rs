@@ -1,6 +1,6 @@
 //! Why a request has no answer, as a status of HTTP and a sentence for the visitor.
 
-use hutong_client::connection::{ClientError, code_of, is_denial};
+use hutong_client::connection::{ClientError, code_of, is_denial, without_code};
 use hutong_client::records::retry::is_final;
 use hutong_node::http::Response;
 
@@ -24,10 +24,11 @@ pub enum Problem {
 
 impl From<anyhow::Error> for Problem {
     fn from(error: anyhow::Error) -> Problem {
+        let why = without_code(&error);
         match code_of(&error) {
-            Some(code) if is_denial(code) => Problem::Forbidden(format!("{error:#}")),
-            Some(_) if is_final(&error) => Problem::Bad(format!("{error:#}")),
-            _ => Problem::Unavailable(format!("{error:#}")),
+            Some(code) if is_denial(code) => Problem::Forbidden(why),
+            Some(_) if is_final(&error) => Problem::Bad(why),
+            _ => Problem::Unavailable(why),
         }
     }
 }

@@ -346,7 +346,7 @@ test("a topic with 10,000 partitions can be paged, sorted, filtered and read", a
   assert.equal(await page.locator("tbody tr").count(), 1);
   await look("partitions");
   node.kill();
-  await see("The node doesn't answer.");
+  await see(/serves this page,? doesn't answer/);
   await see("The state of the cluster is unknown", "#trouble");
 });
 

@@ -18,6 +18,9 @@ use hutong_protocol::model::text::printable;
                   Name the transaction by its id, or by the place where it begins in a \
                   partition. Hutong aborts the whole transaction either way. Given a place, \
                   Apache Kafka aborts only the part in that partition.\n\n\
+                  An id alone means the transaction that is open now. A place, or an id with \
+                  --began-at-ms, means the one that you have seen: if it has ended, the command \
+                  fails, and the producer's next transaction goes on.\n\n\
                   Examples:\n\n  \
                   hutong transaction abort billing-1\n  \
                   hutong transaction abort --topic orders --partition 3 --start-offset 1200"
@@ -28,6 +31,11 @@ pub struct AbortArgs {
           conflicts_with_all = ["topic", "partition", "start_offset"],
           value_parser = NonEmptyStringValueParser::new())]
     id: Option<String>,
+    /// Only abort the transaction that began at this time, which is began_at_ms in
+    /// 'hutong transaction describe --json'
+    #[arg(long, value_name = "MILLIS", requires = "id",
+          conflicts_with_all = ["topic", "partition", "start_offset"])]
+    began_at_ms: Option<i64>,
     /// A topic in which the transaction is open
     #[arg(long, value_name = "NAME", requires_all = ["partition", "start_offset"])]
     topic: Option<String>,
@@ -42,7 +50,7 @@ pub struct AbortArgs {
 /// Aborts the transaction. Fails if it isn't open.
 pub fn run(cluster: &mut Cluster, args: &AbortArgs) -> Result<()> {
     let (name, outcome) = match (&args.id, &args.topic, args.partition.zip(args.start_offset)) {
-        (Some(id), ..) => (format!("transaction {id}"), by_id(cluster, id)),
+        (Some(id), ..) => (format!("transaction {id}"), by_id(cluster, id, args.began_at_ms)),
         (_, Some(topic), Some((partition, start))) => (
             format!("transaction at offset {start} of {topic}-{partition}"),
             by_place(cluster, topic, partition, start),

@@ -1,16 +1,18 @@
-//! Kafka's error codes as parts of sentences.
+//! Kafka's error codes as parts of sentences. Commands print a code's name before its cause and
+//! cure, since people search for it. The web UI leaves the name out.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::StrBytes;
 
+use super::meanings::meaning;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::text::printable;
 
 #[derive(Debug, thiserror::Error)]
-#[error("{said}")]
+#[error("{}: {words}", error_name(*.code))]
 struct ServerError {
     code: i16,
-    said: String,
+    words: String,
 }
 
 /// Kafka's name of an error code, as its documentation spells it.
@@ -31,18 +33,36 @@ pub fn error_name(code: i16) -> String {
     name
 }
 
-/// The name of an error code, with the cure if the code is about ACLs.
+/// The name of an error code, with its cause and cure.
 pub fn explained(code: i16) -> String {
     server_error(code, None)
 }
 
-/// The server's error: its name, its message if there is one, and the cure if it is about ACLs.
+/// The cause and the cure of an error code, without its name.
+pub fn in_words(code: i16) -> String {
+    words(code, None)
+}
+
+/// The server's error: its name, and its message or else the code's cause and cure.
 pub fn server_error(code: i16, message: Option<&StrBytes>) -> String {
-    let name = error_name(code);
-    let said = match message.map(|message| printable(message.trim())) {
-        Some(message) if !message.is_empty() => format!("{name}: {message}"),
-        _ => name,
-    };
+    ServerError { code, words: words(code, message) }.to_string()
+}
+
+/// An error with all its causes, like `{error:#}`, but without the name of a code from [`check`].
+pub fn without_code(error: &anyhow::Error) -> String {
+    let parts = error.chain().map(|part| match part.downcast_ref::<ServerError>() {
+        Some(refusal) => refusal.words.clone(),
+        None => part.to_string(),
+    });
+    Vec::from_iter(parts).join(": ")
+}
+
+/// The server's message, with the cure if it is about ACLs. Without a message, the code's meaning.
+fn words(code: i16, message: Option<&StrBytes>) -> String {
+    let said = message.map(|message| printable(message.trim())).unwrap_or_default();
+    if said.is_empty() {
+        return cure(code).unwrap_or_else(|| meaning(ErrorCode(code)));
+    }
     // Hutong's own error messages may already name the command that helps, so no advice is added to
     // those.
     let has_cure =
@@ -55,7 +75,7 @@ pub fn server_error(code: i16, message: Option<&StrBytes>) -> String {
 
 /// Turns the error code of a response into a result.
 pub fn check(code: i16, message: Option<&StrBytes>) -> anyhow::Result<()> {
-    anyhow::ensure!(code == 0, ServerError { code, said: server_error(code, message) });
+    anyhow::ensure!(code == 0, ServerError { code, words: words(code, message) });
     Ok(())
 }
 

@@ -6,6 +6,7 @@
 mod codes;
 mod counted;
 pub(crate) mod many;
+mod meanings;
 mod secure;
 
 use std::fmt;
@@ -24,7 +25,7 @@ use kafka_protocol::protocol::{
 };
 
 pub use codes::{check, code_of, is_denial};
-pub use codes::{error_name, explained, server_error};
+pub use codes::{error_name, explained, in_words, server_error, without_code};
 
 use super::login::Login;
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -304,7 +305,7 @@ impl Connection {
             answer = self.ask_versions_in(&ApiVersionsRequest::default(), 0)?;
         }
         if answer.error_code != 0 {
-            let cause = format!("error code {}", answer.error_code);
+            let cause = explained(answer.error_code);
             return Err(self.unreadable::<ApiVersionsRequest>(cause));
         }
         Ok(answer.api_keys)

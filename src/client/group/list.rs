@@ -7,7 +7,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::coordinator::retry_while;
 use crate::cluster::Cluster;
-use crate::connection::explained;
+use crate::connection::in_words;
 use hutong_protocol::kafka::error_code::ErrorCode;
 
 /// The first version of ListGroups in which groups can be filtered by their state.
@@ -53,7 +53,7 @@ pub fn groups_of_all(
             ErrorCode(answer.error_code) == ErrorCode::COORDINATOR_LOAD_IN_PROGRESS
         })?;
         if answer.error_code != 0 {
-            bail!("broker {broker} can't list its groups: {}", explained(answer.error_code));
+            bail!("broker {broker} can't list its groups: {}", in_words(answer.error_code));
         }
         found.extend(answer.groups.into_iter().map(|group| (broker, group)));
     }

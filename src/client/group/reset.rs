@@ -9,7 +9,7 @@ use kafka_protocol::messages::offset_commit_request::{
 use kafka_protocol::messages::{OffsetCommitRequest, TopicName};
 
 use super::coordinator::{Commit, Committed, Subject, committed, group_id};
-use crate::cluster::{Cluster, Key};
+use crate::cluster::{Cluster, Key, text};
 use crate::connection::check;
 use crate::queue::describe::{alter_starts, queues, share_group, starts};
 use crate::rights;
@@ -159,8 +159,10 @@ pub(crate) fn commit_all(
     let answer = Subject::Group(group).ask(cluster, &request, codes)?;
     match codes(&answer).into_iter().map(ErrorCode).find(|code| !code.is_none()) {
         None => Ok(()),
-        Some(ErrorCode::UNKNOWN_MEMBER_ID) => check(ErrorCode::NON_EMPTY_GROUP.0, None)
-            .context("it has members: stop them before its offsets are set"),
+        Some(ErrorCode::UNKNOWN_MEMBER_ID) => {
+            let why = text("it has members: stop them before its offsets are set");
+            check(ErrorCode::NON_EMPTY_GROUP.0, Some(&why))
+        }
         Some(ErrorCode(code)) => check(code, None),
     }
 }

@@ -9,4 +9,4 @@ mod entry;
 mod sender;
 
 pub use entry::Entry;
-pub use sender::{Receipts, SendOptions, Sender};
+pub use sender::{Receipts, SendOptions, Sender, new_producer};

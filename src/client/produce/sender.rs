@@ -11,7 +11,7 @@ use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest};
 use super::backlog::{BATCH_BYTES_MAX, Backlog};
 use super::entry::Entry;
 use crate::cluster::{Cluster, topic};
-use crate::connection::{check, error_name};
+use crate::connection::{check, in_words};
 use crate::records::leaders::Leaders;
 use crate::records::now_ms;
 use crate::records::retry::{RetryTimeout, is_final};
@@ -91,6 +91,12 @@ impl<'a, R: Receipts> Sender<'a, R> {
             keyless_bytes: 0,
             acknowledged: 0,
         })
+    }
+
+    /// Writes as a producer that the caller has got from [`new_producer`]. If another sender has
+    /// sent the same records as that producer, the brokers don't write them again.
+    pub fn writing_as(self, producer: Producer) -> Self {
+        Sender { producer, ..self }
     }
 
     /// How many records the cluster has acknowledged.
@@ -192,7 +198,7 @@ impl<'a, R: Receipts> Sender<'a, R> {
             // The broker has forgotten this producer, as it does after a long silence.
             ErrorCode::UNKNOWN_PRODUCER_ID | ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER => {
                 backlog.restart(new_producer(self.cluster, &self.retry_timeout)?);
-                bail!("partition {} answers {}", answer.index, error_name(code.0))
+                bail!("partition {}: {}", answer.index, in_words(code.0))
             }
             // Halving the batch again and again finds a size that the topic accepts, or else the
             // single record that it refuses.
@@ -237,7 +243,8 @@ fn find_or_create(
     bail!("it doesn't exist, and the cluster hasn't made it: run 'hutong topic create {topic}'")
 }
 
-fn new_producer(cluster: &mut Cluster, retry_timeout: &RetryTimeout) -> Result<Producer> {
+/// Gets the id and the epoch of an idempotent producer.
+pub fn new_producer(cluster: &mut Cluster, retry_timeout: &RetryTimeout) -> Result<Producer> {
     // The metadata request switches to another broker if the last one has failed.
     cluster.metadata(Some(&[]))?;
     let request = InitProducerIdRequest::default().with_transactional_id(None);

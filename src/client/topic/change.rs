@@ -13,12 +13,14 @@ use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::{
     CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
 };
+use uuid::Uuid;
 
 use crate::cluster::{Cluster, text, topic};
 use crate::connection::check;
 use crate::records::leaders::Leaders;
 use crate::settings::{self, Of};
 use hutong_protocol::kafka::trash_fields::{Deletion, Fate};
+use hutong_protocol::model::ids::TopicId;
 
 /// The first version of DeleteTopics that names topics by name or by id. Older ones hold names
 /// only.
@@ -157,4 +159,16 @@ pub fn delete(cluster: &mut Cluster, names: &[String], kind: Deletion) -> Result
         (topic.name.unwrap_or_default().to_string(), outcome)
     });
     Ok(outcomes.collect())
+}
+
+/// Deletes the topic with this id, and never a later one of the same name.
+pub fn delete_by_id(cluster: &mut Cluster, id: TopicId) -> Result<()> {
+    let wanted = DeleteTopicState::default().with_name(None).with_topic_id(Uuid::from_bytes(id.0));
+    let request = DeleteTopicsRequest::default().with_timeout_ms(cluster.timeout_ms());
+    let request = Deletion::Usual.tag(request.with_topics(vec![wanted]));
+    let answer = cluster.ask_controller(&request, |answer| {
+        answer.responses.iter().map(|topic| topic.error_code).collect()
+    })?;
+    let result = answer.responses.first().context("the answer names no topic")?;
+    check(result.error_code, result.error_message.as_ref())
 }

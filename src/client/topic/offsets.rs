@@ -8,7 +8,7 @@ use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{BrokerId, ListOffsetsRequest, TopicName};
 
 use super::super::cluster::Cluster;
-use crate::connection::error_name;
+use crate::connection::in_words;
 use crate::connection::many::in_requests;
 use hutong_protocol::kafka::records_end;
 
@@ -165,7 +165,7 @@ fn end<'a>(
 ) -> Result<&'a ListOffsetsPartitionResponse, String> {
     match answers.as_ref().map_err(Clone::clone)?.get(key) {
         Some(partition) if partition.error_code == 0 => Ok(partition),
-        Some(partition) => Err(error_name(partition.error_code)),
+        Some(partition) => Err(in_words(partition.error_code)),
         None => Err("its leader left it out of its answer".to_owned()),
     }
 }

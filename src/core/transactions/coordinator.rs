@@ -17,7 +17,7 @@ use hutong_protocol::limits::{
 };
 use hutong_protocol::model::ids::{ConnectionId, RaftGroupId};
 use hutong_protocol::model::position::Term;
-use hutong_protocol::model::time::{Now, Time};
+use hutong_protocol::model::time::{Now, Time, Wallclock};
 
 /// Clients get no higher epoch, even if no producer id is at hand. The rest is for forced aborts.
 const EPOCH_LAST: i16 = i16::MAX - 8;
@@ -49,6 +49,8 @@ pub struct EndRequest<'a> {
     pub connection: ConnectionId,
     pub commit: bool,
     pub protocol: Protocol,
+    /// When the transaction began that an operator means. No other one is ended.
+    pub began: Option<Wallclock>,
 }
 
 /// How a transaction ends.
@@ -382,12 +384,16 @@ impl Leader {
     pub fn end(
         &mut self,
         caller: Caller,
-        EndRequest { id, producer: named, connection, commit, protocol }: EndRequest<'_>,
+        EndRequest { id, producer: named, connection, commit, protocol, began }: EndRequest<'_>,
         context: &mut Context<'_>,
     ) {
         let may_be_late = protocol == Protocol::V1 && self.doubts(id, named, connection);
         let verdict = self.ids.get_mut(id).ok_or(Fault::UnknownProducer).and_then(|live| {
             let verdict = live.state.judge_end(named, commit, protocol)?;
+            let open_since = (live.state.phase == Phase::Ongoing).then_some(live.state.since);
+            if began.is_some() && began != open_since && verdict == Novelty::New {
+                return Err(Fault::WrongState);
+            }
             if protocol == Protocol::V1 {
                 live.connection = Some(connection);
             } else if live.state.has_committed_in_epoch() && live.connection != Some(connection) {

@@ -380,6 +380,12 @@ impl Leader {
         self.outbox.then_send(coordinator, id, outcome.producer, confirm);
     }
 
+    /// The number of a producer's open transaction in this group, with the decisions that aren't
+    /// applied yet.
+    pub(crate) fn open_number(&self, producer_id: i64) -> Option<u64> {
+        self.participant.open.get(&producer_id).map(|open| open.opened.number)
+    }
+
     /// Asks the coordinator to abort a producer's open transaction, for an operator.
     ///
     /// # Errors

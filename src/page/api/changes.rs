@@ -1,5 +1,8 @@
 //! The changes that a visitor can make in the web UI. Each is sent as a Kafka request with the
 //! visitor's own login, so the brokers check the rights.
+//!
+//! A request names exactly what the visitor has confirmed: the offsets of a preview, a topic's id,
+//! a transaction's start, or a producer id. So a browser may repeat it after a lost answer.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,16 +12,22 @@ use anyhow::Context;
 use serde_json::{Value, json};
 
 use super::{Form, Handler, Problem, Result, Visitor, table, trash, unknown};
+use hutong_client::cluster::{Cluster, Key, topic};
+use hutong_client::group::consumer_group;
 use hutong_client::group::coordinator::Committed;
 use hutong_client::group::reset::{Reset, Target};
 use hutong_client::losses::{self, losses};
-use hutong_client::produce::{Entry, Receipts, SendOptions, Sender};
+use hutong_client::produce::{Entry, Receipts, SendOptions, Sender, new_producer};
 use hutong_client::records::retry::RetryTimeout;
-use hutong_client::settings::Of;
+use hutong_client::settings::{Of, describe, without_effect};
 use hutong_client::topic::change::{self, NewTopic};
-use hutong_client::transaction::abort;
-use hutong_protocol::kafka::trash_fields::Deletion;
+use hutong_client::topic::trash::{parse_id, shown_id};
+use hutong_client::transaction::abort::{self, Ended};
+use hutong_protocol::kafka::record_batch::Producer;
+use hutong_protocol::limits::RECORD_BATCH_BYTES_MAX;
+use hutong_protocol::model::ids::TopicId;
 use hutong_protocol::model::units;
+use hutong_protocol::model::words::nearest;
 
 /// The start of the paths of all changes.
 pub const CHANGES: &str = "/api/change/";
@@ -36,8 +45,8 @@ pub fn find(path: &str) -> Result<(Handler, &'static [&'static str])> {
         "delete-topic" => (delete_topic, &[]),
         "undelete-topic" => (trash::undelete, &[]),
         "send-record" => (send_record, &["partition"]),
-        "reset-offsets" => (reset_offsets, &["to", "at"]),
-        "abort-transaction" => (abort_transaction, &[]),
+        "reset-offsets" => (reset_offsets, &["offsets"]),
+        "abort-transaction" => (abort_transaction, &["began"]),
         _ => return Err(unknown()),
     })
 }
@@ -79,19 +88,47 @@ fn settings(form: &Form) -> Result<Vec<(&str, Option<String>)>> {
     all.collect()
 }
 
+/// The answer to a change of settings. It names those that the brokers accept but ignore.
+fn with_idle(cluster: &mut Cluster, name: &str, settings: &[(&str, Option<String>)]) -> Value {
+    let set = settings.iter().filter(|(_, value)| value.is_some()).map(|(name, _)| *name);
+    // The change is made, so a failure of this check must not look like a refusal.
+    let idle = without_effect(cluster, Of::Topic(name), set).unwrap_or_default();
+    json!({ "withoutEffect": Vec::from_iter(idle.into_iter().map(|(name, _)| name)) })
+}
+
 fn create_topic(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let settings = settings(form)?;
+    let with_values = settings.iter().map(|(name, value)| match value {
+        Some(value) => Ok((*name, value.as_str())),
+        None => Err(Problem::Bad(format!("the setting {name} has no value: give one, or omit it"))),
+    });
     let new = NewTopic {
         name: form.text("topic"),
         partitions: form.optional("partitions")?,
         replication_factor: form.optional("replicas")?,
-        settings: settings
-            .iter()
-            .filter_map(|(name, value)| Some((*name, value.as_deref()?)))
-            .collect(),
+        settings: with_values.collect::<Result<_>>()?,
         validate_only: false,
     };
-    Ok(change::create(&mut visitor.cluster, &new).map(|_| Value::Null)?)
+    change::create(&mut visitor.cluster, &new)?;
+    Ok(with_idle(&mut visitor.cluster, new.name, &settings))
+}
+
+/// The id of a `topic`. A form keeps it, and so can't hit a later topic of the same name.
+pub fn topic_id(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
+    Ok(json!({ "topicId": shown_id(same_topic(visitor, form)?) }))
+}
+
+/// The id of the form's topic. Fails if the form has another one in `topicId`.
+fn same_topic(visitor: &mut Visitor<'_>, form: &Form) -> Result<TopicId> {
+    let id = TopicId(*visitor.topic(form)?.topic_id.as_bytes());
+    let meant = form.text("topicId");
+    match meant.is_empty() || parse_id(meant) == Ok(id) {
+        true => Ok(id),
+        false => Err(Problem::Missing(
+            "the topic was deleted, and a new one has its name: close this form, and look at it"
+                .into(),
+        )),
+    }
 }
 
 /// Changes a topic's settings or partitions. If that deletes records at once, the visitor is first
@@ -100,7 +137,12 @@ fn alter_topic(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let name = confirmed(form, "topic")?;
     let settings = settings(form)?;
     let count = form.optional("partitions")?;
+    if settings.is_empty() && count.is_none() {
+        return Err(Problem::Bad("nothing would change: give a setting or partitions".into()));
+    }
+    same_topic(visitor, form)?;
     let changes = Vec::from_iter(settings.iter().map(|(name, value)| (*name, value.as_deref())));
+    check_removed(&mut visitor.cluster, name, &changes)?;
     if form.text("accepted").is_empty() {
         let lost = losses(&mut visitor.cluster, &[(Of::Topic(name), changes.clone())])
             .with_context(|| format!("can't change the settings of topic {name}"))?;
@@ -110,14 +152,35 @@ fn alter_topic(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         }
     }
     change::alter(&mut visitor.cluster, name, &changes, count)?;
-    Ok(Value::Null)
+    Ok(with_idle(&mut visitor.cluster, name, &settings))
+}
+
+/// Fails if a setting that goes back to its default is unknown. Like Kafka, the brokers accept any
+/// name there.
+fn check_removed(
+    cluster: &mut Cluster,
+    topic: &str,
+    changes: &[(&str, Option<&str>)],
+) -> Result<()> {
+    if changes.iter().all(|(_, value)| value.is_some()) {
+        return Ok(());
+    }
+    let (_, all) = describe(cluster, &[Of::Topic(topic)])?.pop().context("the answer is empty")?;
+    let all = all?;
+    let known = || all.iter().map(|setting| setting.name.as_str());
+    let mut removed = changes.iter().filter(|(_, value)| value.is_none()).map(|(name, _)| *name);
+    let Some(name) = removed.find(|name| known().all(|known| known != *name)) else {
+        return Ok(());
+    };
+    let cure = nearest(name, known()).map(|near| format!("did you mean {near}?"));
+    let cure = cure.as_deref().unwrap_or("the tab Settings lists those that it has");
+    Err(Problem::Bad(format!("the topic has no setting {name}; {cure}")))
 }
 
 fn delete_topic(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
-    let names = [confirmed(form, "topic")?.into()];
-    let mut outcomes = change::delete(&mut visitor.cluster, &names, Deletion::Usual)?;
-    let (_, outcome) = outcomes.pop().context("the answer names no topic")?;
-    outcome?;
+    confirmed(form, "topic")?;
+    let id = same_topic(visitor, form)?;
+    change::delete_by_id(&mut visitor.cluster, id)?;
     Ok(Value::Null)
 }
 
@@ -138,9 +201,31 @@ impl Receipts for SentRecord<'_> {
     }
 }
 
-fn send_record(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
-    // The topic must exist, because the producer would otherwise create it.
-    visitor.topic(form)?;
+fn send_timeout() -> RetryTimeout {
+    RetryTimeout::new(SEND_TIMEOUT, Arc::default(), |_| ())
+}
+
+/// A new idempotent producer. A form keeps it, so the brokers recognize a record that comes twice.
+pub fn producer(visitor: &mut Visitor<'_>, _: &Form) -> Result<Value> {
+    let timeout = send_timeout();
+    let Producer { id, epoch, .. } =
+        timeout.retry(|| new_producer(&mut visitor.cluster, &timeout))?;
+    // A number in JavaScript has only 53 bits.
+    Ok(json!({ "producerId": id.to_string(), "producerEpoch": epoch }))
+}
+
+/// The producer that a form has got from [`producer`], unless the visitor may have none.
+fn kept_producer(form: &Form) -> Result<Option<Producer>> {
+    match form.optional::<i64>("producerId")?.filter(|id| *id >= 0) {
+        Some(id) => {
+            Ok(Some(Producer { id, epoch: form.number("producerEpoch")?, base_sequence: 0 }))
+        }
+        None => Ok(None),
+    }
+}
+
+/// The record that a form describes.
+fn entry(form: &Form) -> Result<Entry<()>> {
     let headers = pairs(form, "headers")?.into_iter();
     let entry = Entry {
         key: Some(form.text("key")).filter(|key| !key.is_empty()).map(Vec::from),
@@ -149,27 +234,47 @@ fn send_record(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         partition: form.optional("partition")?,
         ..Entry::default()
     };
+    let has_empty_value = entry.value.as_ref().is_some_and(Vec::is_empty);
+    if has_empty_value && entry.key.is_none() && entry.headers.is_empty() {
+        return Err(Problem::Bad("the record is empty: give a key, a value or a header".into()));
+    }
+    if entry.bytes() > RECORD_BATCH_BYTES_MAX {
+        let most = RECORD_BATCH_BYTES_MAX >> 20;
+        return Err(Problem::Bad(format!(
+            "no topic takes more than {most} MiB: shorten the record"
+        )));
+    }
+    Ok(entry)
+}
+
+fn send_record(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
+    let (mut entry, producer) = (entry(form)?, kept_producer(form)?);
+    // The topic must exist, because the producer would otherwise create it.
+    let count = visitor.topic(form)?.partitions.len().max(1) as i32;
+    if let Some(partition) = entry.partition.filter(|chosen| !(0..count).contains(chosen)) {
+        let last = count - 1;
+        return Err(Problem::Bad(format!("there is no partition {partition}: the last is {last}")));
+    }
+    // Only the partition that has got a record recognizes its repetition.
+    if let (None, None, Some(producer)) = (entry.partition, &entry.key, producer) {
+        entry.partition = Some((producer.id % i64::from(count)) as i32);
+    }
     let options = SendOptions { topic: form.text("topic"), needed_partition: None, codec: 0 };
-    let retry_timeout = RetryTimeout::new(SEND_TIMEOUT, Arc::default(), |_| ());
     let mut answer = Value::Null;
     let receipts = SentRecord { answer: &mut answer };
-    Sender::new(&mut visitor.cluster, options, retry_timeout, receipts)?.send(vec![entry])?;
+    let mut sender = Sender::new(&mut visitor.cluster, options, send_timeout(), receipts)?;
+    if let Some(producer) = producer {
+        sender = sender.writing_as(producer);
+    }
+    sender.send(vec![entry])?;
+    drop(sender);
     Ok(answer)
 }
 
-/// The offsets that a `group` would get in one `topic`, or in all that it has read.
+/// Plans a reset of a `group`, which a `topic` and a `partition` may limit. The answer has a table
+/// of old and new offsets, the number of the group's `members`, and all new `offsets` in the form
+/// that the change takes.
 pub fn preview_reset(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
-    plan_reset(visitor, form).map(|(reset, new)| shown(form, &reset, &new))
-}
-
-fn reset_offsets(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
-    confirmed(form, "group")?;
-    let (reset, new) = plan_reset(visitor, form)?;
-    reset.execute(&mut visitor.cluster, &new)?;
-    Ok(shown(form, &reset, &new))
-}
-
-fn plan_reset<'a>(visitor: &mut Visitor<'_>, form: &'a Form) -> Result<(Reset<'a>, Committed)> {
     let target = match form.text("to") {
         "earliest" => Target::Offset(0),
         "latest" => Target::Offset(i64::MAX),
@@ -179,33 +284,97 @@ fn plan_reset<'a>(visitor: &mut Visitor<'_>, form: &'a Form) -> Result<(Reset<'a
         _ => return Err(Problem::Bad("say where the offsets go".into())),
     };
     let reset = Reset::new(&mut visitor.cluster, form.text("group"), false)?;
-    let chosen: BTreeSet<_> = match form.text("topic") {
+    let chosen = chosen_partitions(visitor, form, &reset)?;
+    let new = reset.plan(&mut visitor.cluster, &chosen, &target)?;
+    let rows = new.iter().map(|(key @ (topic, partition), new)| {
+        let old = reset.old.get(key);
+        json!({ "topic": topic.as_str(), "partition": partition, "old": old, "new": new })
+    });
+    let group = consumer_group::find(&mut visitor.cluster, form.text("group"))?;
+    let mut answer = table(form, rows);
+    answer["members"] = group.map_or(0, |group| group.members.len()).into();
+    answer["offsets"] = write_offsets(&new).into();
+    Ok(answer)
+}
+
+fn chosen_partitions(
+    visitor: &mut Visitor<'_>,
+    form: &Form,
+    reset: &Reset<'_>,
+) -> Result<BTreeSet<Key>> {
+    let mut chosen: BTreeSet<Key> = match form.text("topic") {
         "" => reset.old.keys().cloned().collect(),
-        _ => {
-            let topic = visitor.topic(form)?;
-            let name = topic.name.unwrap_or_default();
-            topic
-                .partitions
-                .iter()
-                .map(|partition| (name.clone(), partition.partition_index))
-                .collect()
+        name => {
+            let partitions = visitor.topic(form)?.partitions.into_iter();
+            partitions.map(|partition| (topic(name), partition.partition_index)).collect()
         }
     };
     if chosen.is_empty() {
         return Err(Problem::Bad("the group has no offsets: name a topic".into()));
     }
-    let new = reset.plan(&mut visitor.cluster, &chosen, &target)?;
-    Ok((reset, new))
+    if let Some(wanted) = form.optional::<i32>("partition")? {
+        chosen.retain(|(_, partition)| *partition == wanted);
+        if chosen.is_empty() {
+            return Err(Problem::Bad(format!("there is no partition {wanted}: choose another")));
+        }
+    }
+    Ok(chosen)
 }
 
-fn shown(form: &Form, reset: &Reset<'_>, new: &Committed) -> Value {
-    let rows = new.iter().map(|(key @ (topic, partition), new)| {
-        let old = reset.old.get(key);
-        json!({ "topic": topic.as_str(), "partition": partition, "old": old, "new": new })
+/// Writes offsets as `orders:0=60,1=25 clicks:0=7`, so that each topic is named once.
+fn write_offsets(offsets: &Committed) -> String {
+    let all = Vec::from_iter(offsets);
+    let topics = all.chunk_by(|((one, _), _), ((other, _), _)| one == other).map(|of_topic| {
+        let each = of_topic.iter().map(|((_, partition), offset)| format!("{partition}={offset}"));
+        let ((name, _), _) = of_topic[0];
+        format!("{}:{}", name.as_str(), Vec::from_iter(each).join(","))
     });
-    table(form, rows)
+    Vec::from_iter(topics).join(" ")
 }
 
+/// Reads what [`write_offsets`] has written.
+fn read_offsets(text: &str) -> Option<Committed> {
+    let mut offsets = Committed::new();
+    for of_topic in text.split(' ') {
+        let (name, each) = of_topic.split_once(':')?;
+        let name = topic(name);
+        for one in each.split(',') {
+            let (partition, offset) = one.split_once('=')?;
+            offsets.insert((name.clone(), partition.parse().ok()?), offset.parse().ok()?);
+        }
+    }
+    Some(offsets)
+}
+
+/// Sets the `offsets` of a preview, and no others.
+fn reset_offsets(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
+    let (group, cluster) = (confirmed(form, "group")?, &mut visitor.cluster);
+    let new = read_offsets(form.text("offsets"))
+        .ok_or_else(|| Problem::Bad("the new offsets are missing: ask for a preview".into()))?;
+    let reset = Reset::new(cluster, group, false)?;
+    // At an offset that retention has passed since the preview, a consumer may skip to the end.
+    let chosen = new.keys().cloned().collect();
+    let readable = reset.plan(cluster, &chosen, &Target::Each(new.clone()))?;
+    if let Some(((name, partition), offset)) = new.iter().find(|(key, at)| readable[*key] != **at) {
+        return Err(Problem::Bad(format!(
+            "partition {partition} of topic {} no longer has the offset {offset}, so nothing is \
+             changed: ask for a new preview",
+            name.as_str()
+        )));
+    }
+    reset.execute(cluster, &new)?;
+    Ok(Value::Null)
+}
+
+/// Aborts the transaction of an `id` that has begun at the time `began`.
 fn abort_transaction(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
-    Ok(abort::by_id(&mut visitor.cluster, confirmed(form, "id")?).map(|()| Value::Null)?)
+    match abort::by_id(&mut visitor.cluster, confirmed(form, "id")?, Some(form.number("began")?)) {
+        Ok(()) => Ok(Value::Null),
+        Err(error) if error.is::<Ended>() => Err(Problem::Missing(
+            "this transaction has ended meanwhile, so no other one is aborted: close this form, \
+             and see what is open now"
+                .into(),
+        )),
+        Err(error) => Err(error.into()),
+    }
 }

@@ -27,7 +27,7 @@ use super::problem::{Problem, Result};
 use super::schemas::Schemas;
 use crate::page::limits::{PAGE_PARTITIONS_MAX, PAGE_ROWS_MAX};
 use hutong_client::cluster::Cluster;
-use hutong_client::connection::explained;
+use hutong_client::connection::in_words;
 use hutong_node::metrics::NodeFacts;
 use hutong_node::metrics::pulses::{BalancerMove, ByNode};
 use hutong_protocol::kafka::error_code::ErrorCode;
@@ -53,6 +53,8 @@ pub fn handler(path: &str) -> Result<Handler> {
         "/api/letters" => jobs::letters,
         "/api/queue" => jobs::settings,
         "/api/reset" => changes::preview_reset,
+        "/api/producer" => changes::producer,
+        "/api/topic-id" => changes::topic_id,
         "/api/transactions" => transactions::list,
         "/api/clients" => clients::list,
         "/api/users" => access::users,
@@ -178,7 +180,7 @@ impl<'a> Visitor<'a> {
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::INVALID_TOPIC_EXCEPTION => {
                 Err(missing())
             }
-            _ => Err(Problem::Unavailable(explained(topic.error_code))),
+            _ => Err(Problem::Unavailable(in_words(topic.error_code))),
         }
     }
 }

@@ -22,6 +22,7 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         Some(json!({
             "name": id,
             "state": transaction.transaction_state.as_str(),
+            "began": ids::began(transaction)?,
             "ageMs": ids::open_for(transaction)?.as_millis(),
             "timeoutMs": transaction.transaction_timeout_ms,
             "topics": topics.collect::<Value>(),

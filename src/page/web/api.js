@@ -7,35 +7,68 @@ const TOKEN = "hutong-session";
 const PERIOD_MS = 1000;
 /** After a slow answer the pause is this much longer, so that a large cluster isn't kept busy. */
 const REST_FACTOR = 4;
+/** After this time without an answer, the outcome of a change counts as unknown. */
+const CHANGE_MS = 60_000;
 
+/** The node that serves the page, its mechanisms and the visitor, as it has last told them. */
+export const known = { node: null, mechanisms: [], user: null };
+
+/** The subject of a sentence about the node that serves the page. */
+export const servingNode = () =>
+  known.node == null
+    ? "the node that serves this page"
+    : `node ${known.node}, which serves this page,`;
+
+const token = () => sessionStorage.getItem(TOKEN) ?? "none";
+const openForm = () => document.querySelector("dialog[open] form.change");
+
+/** Asks for a login. An open form does that itself, so that what was typed into it stays. */
+function endSession() {
+  const form = openForm();
+  if (form) form.dispatchEvent(new Event("expired"));
+  else dispatchEvent(new Event("session"));
+}
+
+/** Returns the answer. An error has a `status`, unless no whole answer has come. */
 async function send(path, options) {
-  const headers = { "Hutong-Session": sessionStorage.getItem(TOKEN) ?? "none" };
-  const response = await fetch(`api/${path}`, { ...options, headers }).catch(() => {
-    throw new Error("the node doesn't answer");
-  });
-  if (response.ok) return response.json();
-  if (response.status === 401 && path !== "session") dispatchEvent(new Event("session"));
-  throw Object.assign(new Error(await response.text()), { status: response.status });
+  const used = token();
+  const unanswered = () => {
+    throw new Error(`${servingNode()} doesn't answer`);
+  };
+  const headers = { "Hutong-Session": used };
+  const response = await fetch(`api/${path}`, { ...options, headers }).catch(unanswered);
+  const text = await response.text().catch(unanswered);
+  if (response.ok) return JSON.parse(text);
+  // The refusal of an old session may arrive after a new login.
+  if (response.status === 401 && path !== "session" && used === token()) endSession();
+  throw Object.assign(new Error(text), { status: response.status });
+}
+
+function post(path, fields) {
+  const signal = AbortSignal.timeout(CHANGE_MS);
+  return send(path, { method: "POST", body: new URLSearchParams(fields), signal });
 }
 
 export const get = (name, query, signal) =>
   send(`${name}?${new URLSearchParams(query)}`, { signal });
-export const change = (name, fields) =>
-  send(`change/${name}`, { method: "POST", body: new URLSearchParams(fields) });
+export const change = (name, fields) => post(`change/${name}`, fields);
 
 /** Why nothing can be changed, or null. */
 export let readOnly = null;
 
 export async function session() {
   const answer = await send("session");
+  const { node, mechanisms, user } = answer;
+  Object.assign(known, { node, mechanisms, user: user ?? known.user });
   readOnly = answer.readOnly;
   return answer;
 }
 
+/** Logs in. The page begins anew, unless the same user has a form open. */
 export async function logIn(fields) {
-  const { token } = await send("session", { method: "POST", body: new URLSearchParams(fields) });
-  sessionStorage.setItem(TOKEN, token);
-  dispatchEvent(new Event("session"));
+  const former = known.user;
+  sessionStorage.setItem(TOKEN, (await post("session", fields)).token);
+  if (!openForm() || (await session()).user !== former) dispatchEvent(new Event("session"));
 }
 
 export async function logOut() {

@@ -1,7 +1,11 @@
 //! The tagged fields by which Hutong's commands make sure that they read current data, may change
-//! ACLs that are off, read only the settings that are set, and learn what a change of settings
-//! would delete. Kafka's brokers skip tags that they don't know.
+//! ACLs that are off, read only the settings that are set, abort only the transaction that they
+//! mean, and learn what a change of settings would delete. Kafka's brokers skip tags that they
+//! don't know.
 
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
 use kafka_protocol::messages::IncrementalAlterConfigsResponse;
 
 use crate::limits::{PARTITIONS_MAX, TOPIC_NAME_BYTES_MAX};
@@ -23,6 +27,22 @@ pub const ONLY_SET_TAG: i32 = 10_002;
 /// An empty field with this tag in an OffsetCommit request says that an operator resets the
 /// offsets. The audit log then has a line for it in any case.
 pub const RESET_TAG: i32 = 10_002;
+
+/// A field with this tag limits an abort to the transaction that has begun at this point, as an
+/// int64. In EndTxn, the point is the start time that DescribeTransactions tells. In a marker of
+/// WriteTxnMarkers, it is the start offset that DescribeProducers tells. Nothing else in these
+/// requests tells a transaction of version 1 from the next one of its producer.
+pub const BEGAN_TAG: i32 = 10_000;
+
+/// The value of the field with [`BEGAN_TAG`]. One of a wrong size is -1, which fits no transaction.
+pub fn began_of(fields: &BTreeMap<i32, Bytes>) -> Option<i64> {
+    Some(fields.get(&BEGAN_TAG)?[..].try_into().map_or(-1, i64::from_be_bytes))
+}
+
+/// Encodes the field with [`BEGAN_TAG`].
+pub fn began_field(began: i64) -> Bytes {
+    Bytes::copy_from_slice(&began.to_be_bytes())
+}
 
 /// An empty field with this tag in an IncrementalAlterConfigs request that only validates asks for
 /// the [`Loss`] of each topic.

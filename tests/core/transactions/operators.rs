@@ -3,6 +3,7 @@
 use kafka_protocol::messages::ListTransactionsRequest;
 use kafka_protocol::messages::describe_producers_response::ProducerState;
 
+use hutong_protocol::kafka::admin_fields::{BEGAN_TAG, began_field};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_testkit::requests::{describe_producers, text};
 use hutong_testkit::transactions::{
@@ -50,6 +51,51 @@ fn an_abort_by_id_that_comes_after_the_commit_is_refused_and_fences_nobody() {
         }
         let abort = cluster.send_on(own, 5, &producer.end_request(false));
         assert_eq!((ended.error_code, abort.answer(cluster).error_code), (0, 0));
+    });
+}
+
+#[test]
+fn an_abort_by_id_that_names_a_start_spares_the_next_transaction() {
+    in_each(&[Layout::OneGroup, Layout::Shards], |cluster, mut producer| {
+        let [shown, next] = ["a", "b"].map(|value| {
+            producer.send(cluster, FAR, value);
+            cluster.run_ms(20);
+            let began = cluster.describe(&producer.name).transaction_start_time_ms;
+            if value == "a" {
+                producer.commit(cluster);
+            }
+            began
+        });
+        let tool = Producer { protocol: Protocol::V2, ..producer.clone() };
+        let abort = |cluster: &mut Cluster, began| {
+            let request = tool.end_request(false);
+            let request = request.with_unknown_tagged_field(BEGAN_TAG, began_field(began));
+            ErrorCode(tool.ask_coordinator(cluster, &request).answer(cluster).error_code)
+        };
+        assert_eq!(abort(cluster, shown), ErrorCode::INVALID_TXN_STATE);
+        assert_eq!(cluster.state_of(&producer), "Ongoing");
+        assert_eq!(abort(cluster, next), ErrorCode::NONE);
+        assert_eq!(abort(cluster, next), ErrorCode::NONE, "a repetition gets the same answer");
+        cluster.until(1000, |cluster| cluster.written(FAR) == ["a", COMMIT, "b", ABORT]);
+    });
+}
+
+#[test]
+fn a_marker_that_names_a_start_offset_spares_the_next_transaction() {
+    in_each(&[Layout::OneGroup, Layout::Shards], |cluster, mut producer| {
+        let shown = producer.send(cluster, FAR, "a");
+        producer.commit(cluster);
+        let next = producer.send(cluster, FAR, "b");
+        let abort = |cluster: &mut Cluster, start| {
+            let mut request = marker_request(&producer, FAR, false);
+            request.markers[0].unknown_tagged_fields.insert(BEGAN_TAG, began_field(start));
+            let node = cluster.leader_of(FAR);
+            ErrorCode(cluster.call(node, 1, &request).markers[0].topics[0].partitions[0].error_code)
+        };
+        assert_eq!(abort(cluster, shown), ErrorCode::INVALID_TXN_STATE);
+        assert_eq!(cluster.state_of(&producer), "Ongoing");
+        assert_eq!(abort(cluster, next), ErrorCode::NONE);
+        cluster.until(1000, |cluster| cluster.written(FAR) == ["a", COMMIT, "b", ABORT]);
     });
 }
 

@@ -61,7 +61,10 @@ fn acls_decide_what_a_visitor_sees() {
     assert_eq!(bob.get("groups")["rows"], json!([]));
     for group in ["hidden", "absent"] {
         let (status, why) = bob.send("GET", &format!("group?group={group}"), "");
-        assert!(status == 403 && why.contains("GROUP_AUTHORIZATION_FAILED"), "{status} {why}");
+        assert!(
+            status == 403 && why.contains("OPERATION --group") && !why.contains("_FAILED"),
+            "{status} {why}"
+        );
     }
     for path in ["partitions", "settings", "ranges"] {
         assert_eq!(bob.status(&format!("{path}?topic=secret")), 403, "{path}");

@@ -33,14 +33,22 @@ fn without_a_login_only_an_option_allows_changes() {
         ("create-topic", "topic=t&partitions=2&settings=retention.ms=2d", 200),
         ("create-topic", "topic=t", 400),
         ("create-topic", "topic=u&settings=retention.ms=soon", 400),
+        ("create-topic", "topic=u&settings=retension.ms=", 400),
+        ("alter-topic", "topic=t&confirm=t", 400),
+        ("alter-topic", "topic=t&confirm=t&settings=retension.ms=", 400),
+        ("alter-topic", "topic=t&confirm=t&partitions=3&topicId=other", 404),
         ("alter-topic", "topic=t&confirm=t&partitions=3&settings=retention.ms=", 200),
         ("alter-topic", "topic=t&confirm=t&partitions=3&settings=retention.ms=7", 400),
         ("alter-topic", "topic=t&confirm=t&partitions=4&settings=retension.ms=7", 400),
         ("send-record", "topic=t&partition=2&key=k&value=a%0Ab&headers=x=1=2", 200),
         ("send-record", "topic=t&partition=2&tombstone=true", 200),
         ("send-record", "topic=missing&value=a", 404),
-        ("reset-offsets", "group=g&confirm=g&topic=t&to=latest", 200),
-        ("reset-offsets", "group=g&to=earliest", 400),
+        ("send-record", "topic=t&partition=3&value=a", 400),
+        ("send-record", "topic=t&partition=2", 400),
+        ("reset-offsets", "group=g&confirm=g&offsets=t:0=0,1=0,2=2", 200),
+        ("reset-offsets", "group=g&confirm=g&offsets=t:0=1,2=0", 400),
+        ("reset-offsets", "group=g&confirm=g&to=earliest", 400),
+        ("reset-offsets", "group=g&offsets=t:2=0", 400),
         ("delete-topic", "topic=t&confirm=u", 400),
     ] {
         assert_eq!(browser.change(name, form), status, "{name} {form}");
@@ -51,6 +59,9 @@ fn without_a_login_only_an_option_allows_changes() {
     let preview = &browser.get("reset?group=g&to=shift&at=-1")["rows"];
     assert_eq!(column(preview, "old"), json!([0, 0, 2]));
     assert_eq!(column(preview, "new"), json!([0, 0, 1]));
+    assert_eq!(browser.get("reset?group=g&to=earliest")["offsets"], "t:0=0,1=0,2=0");
+    assert_eq!(browser.get("reset?group=g&to=latest&partition=2")["offsets"], "t:2=2");
+    assert_eq!(browser.status("reset?group=g&to=latest&partition=3"), 400);
     assert_eq!(column(&browser.get("groups?topic=t")["rows"], "lag"), json!([0]));
     assert_eq!(browser.change("delete-topic", "topic=t&confirm=t"), 200);
     assert_eq!(run(at, "topic list"), "there are no topics\n");
@@ -75,7 +86,7 @@ fn a_change_needs_the_visitors_rights_and_goes_into_the_audit_log() {
     assert_eq!(admin.change("create-topic", "topic=t"), 200);
     assert_eq!(bob.change("send-record", "topic=t&value=secret"), 200);
     assert_eq!(bob.change("delete-topic", "topic=t&confirm=t"), 403);
-    assert_eq!(bob.change("reset-offsets", "group=g&confirm=g&topic=t&to=latest"), 403);
+    assert_eq!(bob.change("reset-offsets", "group=g&confirm=g&offsets=t:0=1"), 403);
     assert_eq!(bob.change("nothing", ""), 404);
     exchange(&bob.address, b"POST /api/change/delete-topic HTTP/1.1\r\nHost: a.example\r\n\r\n");
 
@@ -99,7 +110,7 @@ fn a_change_needs_the_visitors_rights_and_goes_into_the_audit_log() {
             ["User:admin", "create topic, topic t", true],
             ["User:bob", "send record, topic t", true],
             ["User:bob", "delete topic, topic t", false],
-            ["User:bob", "reset offsets, topic t, group g, to latest", false],
+            ["User:bob", "reset offsets, group g, offsets t:0=1", false],
             ["User:bob", "an unknown change", false],
             ["User:ANONYMOUS", "delete topic", false],
         ])

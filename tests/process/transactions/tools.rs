@@ -49,6 +49,7 @@ fn an_operator_finds_open_transactions_and_aborts_them() {
         ("describe typo", "no such transactional id"),
         ("abort typo", "no such transactional id"),
         ("abort done", "CompleteCommit"),
+        ("abort first --began-at-ms 1", "it has ended meanwhile"),
         ("abort --topic t --partition 0 --start-offset 0", "no open transaction begins there"),
         ("abort --topic t --partition 2 --start-offset 2", "there is no partition 2"),
         ("abort --topic typo --partition 0 --start-offset 2", "doesn't exist"),
@@ -58,7 +59,9 @@ fn an_operator_finds_open_transactions_and_aborts_them() {
     assert_eq!(listed(at, ""), json!(["done", "first", "second"]));
     run(at, "transaction abort --topic t --partition 1 --start-offset 3");
     assert_eq!(listed(at, "--state ongoing"), json!(["first"]));
-    assert_eq!(run(at, "transaction abort first"), "transaction first aborted\n");
+    let began = &json_of(at, "transaction describe first")[0]["began_at_ms"];
+    let aborted = run(at, &format!("transaction abort first --began-at-ms {began}"));
+    assert_eq!(aborted, "transaction first aborted\n");
     assert!(first.0.commit_transaction(PATIENCE).is_err());
     second.assert_fenced();
     // The refused abort hasn't fenced this one.
@@ -158,7 +161,11 @@ fn a_group_that_waits_names_its_transaction_and_the_page_aborts_it() {
     assert_eq!(due(0), json!({ "isDue": false, "next": 0, "holder": "stuck" }));
     assert_eq!(column(&browser.get("transactions")["rows"], "name"), json!(["stuck"]));
 
-    assert_eq!(browser.change("abort-transaction", "id=stuck&confirm=stuck"), 200);
+    let began = browser.get("transactions")["rows"][0]["began"].as_i64().unwrap();
+    for (began, status) in [(began - 1, 404), (began, 200)] {
+        let form = format!("id=stuck&confirm=stuck&began={began}");
+        assert_eq!(browser.change("abort-transaction", &form), status);
+    }
     wait_until("it is over", PATIENCE, || browser.get("transactions")["rows"] == json!([]));
     // The coordinator doesn't wait for the markers.
     wait_until("the markers are written", PATIENCE, || open() == json!([null, null]));

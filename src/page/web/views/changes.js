@@ -2,8 +2,8 @@
 
 import { get } from "../api.js";
 import { changeButton, input, lines } from "../dialog.js";
-import { field, href, select } from "../dom.js";
-import { count, visible } from "../format.js";
+import { field, h, href, select } from "../dom.js";
+import { count, plural, time, visible } from "../format.js";
 import { numbers, Table } from "../table.js";
 
 const number = (name, min, placeholder) => input(name, { type: "number", min, placeholder });
@@ -11,6 +11,23 @@ const number = (name, min, placeholder) => input(name, { type: "number", min, pl
 const go = (view, query) => {
   location.hash = href(view, query);
 };
+
+/** Goes to a topic's view, unless the visitor must first read that a setting has no effect. */
+function goUnlessIdle({ withoutEffect }, outcome, query) {
+  if (withoutEffect.length)
+    return `${outcome} Hutong accepts ${withoutEffect.join(", ")} for Kafka's tools, with no effect.`;
+  go("topic", query);
+}
+
+/** Keeps a form to the topic that has the name when it opens. A producer may create another. */
+function sameTopic(topic) {
+  const ask = () => get("topic-id", { topic });
+  let asked = ask().catch(() => null);
+  return async () => {
+    asked = (await asked) ?? (await ask());
+    return asked;
+  };
+}
 
 export const createTopic = () =>
   changeButton("Create topic", () => ({
@@ -21,7 +38,7 @@ export const createTopic = () =>
       field("Replicas", number("replicas", 1, "the cluster's default")),
       field("Settings, one in each line", lines("settings", "retention.ms=7d")),
     ],
-    done: (_, { topic }) => go("topic", { topic }),
+    done: (answer, { topic }) => goUnlessIdle(answer, "The topic is created.", { topic }),
   }));
 
 export const alterTopic = (topic) =>
@@ -32,6 +49,7 @@ export const alterTopic = (topic) =>
       given: { topic },
       confirm: topic,
       typed: true,
+      pin: sameTopic(topic),
       warning:
         "A shorter retention deletes records, and so does compaction. With more partitions, " +
         "a key may go to another partition than before.",
@@ -43,7 +61,7 @@ export const alterTopic = (topic) =>
         field("Partitions", number("partitions", 1, "as many as now")),
       ],
       accept: "Alter topic, and delete the records",
-      done: () => go("topic", { topic, tab: "Settings" }),
+      done: (answer) => goUnlessIdle(answer, "The topic is altered.", { topic, tab: "Settings" }),
     }),
     "Alter",
   );
@@ -56,6 +74,7 @@ export const deleteTopic = (topic) =>
       given: { topic },
       confirm: topic,
       typed: true,
+      pin: sameTopic(topic),
       warning:
         "This deletes the topic with all its records. If the cluster keeps it in its trash, " +
         "the list of topics shows for how long it can come back.",
@@ -77,18 +96,36 @@ export const undeleteTopic = ({ id, name }) =>
     "Undelete",
   );
 
+function recordFields() {
+  const kinds = { "": "Record", true: "Tombstone, no value" };
+  const [value, kind] = [lines("value"), select({ name: "tombstone", change: adapt }, kinds)];
+
+  function adapt() {
+    value.disabled = value.parentNode.hidden = kind.value !== "";
+  }
+
+  return [
+    field("Key", input("key", { placeholder: "none" })),
+    field("Value", value),
+    field("Headers, one in each line", lines("headers", "source=shop")),
+    field("Partition", number("partition", 0, "by the key")),
+    field("Kind", kind),
+  ];
+}
+
 export const sendRecord = (topic) =>
   changeButton("Send record", () => ({
     name: "send-record",
     given: { topic },
-    fields: [
-      field("Key", input("key", { placeholder: "none" })),
-      field("Value", lines("value")),
-      field("Headers, one in each line", lines("headers", "source=shop")),
-      field("Partition", number("partition", 0, "by the key")),
-      field("Kind", select({ name: "tombstone" }, { "": "Record", true: "Tombstone, no value" })),
-    ],
-    done: ({ partition, offset }) => `The record is at offset ${offset} of partition ${partition}.`,
+    fields: recordFields(),
+    // The brokers drop a record that the same producer sends again.
+    pin: () => get("producer"),
+    done({ partition, offset }) {
+      dispatchEvent(new CustomEvent("produced", { detail: { topic } }));
+      const place = offset < 0 ? "in" : `at offset ${offset} of`;
+      return `The record is ${place} partition ${partition}.`;
+    },
+    again: "Send it once more",
   }));
 
 const TARGETS = {
@@ -113,17 +150,18 @@ const PREVIEW = {
 
 function resetFields() {
   const to = select({ name: "to", change: adapt }, TARGETS);
-  const time = input("time", { type: "datetime-local", step: 1, required: true });
+  const moment = input("time", { type: "datetime-local", step: 1, required: true });
   const at = input("at", { type: "number", required: true });
   const fields = [
     field("Topic", input("topic", { placeholder: "all that the group has read" })),
+    field("Partition", number("partition", 0, "all")),
     field("To", to),
-    field("Local time", time),
+    field("Local time", moment),
     field("Number", at),
   ];
 
   function adapt() {
-    time.disabled = time.parentNode.hidden = to.value !== "time";
+    moment.disabled = moment.parentNode.hidden = to.value !== "time";
     at.disabled = at.parentNode.hidden = !["offset", "shift"].includes(to.value);
   }
 
@@ -131,31 +169,40 @@ function resetFields() {
   return fields;
 }
 
+function mustStop(members) {
+  const text = members
+    ? `The group has ${plural(members, "running consumer")}. Stop all of them first.`
+    : "No consumer of the group runs now. All must stay stopped until the offsets are set.";
+  return h("p", { class: members > 0 && "alert warn" }, text);
+}
+
 export const resetOffsets = (group) =>
   changeButton("Reset offsets", () => ({
     name: "reset-offsets",
     given: { group },
     confirm: group,
-    warning: "The group will skip records, or get them again. Its consumers must be stopped.",
+    warning: "The group will skip records, or get them again.",
     fields: resetFields(),
-    prepare: ({ time, ...rest }) => (time ? { ...rest, at: new Date(time).getTime() } : rest),
+    prepare: ({ time: at, ...rest }) => (at ? { ...rest, at: new Date(at).getTime() } : rest),
     async preview(fields) {
       const table = new Table(PREVIEW);
-      table.show(await get("reset", fields));
-      return table.element;
+      const { members, offsets, ...answer } = await get("reset", fields);
+      table.show(answer);
+      return { shown: [table.element, mustStop(members)], fields: { offsets } };
     },
   }));
 
-export const abortTransaction = (id) =>
+export const abortTransaction = ({ name: id, began }) =>
   changeButton(
     "Abort transaction",
     () => ({
       name: "abort-transaction",
-      given: { id },
+      given: { id, began },
       confirm: id,
       warning:
-        `The records and offsets of ${visible(id)} will never count, and its producer gets an ` +
-        "error. This is for a producer that is gone or stuck.",
+        `This aborts the transaction of ${visible(id)} that began at ${time(began)}, and no ` +
+        "later one. Its records and offsets will never count, and its producer gets an error. " +
+        "This is for a producer that is gone or stuck.",
     }),
     "Abort",
   );

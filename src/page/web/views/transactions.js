@@ -9,7 +9,7 @@ import { topicsOf } from "./topics.js";
 /** The attribute keeps a row's button from being reused for another transaction. */
 const abort = (row) =>
   row.state === "Ongoing" &&
-  h("span", { class: "tools", "data-id": row.name }, abortTransaction(row.name));
+  h("span", { class: "tools", "data-id": `${row.began} ${row.name}` }, abortTransaction(row));
 
 const TRANSACTIONS = {
   title: "Open transactions",

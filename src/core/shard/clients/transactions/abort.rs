@@ -13,12 +13,14 @@ use kafka_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use super::Transacting;
 use super::codes::code_of;
 use super::waiting::{Reply, Waiting};
+use crate::metadata::PartitionPlacement;
 use crate::shard::boundary::request_ids::Ticket;
 use crate::transactions::Producer;
+use hutong_protocol::kafka::admin_fields::began_of;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::limits::TRANSACTION_WAIT_MS;
-use hutong_protocol::model::ids::RaftGroupId;
+use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 
 /// A response that waits for aborts.
 #[derive(Debug, Default)]
@@ -55,13 +57,14 @@ impl Transacting<'_> {
         let (allowed, mut aborting) = (self.rights.cluster(), Aborting::default());
         for marker in &request.markers {
             let producer = Producer { id: marker.producer_id.0, epoch: marker.producer_epoch };
+            let start = began_of(&marker.unknown_tagged_fields);
             // Only its producer can commit a transaction.
             let is_abort = (!marker.transaction_result).then_some(());
             let allowed = allowed.and(is_abort.ok_or(ErrorCode::INVALID_REQUEST));
             let topics = marker.topics.iter().map(|topic| {
                 let partitions = topic.partition_indexes.iter().map(|number| {
                     let asked = allowed.and_then(|()| {
-                        self.abort_in(&topic.name, *number, producer, &ticket.header)
+                        self.abort_in(&topic.name, *number, producer, start, &ticket.header)
                     });
                     aborting.asked.push(asked.map(|group| (group, producer.id)));
                     WritableTxnMarkerPartitionResult::default().with_partition_index(*number)
@@ -79,17 +82,38 @@ impl Transacting<'_> {
         self.wait_or_respond(Waiting { ticket, reply, missing, until });
     }
 
+    /// Aborts a producer's open transaction. With `start`, only if it begins at that offset.
     fn abort_in(
         &mut self,
         topic: &str,
         number: i32,
         producer: Producer,
+        start: Option<i64>,
         header: &RequestHeader,
     ) -> Result<RaftGroupId, ErrorCode> {
-        let group = self.placement(topic, number)?.group;
+        let PartitionPlacement { group, key, .. } = self.placement(topic, number)?;
+        let meant = start.map(|start| self.number_at(group, key, producer.id, start));
         let (caller, now) = (self.state.waitlist.next_caller(), self.now.time);
         let leader = self.leader(group).ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
+        // The leader may have begun the next transaction while the partition still shows the last.
+        if meant.is_some_and(|meant| meant != leader.open_number(producer.id)) {
+            return Err(ErrorCode::INVALID_TXN_STATE);
+        }
         leader.abort(caller, producer, now).map_err(|fault| code_of(fault, header))?;
         Ok(group)
+    }
+
+    /// The number of a producer's open transaction, if it begins at this offset of a partition.
+    fn number_at(
+        &self,
+        group: RaftGroupId,
+        key: PartitionKey,
+        producer_id: i64,
+        start: i64,
+    ) -> Option<u64> {
+        let log = &self.groups.get(group)?.log;
+        let mut open = log.partitions.by_key(key)?.open_transactions();
+        open.find(|(id, first)| (*id, first.0) == (producer_id, start))?;
+        Some(log.stores.transactions.opened(producer_id)?.number)
     }
 }

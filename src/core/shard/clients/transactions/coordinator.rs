@@ -19,10 +19,11 @@ use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::fetch::place;
 use crate::shard::clients::producer_ids::BLOCK_WAIT_MAX;
 use crate::transactions::{Caller, EndRequest, Enrolment, Part, Producer, Protocol};
+use hutong_protocol::kafka::admin_fields::began_of;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::TRANSACTION_WAIT_MS;
 use hutong_protocol::model::ids::RaftGroupId;
-use hutong_protocol::model::time::Time;
+use hutong_protocol::model::time::{Time, Wallclock};
 
 /// The first version of EndTxn whose clients all send it again if they are asked to. After one
 /// refusal, a producer of kafkajs can neither commit, abort nor begin.
@@ -91,7 +92,8 @@ impl Transacting<'_> {
             return;
         };
         let (connection, commit) = (ticket.connection(), request.committed);
-        let end = EndRequest { id, producer, connection, commit, protocol };
+        let began = began_of(&request.unknown_tagged_fields).map(Wallclock);
+        let end = EndRequest { id, producer, connection, commit, protocol, began };
         self.with(coordinator, |leader, context| leader.end(caller, end, context));
     }
 
