@@ -75,6 +75,7 @@ def look_at_topics(bench: Bench, topic: str, group: str) -> None:
     bench.route("GET page/api/trouble")
     bench.route("GET page/api/topics", "kcat -b $HUTONG_BOOTSTRAP -L -J")
     bench.route("GET page/api/settings", topic=topic)
+    bench.route("GET page/api/moves", topic=topic)
     bench.route("GET page/api/groups")
     bench.route("GET page/api/groups", note="of one topic", topic=topic)
     bench.route("GET page/api/group", group=group)

@@ -29,6 +29,7 @@ def documents(bench: Bench) -> None:
     bench.route(
         "GET page/api/record", f"{KCAT_READS} -t plain -p {partition} -o {offset} -c 1", topic="plain", partition=partition, offset=offset
     )
+    bench.route("GET page/api/download", topic="plain", partition=partition, offsets=json.dumps(list(range(offset, end))))
     bench.route("GET page/api/due", topic="plain", partition=partition, **{"from": str(offset), "to": str(end)})
     bench.route("POST page/api/change/send-record", f"{KCAT_WRITES} <<<one", topic="plain", value="one")
     over_http.rows(bench, KCAT_WRITES, KCAT_READS)

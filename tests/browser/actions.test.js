@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { after, afterEach, before, beforeEach, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { launch, serve, stopAll } from "./rig.js";
-import { visit } from "./visit.js";
+import { visit } from "./phone.js";
 
 const mishaps = [];
 let node, browser, page, button, click, closed, fill, look, see;

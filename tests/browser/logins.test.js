@@ -5,7 +5,7 @@ import { generateKeyPairSync, sign } from "node:crypto";
 import { writeFileSync } from "node:fs";
 import { after, afterEach, before, test } from "node:test";
 import { launch, local, scratch, serve, stopAll, times } from "./rig.js";
-import { visit } from "./visit.js";
+import { visit } from "./phone.js";
 
 const ISSUER = "https://login.example";
 const AS_ADMIN = "--user admin --password-file password --ssl-ca ca/ca.crt";

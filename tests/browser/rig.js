@@ -56,6 +56,7 @@ export async function serve(flags, wrapper = []) {
     kcat: (line) =>
       start(["kcat", "-b", bootstrap, ...line.split(" ")], ["pipe", "ignore", "ignore"]),
     kill: () => child.kill("SIGKILL"),
+    signal: (name) => child.kill(name),
   };
 }
 

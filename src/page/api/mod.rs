@@ -1,11 +1,14 @@
 //! The JSON API that the web UI's scripts call. It is internal to the web UI, and may change.
 
 mod access;
+mod as_shown;
 pub mod changes;
 mod clients;
+mod download;
 mod groups;
 mod jobs;
 mod lagging;
+mod moves;
 mod nodes;
 mod records;
 mod seen;
@@ -44,9 +47,11 @@ pub fn handler(path: &str) -> Result<Handler> {
         "/api/partitions" => topics::partitions,
         "/api/settings" => topics::settings,
         "/api/trash" => trash::list,
+        "/api/moves" => moves::of_topic,
         "/api/ranges" => records::ranges,
         "/api/records" => records::search,
         "/api/record" => records::one,
+        "/api/download" => download::records,
         "/api/groups" => groups::list,
         "/api/group" => groups::one,
         "/api/jobs" => jobs::list,
@@ -125,9 +130,10 @@ impl<'a> Visitor<'a> {
         let (named, up) = (self.cluster.metadata(Some(&[]))?.brokers, self.brokers_up());
         match named.iter().all(|broker| up.contains(&broker.node_id)) {
             true => Ok(()),
-            false => {
-                Err(Problem::Unavailable("this node reaches no majority of its cluster".into()))
-            }
+            false => Err(Problem::Unavailable(format!(
+                "node {}, which serves this page, reaches no majority of its cluster",
+                self.facts.node
+            ))),
         }
     }
 

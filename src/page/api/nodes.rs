@@ -7,13 +7,11 @@ use std::time::{Duration, Instant};
 use kafka_protocol::messages::DescribeLogDirsRequest;
 use serde_json::{Map, Value, json};
 
-use super::{Form, Result, Visitor};
+use super::{Form, Result, Visitor, moves};
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::Endpoint;
-use hutong_client::topic::moves;
 use hutong_node::disk::budget::DiskUser;
 use hutong_node::metrics::pulses::{BalancerMove, ByNode, NodePulse, STAGES};
-use hutong_protocol::kafka::move_fields::Listing;
 use hutong_protocol::kafka::replica_fields::real_rack;
 use hutong_protocol::model::ids::BROKERS_PER_NODE;
 use hutong_protocol::security::acl::Operation;
@@ -56,13 +54,21 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         }));
     }
     // A broker may know no address of a node that has been down since its own start.
-    for node in visitor.facts.surroundings()?.down {
+    let around = visitor.facts.surroundings()?;
+    for node in around.down {
         if rows.iter().all(|row| row["node"] != node.0) {
             rows.push(json!({ "node": node.0, "address": "", "up": false }));
         }
     }
-    let moves =
-        (wants_disks && visitor.may_describe_cluster()).then(|| moves(&mut visitor.cluster));
+    for row in &mut rows {
+        for (role, nodes) in [("drained", &around.drained), ("leaving", &around.leaving)] {
+            let has_role = nodes.iter().any(|node| row["node"] == node.0);
+            row[role] = has_role.into();
+        }
+    }
+    // The page must show the nodes also if the moves can't be told.
+    let moving = (wants_disks && visitor.may_describe_cluster())
+        .then(|| moves::rows(visitor, |_| true, PROGRESS_TIMEOUT).ok());
     let own = pulses.get(&visitor.facts.node).and_then(|own| own.as_ref().ok());
     Ok(json!({
         "cluster": visitor.described.cluster_id.as_str(),
@@ -71,16 +77,8 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         "ownDisk": (wants_disks && visitor.may_describe_cluster()).then(|| own_disk(visitor)),
         "ownCache": own.filter(|_| wants_disks).map(|own| own_cache(visitor, own)),
         "balancerMoves": wants_disks.then(|| balancer_moves(&pulses)),
-        "moves": moves.flatten(),
+        "moves": moving.flatten(),
     }))
-}
-
-/// Lists the partitions that are moving, or whose move was cancelled. `None` if they can't be told,
-/// since the page must show the nodes just then.
-fn moves(cluster: &mut Cluster) -> Option<Value> {
-    let mut all = moves::list_at_seed(cluster, Listing::WithCancelled).ok()?;
-    cluster.hurried(PROGRESS_TIMEOUT, |cluster| moves::add_progress(cluster, &mut all)).ok()?;
-    Some(all.iter().map(moves::to_json).collect())
 }
 
 /// Lists the balancer's moves, the newest first. Each node remembers those that it has decided.

@@ -19,14 +19,14 @@ use crate::page::limits::{
 use crate::page::schemas::Decoder;
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::explained;
-use hutong_client::records::{FetchOptions, Record, fetch};
+use hutong_client::records::{FetchOptions, Record, fetch, now_ms};
 use hutong_client::topic::metadata::name;
 use hutong_client::topic::offsets::{at_time, held_back, offsets};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::security::acl::Operation;
 
 /// The options for a first fetch that returns every record, including uncommitted and delayed ones.
-const ALL: FetchOptions = FetchOptions {
+pub const ALL: FetchOptions = FetchOptions {
     wait: Duration::ZERO,
     bytes: PAGE_FETCH_BYTES_FIRST,
     committed_only: false,
@@ -42,15 +42,19 @@ pub const AS_CONSUMER: FetchOptions =
 ///
 /// Producers choose timestamps, so a record from before `until` may lie anywhere after newer ones.
 /// That is rare, so those offsets are returned in `later`, to be searched last.
+///
+/// The partitions whose leaders haven't answered are returned in `missing`.
 pub fn ranges(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
-    let mut topic = visitor.topic(form)?;
+    let (mut topic, now) = (topic_of(visitor, form)?, now_ms());
     if let Some(only) = form.optional("partition")? {
         leader(&topic, only)?;
         topic.partitions.retain(|partition| partition.partition_index == only);
     }
-    let leaderless = topic.partitions.iter().find(|partition| *partition.leader_id < 0);
-    let mut problem = leaderless
-        .map(|partition| format!("partition {} has no leader", partition.partition_index));
+    let leaderless = topic.partitions.iter().filter(|partition| *partition.leader_id < 0);
+    let mut missing = Vec::from_iter(leaderless.map(|partition| partition.partition_index));
+    let mut problem =
+        missing.first().map(|partition| format!("partition {partition} has no leader"));
+    let id = topic.topic_id.to_string();
     let (cluster, topics) = (&mut visitor.cluster, [topic]);
     // Negative times have other meanings in the protocol.
     let mut at = |field| -> Result<_> {
@@ -79,9 +83,29 @@ pub fn ranges(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         });
         if let Err(why) = added {
             problem = Some(format!("partition {partition} is left out: {why}"));
+            missing.push(partition);
         }
     }
-    Ok(json!({ "ranges": ranges, "later": later, "heldBack": held.len(), "problem": problem }))
+    Ok(json!({
+        "topicId": id,
+        "now": now,
+        "ranges": ranges,
+        "later": later,
+        "heldBack": held.len(),
+        "missing": missing,
+        "problem": problem,
+    }))
+}
+
+/// The topic that a query names. If the query has a `topicId`, a later topic of that name is
+/// refused, since it has other records at the same offsets.
+pub fn topic_of(visitor: &mut Visitor<'_>, form: &Form) -> Result<MetadataResponseTopic> {
+    let (topic, id) = (visitor.topic(form)?, form.text("topicId"));
+    if id.is_empty() || id == topic.topic_id.to_string() {
+        return Ok(topic);
+    }
+    let why = "the topic was deleted, and a new one has its name: search in that one";
+    Err(Problem::Missing(why.into()))
 }
 
 fn committed_only(form: &Form) -> bool {
@@ -90,7 +114,8 @@ fn committed_only(form: &Form) -> bool {
 
 /// Runs one step of a search. For each of the `ranges`, it returns the first `limit` records that
 /// match [`Wanted`], or the last ones if `keep` is `last`, and the offset up to which it has read.
-/// Ranges for which the step had no time are left out.
+/// Ranges for which the step had no time are left out. A range that has failed has a `problem`, and
+/// `isFinal` if another try would fail too.
 pub fn search(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let ranges = serde_json::from_str::<Vec<(i32, i64, i64)>>(form.text("ranges")).ok();
     let limit: usize = form.number("limit")?;
@@ -103,13 +128,14 @@ pub fn search(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         ))
     })?;
     let (wanted, keeps_last) = (Wanted::new(form)?, form.text("keep") == "last");
-    let topic = visitor.topic(form)?;
+    let topic = topic_of(visitor, form)?;
     let (until, mut parts) = (Instant::now() + PAGE_WORK_TIME, Vec::new());
     let (cluster, decoder) = (&mut visitor.cluster, Decoder::new(visitor.schemas));
     let options = FetchOptions { committed_only: committed_only(form), ..ALL };
     for (partition, from, to) in ranges {
-        let (mut found, mut undecoded) = (VecDeque::new(), false);
+        let (mut found, mut undecoded, mut reached) = (VecDeque::new(), false, from);
         let next = read(cluster, &topic, partition, from..to, options, until, |record| {
+            reached = record.offset + 1;
             let seen = Seen::new(record, &decoder);
             if wanted.is_in(&seen) {
                 if found.len() == limit {
@@ -124,10 +150,18 @@ pub fn search(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
             let has_room = keeps_last || found.len() < limit;
             has_room && !(seen.names_schema() && Instant::now() >= until)
         });
-        parts.push(match next {
-            Err(Problem::Unavailable(why)) => json!({ "records": found, "problem": why }),
-            next => json!({ "records": found, "next": next?, "undecoded": undecoded }),
-        });
+        let (next, problem, is_final) = match next {
+            Err(Problem::Unavailable(why)) => (reached, Some(why), false),
+            Err(Problem::Bad(why)) => (reached, Some(why), true),
+            next => (next?, None, false),
+        };
+        parts.push(json!({
+            "records": found,
+            "next": next,
+            "undecoded": undecoded,
+            "problem": problem,
+            "isFinal": is_final,
+        }));
         if Instant::now() >= until {
             break;
         }
@@ -139,14 +173,17 @@ pub fn search(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
 /// cut.
 pub fn one(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let (partition, offset) = (form.number("partition")?, form.number::<i64>("offset")?);
-    let (topic, range) = (visitor.topic(form)?, offset..offset.saturating_add(1));
+    let (topic, range) = (topic_of(visitor, form)?, offset..offset.saturating_add(1));
     let is_whole = !form.text("whole").is_empty();
-    let mut found = Err(Problem::Missing("there is no record at this offset".into()));
+    let why = "there is no record at this offset: it may have expired, or been compacted";
+    let mut found = Err(Problem::Missing(why.into()));
     read(&mut visitor.cluster, &topic, partition, range, ALL, Instant::now(), |record| {
         found = opened(record, &Decoder::new(visitor.schemas), is_whole);
         false
     })?;
-    found
+    let mut found = found?;
+    found["topicId"] = topic.topic_id.to_string().into();
+    Ok(found)
 }
 
 fn leader(topic: &MetadataResponseTopic, partition: i32) -> Result<i32> {
@@ -177,10 +214,14 @@ pub fn read(
         // A broker sends no partitions to a client that is over its quota.
         let Some(fetched) = fetched else { break };
         let next = match fetched.code {
-            ErrorCode::NONE => fetched.read(&mut { PAGE_DECOMPRESSED_BYTES_MAX }, |record| {
-                goes_on = record.offset < range.end && take(record);
-                if goes_on { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-            })?,
+            ErrorCode::NONE => {
+                let next = fetched.read(&mut { PAGE_DECOMPRESSED_BYTES_MAX }, |record| {
+                    goes_on = record.offset < range.end && take(record);
+                    if goes_on { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+                });
+                // Another try would get the same batch.
+                next.map_err(|why| Problem::Bad(format!("{why:#}")))?
+            }
             ErrorCode::TOPIC_AUTHORIZATION_FAILED => return Err(lacks(Operation::Read)),
             // Retention has overtaken the search, or the range lies behind the end.
             ErrorCode::OFFSET_OUT_OF_RANGE => match earliest(cluster, topic, partition)? {

@@ -7,11 +7,25 @@ use serde_json::{Value, json};
 use super::{Form, Result, Visitor};
 use hutong_client::connection::Connection;
 use hutong_client::quorum::{self, Group, Quorums, node_of};
+use hutong_client::topic::moves::{Partition, Place, places_at};
 use hutong_node::metrics::pulses::Pulse;
 
+/// How many of the topics that take no records are named.
+const TOPICS_NAMED: usize = 5;
+
+/// The state of the Raft groups.
+#[derive(Default)]
+struct Journals {
+    groups: Vec<Group>,
+    leaderless: BTreeSet<i32>,
+    /// The places of the partitions that the visitor may see. They are only requested if a group
+    /// has no leader.
+    places: Option<BTreeMap<Partition, Place>>,
+}
+
 /// Reports the nodes that are down, have a full disk or have problems with tiered storage, the
-/// journals without a leader, and the replicas that are being filled or are catching up. All but
-/// the nodes that are down need the right DESCRIBE on the cluster.
+/// journals without a leader and their topics, and the replicas that are being filled or are
+/// catching up. All but the nodes that are down need the right DESCRIBE on the cluster.
 pub fn of_nodes(visitor: &mut Visitor<'_>, _: &Form) -> Result<Value> {
     let around = visitor.facts.surroundings()?;
     let down = Vec::from_iter(around.down.iter().map(|node| node.0 as i32));
@@ -24,22 +38,36 @@ pub fn of_nodes(visitor: &mut Visitor<'_>, _: &Form) -> Result<Value> {
         found.map(|(node, _)| *node).collect::<Value>()
     };
     // An error of DescribeQuorum is ignored, so that the answer still shows which nodes are down.
-    let (groups, leaderless) = if visitor.may_describe_cluster() && nodes > 1 {
-        groups(visitor, &down).unwrap_or_default()
+    let Journals { groups, leaderless, places } = if visitor.may_describe_cluster() && nodes > 1 {
+        journals(visitor, &down).unwrap_or_default()
     } else {
-        Default::default()
+        Journals::default()
     };
     Ok(json!({
+        "node": visitor.facts.node,
         "nodes": nodes,
         "down": down,
         "full": with(|pulse| pulse.groups_full),
         "bucket": with(|pulse| pulse.bucket_problems),
         "journals": groups.len(),
-        "leaderless": leaderless,
+        "leaderless": leaderless.len(),
+        "stopped": places.map(|places| stopped(&places, &leaderless)),
         "filling": filling(&groups),
         "behind": behind(&groups),
         "racks": pulses.values().flatten().find_map(|node| node.rack_warning.as_ref()),
     }))
+}
+
+/// The first topics with partitions in these groups, each with the number of those partitions.
+fn stopped(places: &BTreeMap<Partition, Place>, groups: &BTreeSet<i32>) -> Value {
+    let mut topics = BTreeMap::<&str, usize>::new();
+    for ((topic, _), place) in places {
+        if groups.contains(&(place.group.0 as i32)) {
+            *topics.entry(topic).or_default() += 1;
+        }
+    }
+    let named = Vec::from_iter(topics.iter().take(TOPICS_NAMED));
+    json!({ "topics": named, "more": topics.len() - named.len() })
 }
 
 /// For each node with replicas that are being filled: the bytes of snapshots that it has, and the
@@ -66,23 +94,29 @@ fn behind(groups: &[Group]) -> Vec<Value> {
     nodes.into_iter().filter_map(row).collect()
 }
 
-/// Describes each Raft group by asking its leader, and counts the groups without one. A leader
+/// Describes each Raft group by asking its leader, and finds the groups without one. A leader
 /// whose node is up still counts as one if it doesn't answer.
-fn groups(visitor: &mut Visitor<'_>, down: &[i32]) -> Result<(Vec<Group>, usize)> {
+fn journals(visitor: &mut Visitor<'_>, down: &[i32]) -> Result<Journals> {
     let ask = |broker: &mut Connection| anyhow::Ok(broker.send(&quorum::request())?);
     let mut known = Quorums::default();
     known.learn(ask(visitor.cluster.any())?);
-    // The metadata gives the brokers' addresses. It is requested second, because a broker without a
+    let is_up = |broker: &i32| !down.contains(&node_of(*broker));
+    let is_missing = |leader: Option<i32>| !leader.as_ref().is_some_and(is_up);
+    let has_gaps = known.unanswered().any(is_missing);
+    let places = has_gaps.then(|| places_at(visitor.cluster.any(), &[]).ok()).flatten();
+    // The metadata gives the brokers' addresses. It is requested last, because a broker without a
     // majority closes the connection after a Metadata request.
     visitor.cluster.metadata(Some(&[]))?;
-    let is_up = |broker: &i32| !down.contains(&node_of(*broker));
     for leader in known.leaders_to_ask().into_iter().filter(is_up) {
         if let Ok(answer) = visitor.cluster.broker(leader).and_then(ask) {
             known.learn(answer);
         }
     }
-    let leaderless = known.unanswered().filter(|leader| !leader.as_ref().is_some_and(is_up));
-    Ok((known.groups(), leaderless.count()))
+    let groups = known.groups();
+    let silent = groups.iter().filter(|group| group.led.is_none()).zip(known.unanswered());
+    let leaderless = silent.filter(|(_, leader)| is_missing(*leader));
+    let leaderless = leaderless.map(|(group, _)| group.group).collect();
+    Ok(Journals { groups, leaderless, places })
 }
 
 #[cfg(test)]

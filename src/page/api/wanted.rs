@@ -1,10 +1,12 @@
 //! The conditions that a record must meet in a search of the web UI.
 
 use std::borrow::Cow;
+use std::cmp::Reverse;
 
 use memchr::memchr;
 use memchr::memmem::Finder;
 
+use super::as_shown::{as_json, as_text, unchanged_words};
 use super::seen::Seen;
 use super::{Form, Problem, Result};
 use crate::page::limits::PAGE_PATTERN_BYTES_MAX;
@@ -14,8 +16,54 @@ use crate::page::schemas::Part;
 /// which escapes its escapes.
 const ESCAPED_TIMES_MAX: usize = 3;
 
+/// How many words of a copied text a field must have before it is formatted, which is slow.
+const WORDS_MAX: usize = 4;
+
 /// Finds some bytes in linear time, whatever the records are.
-type Pattern = Finder<'static>;
+struct Pattern {
+    bytes: Finder<'static>,
+    /// `None` if formatting a field can't make it match.
+    copied: Option<Copied>,
+}
+
+/// A text that may have been copied from a record as the web UI shows it.
+struct Copied {
+    text: String,
+    /// The longest of its words.
+    words: Vec<Finder<'static>>,
+}
+
+impl Pattern {
+    fn new(bytes: &[u8], is_text: bool) -> Pattern {
+        let text = as_text(bytes);
+        let mut words = Vec::from_iter(unchanged_words(&text));
+        let may_differ = is_text && words != [text.as_str()];
+        words.sort_by_key(|word| Reverse(word.len()));
+        let words = words.into_iter().take(WORDS_MAX).map(|word| Finder::new(word).into_owned());
+        let words = words.collect();
+        let copied = may_differ.then_some(Copied { text, words });
+        Pattern { bytes: Finder::new(bytes).into_owned(), copied }
+    }
+
+    fn is_in(&self, field: &[u8]) -> bool {
+        has_text(field, &self.bytes)
+            || self.fits_as_shown(field, |shown, text| shown.contains(text))
+    }
+
+    fn is_all_of(&self, field: &[u8]) -> bool {
+        let is_same_json = |shown: &str, text: &str| shown == text && text.starts_with(['{', '[']);
+        field == self.bytes.needle() || self.fits_as_shown(field, is_same_json)
+    }
+
+    /// Whether the field `fits` the text in one of the forms in which the web UI shows it.
+    fn fits_as_shown(&self, field: &[u8], fits: impl Fn(&str, &str) -> bool) -> bool {
+        let Some(Copied { text, words }) = &self.copied else { return false };
+        words.iter().all(|word| word.find(field).is_some()) && {
+            let shown = as_text(field);
+            fits(&shown, text) || as_json(&shown).is_some_and(|json| fits(&json, text))
+        }
+    }
+}
 
 /// The conditions of a search. A record matches if it meets all that are given.
 pub struct Wanted {
@@ -24,6 +72,8 @@ pub struct Wanted {
     /// The record's timestamp must be less than this, in milliseconds since 1970.
     until: Option<i64>,
     key: Option<Pattern>,
+    /// Whether `key` must be the whole key.
+    is_key_exact: bool,
     /// The key is this number: in 2, 4 or 8 bytes as Java writes them, or as text.
     number: Option<i64>,
     value: Option<Pattern>,
@@ -32,13 +82,16 @@ pub struct Wanted {
 }
 
 impl Wanted {
-    /// The fields `key`, `value` and `header` spell their bytes in hex.
+    /// The fields `key`, `value` and `header` spell their bytes in hex. With `binary`, the key is
+    /// no text. With `exact`, it is the whole key.
     pub fn new(form: &Form) -> Result<Wanted> {
-        let [key, value, header] =
-            ["key", "value", "header"].map(|field| pattern(form.text(field)));
+        let is_set = |field| !form.text(field).is_empty();
+        let key = pattern(form.text("key"), !is_set("binary"))?;
+        let [value, header] = ["value", "header"].map(|field| pattern(form.text(field), true));
         let (time, until) = (form.optional("time")?, form.optional("until")?);
         let number = form.optional("number")?;
-        Ok(Wanted { time, until, key: key?, number, value: value?, header: header? })
+        let is_key_exact = is_set("exact");
+        Ok(Wanted { time, until, key, is_key_exact, number, value: value?, header: header? })
     }
 
     /// Whether a record meets all conditions. A text is searched both in the raw key or value, and
@@ -46,26 +99,39 @@ impl Wanted {
     pub fn is_in(&self, seen: &Seen<'_>) -> bool {
         let record = seen.record;
         let has = |pattern: &Pattern, part| {
-            let is_in = |field| has_text(field, pattern);
+            let is_in = |field| pattern.is_in(field);
             seen.bytes(part).is_some_and(is_in) || seen.json(part).is_some_and(is_in)
+        };
+        let has_key = |pattern: &Pattern| match self.is_key_exact {
+            true => is_key(seen, pattern),
+            false => has(pattern, Part::Key),
         };
         let has_header = |pattern: &Pattern| {
             let mut headers = record.headers;
-            headers.any(|(name, value)| {
-                has_text(&[name, b"=", value.unwrap_or(b"")].concat(), pattern)
-            })
+            headers.any(|(name, value)| pattern.is_in(&[name, b"=", value.unwrap_or(b"")].concat()))
         };
         self.time.is_none_or(|time| record.timestamp >= time)
             && self.until.is_none_or(|until| record.timestamp < until)
             && self.number.is_none_or(|number| record.key.is_some_and(|key| is_number(key, number)))
             && self.header.as_ref().is_none_or(has_header)
-            && self.key.as_ref().is_none_or(|pattern| has(pattern, Part::Key))
+            && self.key.as_ref().is_none_or(has_key)
             && self.value.as_ref().is_none_or(|pattern| has(pattern, Part::Value))
     }
 }
 
+/// Whether the pattern is the whole key, the JSON that a schema decodes it to, or the text of that
+/// JSON's string.
+fn is_key(seen: &Seen<'_>, pattern: &Pattern) -> bool {
+    let is_decoded = |json: &[u8]| {
+        let is_text = |text: String| text.as_bytes() == pattern.bytes.needle();
+        pattern.is_all_of(json) || serde_json::from_slice(json).is_ok_and(is_text)
+    };
+    seen.bytes(Part::Key).is_some_and(|key| pattern.is_all_of(key))
+        || seen.json(Part::Key).is_some_and(is_decoded)
+}
+
 /// Whether a field has the text as it is, or with the escapes of JSON.
-fn has_text(field: &[u8], pattern: &Pattern) -> bool {
+fn has_text(field: &[u8], pattern: &Finder<'_>) -> bool {
     let mut field = Cow::from(field);
     for _ in 0..ESCAPED_TIMES_MAX {
         if pattern.find(&field).is_some() {
@@ -114,7 +180,7 @@ fn is_number(key: &[u8], number: i64) -> bool {
 }
 
 /// The pattern for the bytes that `hex` spells.
-fn pattern(hex: &str) -> Result<Option<Pattern>> {
+fn pattern(hex: &str, is_text: bool) -> Result<Option<Pattern>> {
     let bad =
         || Problem::Bad(format!("a text to look for has up to {PAGE_PATTERN_BYTES_MAX} bytes"));
     let (pairs, []) = hex.as_bytes().as_chunks() else { return Err(bad()) };
@@ -122,5 +188,5 @@ fn pattern(hex: &str) -> Result<Option<Pattern>> {
     let bytes = pairs.iter().map(|&[high, low]| Some((digit(high)? << 4 | digit(low)?) as u8));
     let bytes = bytes.collect::<Option<Vec<u8>>>();
     let bytes = bytes.filter(|bytes| bytes.len() <= PAGE_PATTERN_BYTES_MAX).ok_or_else(bad)?;
-    Ok((!bytes.is_empty()).then(|| Finder::new(&bytes).into_owned()))
+    Ok((!bytes.is_empty()).then(|| Pattern::new(&bytes, is_text)))
 }

@@ -3,9 +3,11 @@
 import { get } from "./api.js";
 import { decode, isText, utf8 } from "./bytes.js";
 import { h } from "./dom.js";
+import { patiently } from "./patience.js";
 
-export const wholeRecord = (topic, { partition, offset }, signal) =>
-  get("record", { topic, partition, offset, whole: true }, signal);
+/** `place` has a record's topic, partition and offset, and may have the id of its topic. */
+export const askRecord = (place, signal) => patiently(() => get("record", place, signal), signal);
+export const wholeRecord = (place, signal) => askRecord({ ...place, whole: true }, signal);
 
 function pair(key, value) {
   const entry = ([name, field]) =>
@@ -14,9 +16,8 @@ function pair(key, value) {
 }
 
 /** A record as a line that 'hutong produce --json' reads. */
-export async function jsonLine(topic, place, signal) {
-  const { offset, time, key, value, headers } = await wholeRecord(topic, place, signal);
-  const head = { topic, partition: place.partition, offset, timestamp: time };
+export function asLine(topic, partition, { offset, time, key, value, headers }) {
+  const head = { topic, partition, offset, timestamp: time };
   const all = { ...head, ...pair(key, value), headers: headers.map((header) => pair(...header)) };
   return `${JSON.stringify(all)}\n`;
 }
@@ -38,7 +39,17 @@ export function download(name, parts) {
 
 export const downloadField = (name, field) => download(name, [decode(field)]);
 
-export async function copy(text) {
-  if (!navigator.clipboard) throw new Error("the browser only copies on localhost, or with TLS");
-  await navigator.clipboard.writeText(text);
+/** A page without TLS has no `navigator.clipboard`, unless it is on localhost. */
+function copyByCommand(text) {
+  const fill = (event) => {
+    event.preventDefault();
+    event.clipboardData.setData("text/plain", text);
+  };
+  addEventListener("copy", fill);
+  const isCopied = document.execCommand("copy");
+  removeEventListener("copy", fill);
+  if (!isCopied) throw new Error("the browser only copies on localhost, or with TLS");
 }
+
+export const copy = async (text) =>
+  navigator.clipboard ? navigator.clipboard.writeText(text) : copyByCommand(text);

@@ -2,9 +2,11 @@
 //
 // A view gets the address's query, and a signal that ends its requests. It returns its elements.
 
-import { logOut, poll, session } from "./api.js";
-import { button, href, muted, tab } from "./dom.js";
+import { address, isSameView } from "./address.js";
+import { logOut, poll, servingNode, session } from "./api.js";
+import { button, href, muted, say, tab } from "./dom.js";
 import { visible } from "./format.js";
+import { warnOfOldData } from "./freshness.js";
 import { access } from "./views/access.js";
 import { clients } from "./views/clients.js";
 import { group, groups } from "./views/groups.js";
@@ -29,6 +31,7 @@ const VIEWS = new Map(SECTIONS.flatMap(([, views]) => Object.entries(views)));
 
 const main = document.querySelector("main");
 const sections = document.querySelector("#sections");
+const server = document.querySelector("#server");
 const account = document.querySelector("#account");
 const troubles = document.querySelector("#trouble");
 let shown = new AbortController();
@@ -45,16 +48,17 @@ function show(view) {
 
 function route() {
   if (!isAdmitted) return;
-  const [path, query] = location.hash.slice(2).split("?");
-  const name = VIEWS.has(path) ? path : "overview";
+  const { view, query } = address();
+  const name = VIEWS.has(view) ? view : "overview";
   sections.replaceChildren(
     ...SECTIONS.map(([title, views]) => tab(title, href(Object.keys(views)[0]), name in views)),
   );
-  show((signal) => VIEWS.get(name)(Object.fromEntries(new URLSearchParams(query)), signal));
+  show((signal) => VIEWS.get(name)(query, signal));
 }
 
 async function enter() {
-  const { mechanisms, user } = await session();
+  const { mechanisms, user, node } = await session();
+  say(server, `Served by node ${node}`);
   isAdmitted = user != null;
   if (!isAdmitted) return show(() => login(mechanisms));
   if (mechanisms.length) account.replaceChildren(muted(visible(user)), button("Log out", logOut));
@@ -70,6 +74,8 @@ function begin() {
   show((signal) => [poll(signal, enter)]);
 }
 
-addEventListener("hashchange", route);
+// The view opens and closes a record by itself, and keeps its list meanwhile.
+addEventListener("hashchange", ({ oldURL, newURL }) => isSameView(oldURL, newURL) || route());
 addEventListener("session", begin);
+warnOfOldData(document.querySelector("#old"), servingNode);
 begin();

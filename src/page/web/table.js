@@ -120,3 +120,15 @@ export function polledTable(options, request, query, signal) {
   });
   return [alert, table.element];
 }
+
+/** Returns a table that is hidden while it has no rows, and a function to fill it. */
+export function occasional(title, columns) {
+  const table = new Table({ title, columns, pageRows: 10 });
+  table.element.classList.add("stacked");
+  const show = (rows) => {
+    table.element.hidden = !rows?.length;
+    table.show({ rows: rows ?? [] });
+  };
+  show();
+  return [table.element, show];
+}

@@ -1,5 +1,6 @@
 //! The facts about a shard that the web UI needs, and that Kafka's protocol doesn't tell.
 
+use crate::metadata::layout::NodeState;
 use crate::shard::Shard;
 use crate::shard::boundary::config::NodeAddress;
 use crate::shard::peers::pulse::{Pulse, STAGES};
@@ -12,6 +13,12 @@ pub struct Surroundings {
     pub others: Vec<NodeAddress>,
     /// The nodes that this one doesn't reach.
     pub down: Vec<NodeId>,
+    /// The nodes that an operator has drained.
+    pub drained: Vec<NodeId>,
+    /// The nodes that are being removed.
+    pub leaving: Vec<NodeId>,
+    /// For each Raft group, the nodes that should hold it. The first of them should lead it.
+    pub holders: Vec<Vec<NodeId>>,
     /// Whether a client's rights may depend on its address.
     pub acls_name_hosts: bool,
     /// A warning about the groups that the loss of one rack would stop, if there are any.
@@ -46,18 +53,21 @@ impl Shard {
 
     /// The other nodes as this shard knows them. `None` until the shard knows its cluster.
     pub fn surroundings(&self) -> Option<Surroundings> {
-        let access = self.control.catalog.access();
+        let (access, layout) = (self.control.catalog.access(), self.control.catalog.layout());
+        let in_state = |state: NodeState| {
+            let nodes = layout.nodes.iter().filter(|(_, node)| node.state == state);
+            Vec::from_iter(nodes.map(|(id, _)| *id))
+        };
         let others =
             self.cluster.addresses().iter().filter(|address| address.node != self.config.node);
         self.control.has_catalog().then(|| Surroundings {
             others: others.filter(|address| self.cluster.is_up(address.node)).cloned().collect(),
             down: self.cluster.down(),
+            drained: in_state(NodeState::Draining),
+            leaving: in_state(NodeState::Leaving),
+            holders: layout.groups.iter().map(|place| place.nodes.clone()).collect(),
             acls_name_hosts: access.authorizer && access.acls.names_hosts(),
-            rack_warning: self
-                .control
-                .catalog
-                .layout()
-                .rack_warning(|| self.control.catalog.pinned_groups()),
+            rack_warning: layout.rack_warning(|| self.control.catalog.pinned_groups()),
         })
     }
 }

@@ -4,13 +4,25 @@ import { get, poll } from "../api.js";
 import { badge, h, muted, say } from "../dom.js";
 import { count, duration, sentence, size, speed, time, UNKNOWN, visible } from "../format.js";
 import { diskRates, nodeRates, readerRates } from "../history.js";
-import { numbers, Table } from "../table.js";
+import { numbers, occasional, Table } from "../table.js";
 import { percentile } from "./latency.js";
+import { allMoves } from "./moves.js";
 
-function state({ up, pulse }) {
+function health({ up, pulse, problem }) {
   if (!up) return badge("down", "bad");
+  if (problem) return badge("no answer", "warn");
   return pulse?.full ? badge("disk full", "bad") : badge("up", "good");
 }
+
+const state = (row) => [
+  health(row),
+  row.drained && badge("drained", "warn"),
+  row.leaving && badge("being removed", "warn"),
+];
+
+const JOURNALS =
+  "A journal, also called a Raft group, holds many partitions. Several nodes keep a copy of it, " +
+  "and one of them leads it. A drained node only leads those that no other node can.";
 
 const figure = (title, cell) => ({ title, cell: (row) => cell(row) ?? UNKNOWN, style: "number" });
 
@@ -21,7 +33,7 @@ const COLUMNS = [
   { title: "Rack", cell: (row) => visible(row.rack ?? UNKNOWN) },
   { title: "Release", cell: (row) => visible(row.pulse?.release ?? UNKNOWN) },
   numbers("Shards", "shards"),
-  figure("Groups led", ({ pulse }) => pulse && `${pulse.led} of ${pulse.groups}`),
+  figure("Journals led", ({ pulse }) => pulse && `${pulse.led} of ${pulse.groups}`),
   figure("Clients", ({ pulse }) => count(pulse?.connections)),
   numbers("Produced", "produced", speed),
   numbers("Consumed", "fetched", speed),
@@ -76,18 +88,6 @@ function diskReaders() {
   return [table.element, show];
 }
 
-/** Returns a table that is hidden while it has no rows, and a function to fill it. */
-function occasional(title, columns) {
-  const table = new Table({ title, columns, pageRows: 10 });
-  table.element.classList.add("stacked");
-  const show = (rows) => {
-    table.element.hidden = !rows?.length;
-    table.show({ rows: rows ?? [] });
-  };
-  show();
-  return [table.element, show];
-}
-
 const MOVED_BY_LOAD = [
   { title: "Time", cell: (row) => time(row.at) },
   { title: "What", cell: (row) => visible(row.what) },
@@ -95,27 +95,14 @@ const MOVED_BY_LOAD = [
   { title: "Why", cell: (row) => sentence(visible(row.why)) },
 ];
 
-const MOVING = [
-  { title: "Partition", cell: (row) => `${visible(row.topic)}-${row.partition}` },
-  {
-    title: "Raft group",
-    cell: (row) => (row.to_group === null ? "" : `${row.from_group} to ${row.to_group}`),
-  },
-  numbers("Size", "bytes", size),
-  numbers("Left to copy", "bytes_left", size),
-  {
-    title: "State",
-    cell: (row) => (row.reason ? `${row.state}, because ${row.reason}` : row.state),
-  },
-];
-
 export function nodes(_, signal) {
   const table = new Table({ title: "Nodes", columns: COLUMNS, empty: "No node is known yet." });
   table.element.classList.add("stacked");
+  table.element.append(h("p", { class: "note" }, JOURNALS));
   const addRates = nodeRates();
   const [disk, showDisk] = diskUsers();
   const [cache, showCache] = diskReaders();
-  const [moving, showMoving] = occasional("Moves of partitions", MOVING);
+  const [moving, showMoving] = allMoves();
   const [moved, showMoved] = occasional("Moved by load", MOVED_BY_LOAD);
   const alert = poll(signal, async () => {
     const answer = await get("nodes", { disks: true }, signal);

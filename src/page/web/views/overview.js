@@ -17,28 +17,57 @@ function brief(options, largestFirst, view) {
   return new Table({ ...options, columns, tools, largestFirst, nameOf: null, pageRows: 6 });
 }
 
+/** Sorts topics by their traffic of the last minute, and then by size. */
+function busiestFirst(rows) {
+  const traffic = new Map(rows.map((row) => [row, sum(row.trend, (rate) => rate) ?? 0]));
+  rows.sort((left, right) => traffic.get(right) - traffic.get(left) || right.bytes - left.bytes);
+}
+
+/** Says which part a total lacks, if it lacks any. */
+const without = (part) => part && badge(`without ${part}`, "warn");
+const some = (number, noun) => number > 0 && plural(number, noun);
+
+function nodesTile({ rows, cluster }) {
+  const mark = (words, mood, is) => {
+    const { length } = rows.filter(is);
+    return length > 0 && badge(`${length} ${words}`, mood);
+  };
+  const marks = [
+    mark("down", "bad", (row) => !row.up),
+    mark("without an answer", "warn", (row) => row.up && row.problem),
+    mark("drained", "warn", (row) => row.drained),
+    mark("being removed", "warn", (row) => row.leaving),
+  ].filter(Boolean);
+  const up = `${rows.filter((row) => row.up).length} of ${rows.length}`;
+  return tile("Nodes up", up, marks.length ? marks : muted(`cluster ${visible(cluster)}`));
+}
+
 function tiles({ cluster, topics, records, produced, fetched }) {
-  const up = cluster.rows.filter((row) => row.up).length;
-  const down = cluster.rows.length - up;
-  const partitions = sum(topics.rows, (row) => row.partitions) ?? 0;
-  const scope = `${topics.omitted ? "the first " : ""}${plural(partitions, "partition")}`;
+  const { mayDescribe } = cluster;
+  const lacking = (key) => topics.rows.filter((row) => row[key] == null).length + topics.omitted;
+  const silent = cluster.rows.filter((row) => mayDescribe && !row.pulse).map((row) => row.node);
+  const nodes = silent.length > 1 ? plural(silent.length, "node") : silent.length > 0 && `node ${silent}`;
+  const sized = topics.rows.filter((row) => !mayDescribe || row.bytes != null);
   return [
-    tile("Records/s", count(records.at(-1)), sparkline(records)),
-    tile("Produced", speed(produced.at(-1)), sparkline(produced)),
-    tile("Consumed", speed(fetched.at(-1)), sparkline(fetched)),
-    tile("Stored", size(sum(topics.rows, (row) => row.bytes)), muted(`in ${scope}`)),
-    tile(
-      "Nodes up",
-      `${up} of ${up + down}`,
-      down ? badge(`${down} down`, "bad") : muted(`cluster ${visible(cluster.cluster)}`),
-    ),
+    tile("Records/s", count(records.at(-1)), [
+      sparkline(records),
+      without(some(lacking("latest"), "topic")),
+    ]),
+    tile("Produced", speed(produced.at(-1)), [sparkline(produced), without(nodes)]),
+    tile("Consumed", speed(fetched.at(-1)), [sparkline(fetched), without(nodes)]),
+    tile("Stored", size(sum(sized, (row) => row.bytes)), [
+      muted(`in ${plural(sum(sized, (row) => row.partitions) ?? 0, "partition")}`),
+      mayDescribe && without(some(lacking("bytes"), "topic")),
+    ]),
+    nodesTile(cluster),
   ];
 }
 
 export function overview(_, signal) {
-  const seen = { cluster: null, topics: { rows: [] }, records: [], produced: [], fetched: [] };
+  const none = { rows: [], omitted: 0 };
+  const seen = { cluster: null, topics: none, records: [], produced: [], fetched: [] };
   const [addNodeRates, addRecordRates] = [nodeRates(), recordRates("name")];
-  const [topics, groups] = [brief(TOPICS, "bytes", "topics"), brief(GROUPS, "lag", "groups")];
+  const [topics, groups] = [brief(TOPICS, "rate", "topics"), brief(GROUPS, "lag", "groups")];
   const top = h("div", { class: "tiles" });
   const stages = latency();
   const drawTiles = () => seen.cluster && patch(top, tiles(seen));
@@ -63,6 +92,8 @@ export function overview(_, signal) {
       seen.records,
       sum(seen.topics.rows, (row) => row.rate),
     );
+    // The table sorts by the present rate, and keeps this order among equal rates.
+    busiestFirst(seen.topics.rows);
     topics.show(seen.topics);
     drawTiles();
     return seen.topics.problem;

@@ -1,6 +1,5 @@
 // One record in a dialog, with its key, value and headers.
 
-import { get } from "../api.js";
 import {
   asHex,
   asJson,
@@ -14,9 +13,12 @@ import {
   utf8,
 } from "../bytes.js";
 import { openDialog } from "../dialog.js";
-import { alertBox, badge, button, h, muted, say } from "../dom.js";
-import { copy, downloadField, jsonLine, wholeRecord } from "../export.js";
+import { alertBox, badge, button, h, href, muted, say } from "../dom.js";
+import { askRecord, asLine, copy, downloadField, wholeRecord } from "../export.js";
 import { count, sentence, size, time } from "../format.js";
+
+/** The time zone in which times are shown. */
+export const ZONE = new Intl.DateTimeFormat().resolvedOptions().timeZone;
 
 const FORMATS = { Text: asText, JSON: asJson, Number: asNumber, Hex: asHex };
 const FITS = { JSON: isJson, Number: isNumber };
@@ -96,16 +98,21 @@ function headerTable({ headers, headerCount }) {
   );
 }
 
-export async function openRecord(topic, place, signal) {
-  const { partition, offset } = place;
+/** The address that shows a record above those that follow it. */
+function linkTo({ topic, partition, offset }, topicId) {
+  const record = `${partition}-${offset}`;
+  const query = { topic, partition, from: "offset", offset, record, topicId };
+  return new URL(href("topic", query), location.href).href;
+}
+
+/** Opens the record at a place, and returns its dialog. */
+export function openRecord(place, signal) {
+  const { topic, partition, offset } = place;
   const [alert, status] = [alertBox(), h("span", { class: "muted", role: "status" })];
-  const dialog = openDialog(
-    `Partition ${partition}, offset ${offset}`,
-    muted(time(place.time)),
-    alert,
-  );
+  const when = muted("Loading…");
+  const dialog = openDialog(`Partition ${partition}, offset ${offset}`, when, alert);
   const attempt = (work) => work().catch((error) => say(alert, sentence(error.message)));
-  const whole = async (name) => (await wholeRecord(topic, place, signal))[name];
+  const whole = async (name) => (await wholeRecord(place, signal))[name];
   const copier = (label, text) =>
     button(label, () => attempt(async () => copy(await text()).then(() => say(status, "Copied."))));
 
@@ -124,8 +131,10 @@ export async function openRecord(topic, place, signal) {
     ),
   ];
 
-  await attempt(async () => {
-    const record = await get("record", { topic, partition, offset }, signal);
+  attempt(async () => {
+    const record = await askRecord(place, signal).finally(() => say(when, ""));
+    say(when, `${time(record.time)} in ${ZONE}`);
+    const line = async () => asLine(topic, Number(partition), await wholeRecord(place, signal));
     dialog.append(
       part("Key", record.key, tools("key")),
       part("Value", record.value, tools("value")),
@@ -134,8 +143,10 @@ export async function openRecord(topic, place, signal) {
         "div",
         { class: "bar" },
         status,
-        copier("Copy as JSON", () => jsonLine(topic, place, signal)),
+        copier("Copy link", () => linkTo(place, record.topicId)),
+        copier("Copy as JSON", line),
       ),
     );
   });
+  return dialog;
 }

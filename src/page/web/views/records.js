@@ -1,142 +1,39 @@
-// The search for records. Its fields are part of the address, so a search can be passed on.
+// The search for records. Its fields and the open record are part of the address, so both can be
+// passed on.
 
-import { get, poll, sleep } from "../api.js";
-import { hex } from "../bytes.js";
-import { alertBox, button, field, h, href, say, select } from "../dom.js";
-import { download, inWrittenOrder, jsonLine } from "../export.js";
-import { count, plural, sentence, size, time } from "../format.js";
-import { PAGE_RECORDS, Search } from "../search.js";
-import { scroller } from "../table.js";
-import { openRecord, preview, previewKey } from "./record.js";
+import { address, goTo, leaveRecord, withoutRecord } from "../address.js";
+import { button, h, say } from "../dom.js";
+import { count, plural, sentence } from "../format.js";
+import { Patience, patiently, pause } from "../patience.js";
+import { Search } from "../search.js";
+import { askRanges, askStep, wanted } from "../search_query.js";
+import { Listing } from "./listing.js";
+import { live } from "./live.js";
+import { openRecord } from "./record.js";
+import { searchForm } from "./search_form.js";
 
 /** A search pauses after this time, so that a forgotten one doesn't read a terabyte. */
 const SEARCH_MS = 15_000;
-/** How long each refresh of the live view may spend on reading new records. */
-const TAIL_MS = 1000;
-/** The most rows in the table of records. Beyond it, the earliest rows are removed. */
-const ROWS_MAX = 1000;
-const STARTS = { newest: "Newest", live: "Live", oldest: "Oldest", offset: "Offset", time: "Time" };
-const SHOWN = { "": "Committed", all: "Also open and aborted" };
-const KEY_FORMS = { text: "Text", number: "Number", hex: "Hex" };
-const HEADINGS = { Offset: "", Partition: "", Time: "", Key: "", Value: "", Size: "number" };
+/** How long a search waits for an election before it begins without that partition. */
+const ELECTION_MS = 3000;
 
-function searchForm(query, search) {
-  const input = (name, more) => h("input", { name, value: query[name], ...more });
-  const from = select({ name: "from", change: adapt }, STARTS, query.from);
-  const offset = input("offset", { type: "number", min: 0, required: true });
-  const moment = input("time", { type: "datetime-local", step: 1, required: true });
-  const until = input("until", { type: "datetime-local", step: 1 });
-  const words = (name, placeholder) =>
-    input(name, { type: "search", maxlength: 1024, autocapitalize: "none", placeholder });
-  const form = h(
-    "form",
-    { class: "search", role: "search", submit },
-    field("From", from),
-    field("Offset", offset),
-    field("Local time", moment),
-    field("Before", until),
-    field("Partition", input("partition", { type: "number", min: 0, placeholder: "all" })),
-    field("Key has", words("key")),
-    field("Key is", select({ name: "keyAs" }, KEY_FORMS, query.keyAs)),
-    field("Value has", words("value")),
-    field("A header has", words("header", "name=value")),
-    field("Transactions", select({ name: "show" }, SHOWN, query.show)),
-    h("button", { class: "primary" }, "Search"),
-  );
-
-  function adapt() {
-    for (const input of [offset, moment])
-      input.disabled = input.parentNode.hidden = from.value !== input.name;
-    until.disabled = until.parentNode.hidden = from.value === "live";
+/** Asks for the ranges of offsets that a search must read. */
+async function rangesOf(query, signal) {
+  const ask = () => patiently(() => askRanges(query, signal), signal);
+  let answer = await ask();
+  for (const wait = new Patience(ELECTION_MS); answer.missing.length > 0 && wait.bears(); ) {
+    await pause();
+    answer = await ask();
   }
-
-  function submit(event) {
-    event.preventDefault();
-    const filled = [...new FormData(form)].filter(([, value]) => value !== "");
-    const next = { topic: query.topic, ...Object.fromEntries(filled) };
-    history.replaceState(null, "", href("topic", next));
-    search(next);
-  }
-
-  adapt();
-  return form;
-}
-
-const inHex = (text = "") => hex(new TextEncoder().encode(text)).join("");
-
-function keyOf({ key = "", keyAs }) {
-  if (keyAs === "number") return { number: key.trim() };
-  if (keyAs !== "hex") return { key: inHex(key) };
-  const digits = key.replace(/^0x|\s/g, "");
-  if (!/^([0-9a-f]{2})*$/i.test(digits))
-    throw new Error("write the key as pairs of hex digits, like 00 ff");
-  return { key: digits };
-}
-
-const wanted = (query) => ({
-  ...keyOf(query),
-  value: inHex(query.value),
-  header: inHex(query.header),
-});
-const millis = (local) => (local ? new Date(local).getTime() : "");
-
-/** The part of a query that says which range of a topic is searched. */
-const scope = ({ topic, show = "", from, time, until }) => ({
-  topic,
-  show,
-  time: millis(from === "time" && time),
-  until: millis(from !== "live" && until),
-});
-
-const askRanges = (query, signal) =>
-  get("ranges", { ...scope(query), partition: query.partition ?? "" }, signal);
-
-async function begin(query, signal) {
-  const { from = "newest" } = query;
-  const { ranges, later, ...notes } = await askRanges(query, signal);
-  if (from === "offset")
-    for (const range of [...ranges, ...later]) range[1] = Math.max(range[1], query.offset);
-  return Object.assign(new Search(ranges, from === "newest", wanted(query), later), notes);
-}
-
-/** Calls `take` with up to a page of a search's records, as long as there is time. */
-async function findPage(search, query, signal, millis, take, tell) {
-  const ask = (step) => get("records", { ...scope(query), ...step }, signal);
-  const until = performance.now() + millis;
-  for (let found = 0; found < PAGE_RECORDS && !search.isDone; ) {
-    const record = search.next();
-    if (record) {
-      take(record);
-      found++;
-    } else if (performance.now() > until) {
-      break;
-    } else {
-      tell?.();
-      if (!(await search.step(ask))) await sleep(250);
-    }
-  }
-}
-
-function row(record, open) {
-  return h(
-    "tr",
-    // The row has a button for keyboard users, whose click also reaches this handler.
-    {
-      click: ({ target }) =>
-        (target.matches("button") || getSelection().isCollapsed) && open(record),
-    },
-    h("td", {}, h("button", { "aria-label": `Open offset ${record.offset}` }, record.offset)),
-    h("td", { class: "partition" }, record.partition),
-    h("td", { class: "muted" }, time(record.time)),
-    h("td", { class: "data key" }, previewKey(record.key)),
-    h("td", { class: "data value" }, preview(record.value)),
-    h("td", { class: "number wide" }, size(record.value?.size)),
-  );
+  if (query.from === "offset")
+    for (const range of [...answer.ranges, ...answer.later])
+      range[1] = Math.max(range[1], query.offset);
+  return answer;
 }
 
 const progress = ({ all, left }) => `${count(all - left)} of ${plural(all, "offset")} read`;
 
-function summary(search, found) {
+function summary(search, { found, cut }) {
   const gap = search.problem
     ? "Some offsets couldn't be read."
     : search.hasUndecoded && "Some records couldn't be decoded, so only their bytes were searched.";
@@ -147,47 +44,15 @@ function summary(search, found) {
     : "";
   return found === 0 && search.isDone && !gap
     ? `No records.${held}`
-    : `${plural(found, "record")}. ${end}${order}${held}`;
+    : `${plural(found, "record")}. ${end}${order}${held}${cut}`;
 }
 
-/** The table of the records that were found, and a button that saves them. */
-function listing(topic, signal, ...controls) {
-  const [body, alert, places] = [h("tbody"), alertBox(), new WeakMap()];
-  const status = h("span", { class: "muted", role: "status" }, "Searching…");
-
-  function rowOf(record) {
-    const element = row(record, () => openRecord(topic, record, signal));
-    places.set(element, record);
-    return element;
-  }
-
-  async function save() {
-    const lines = [];
-    const listed = Array.from(body.children, (row) => places.get(row));
-    for (const place of inWrittenOrder(listed)) lines.push(await jsonLine(topic, place, signal));
-    download(`${topic}.jsonl`, lines);
-  }
-
-  const saver = button("Download", () =>
-    save().catch((error) => say(alert, sentence(error.message))),
-  );
-  const headings = Object.entries(HEADINGS).map(([text, style]) =>
-    h("th", { scope: "col", class: style }, text),
-  );
-  const table = scroller(h("thead", {}, h("tr", {}, headings)), body);
-  const bar = h("div", { class: "bar" }, status, ...controls, saver);
-  return { body, alert, status, rowOf, elements: [alert, table, bar] };
-}
-
-function results(query, signal) {
+function results(query, open, signal) {
   const [more, meter] = [button("More", load), h("progress", { "aria-label": "Offsets read" })];
-  const { body, alert, status, rowOf, elements } = listing(query.topic, signal, meter, more);
-  let [search, found] = [null, 0];
-
-  function take(record) {
-    body.append(rowOf(record));
-    if (++found > ROWS_MAX) body.firstChild.remove();
-  }
+  const listing = new Listing(query.topic, open, signal, meter, more);
+  const { alert, status } = listing;
+  const pinned = () => ({ ...query, topicId: listing.topicId });
+  let search = null;
 
   function tell() {
     meter.value = 1 - search.left / search.all;
@@ -195,72 +60,84 @@ function results(query, signal) {
   }
 
   async function fill() {
-    search ??= await begin(query, signal);
-    await findPage(search, query, signal, SEARCH_MS, take, tell);
+    if (!search) {
+      const [texts, answer] = [wanted(query), await rangesOf(query, signal)];
+      listing.topicId = answer.topicId;
+      search = new Search(answer, (query.from ?? "newest") === "newest", texts);
+    } else if (search.canRetry) {
+      search.retry(search.missing.length > 0 && (await rangesOf(pinned(), signal)));
+    }
+    const ask = (step) => patiently(() => askStep(pinned(), step, signal), signal);
+    await search.findPage(ask, SEARCH_MS, (record) => listing.append(record), tell);
     return search.problem;
   }
 
   async function load() {
     if (more.ariaDisabled) return;
     // A button that is really disabled would lose the focus.
-    [more.ariaDisabled, meter.hidden] = [true, false];
+    [more.ariaDisabled, meter.hidden, listing.hasMore] = [true, false, true];
     say(alert, sentence(await fill().catch((error) => error.message)));
-    say(status, search ? summary(search, found) : "");
+    say(status, search ? summary(search, listing) : "");
     [more.ariaDisabled, meter.hidden] = [null, true];
-    more.hidden = !search || search.isDone;
+    listing.hasMore = !search || !search.isDone || search.canRetry;
+    more.hidden = !listing.hasMore;
+    say(more, search?.isDone === false ? "More" : "Try again");
   }
 
   load();
-  return elements;
+  return [alert, listing.table, listing.controls];
 }
 
-/** Shows new records as they come, the newest first. It skips what it can't keep up with. */
-function tail(query, signal) {
-  const pause = button("Pause", () => {
-    pause.ariaPressed = pause.ariaPressed !== "true";
-  });
-  const { body, status, rowOf, elements } = listing(query.topic, signal, pause);
-  let [ends, found, hasSkipped] = [null, 0, false];
+/** Keeps the record open that the address names. Returns a function that opens another one. */
+function followRecord(topic, signal) {
+  let shown = null;
 
-  async function step() {
-    if (pause.ariaPressed === "true") return;
-    const { ranges, problem } = await askRanges(query, signal);
-    const isFirst = !ends;
-    ends ??= new Map();
-    const fresh = ranges.map(([number, from, to]) => [
-      number,
-      Math.max(from, ends.get(number) ?? 0),
-      to,
-    ]);
-    const search = new Search(isFirst ? [] : fresh, true, wanted(query));
-    const rows = [];
-    await findPage(search, query, signal, TAIL_MS, (record) => rows.push(rowOf(record)));
-    for (const [number, , to] of ranges) ends.set(number, to);
-    body.prepend(...rows);
-    while (body.children.length > ROWS_MAX) body.lastChild.remove();
-    found += rows.length;
-    hasSkipped ||= !search.isDone;
-    const skipped = hasSkipped ? " Some came too fast, and are left out." : "";
-    say(status, `${plural(found, "new record")}. Waiting for more…${skipped}`);
-    return problem || search.problem;
+  function follow() {
+    const { record, topicId = "" } = address().query;
+    if (signal.aborted || record === shown?.record) return;
+    const before = shown;
+    shown = null;
+    before?.dialog.close();
+    const [, partition, offset] = record?.match(/^(\d+)-(\d+)$/) ?? [];
+    if (offset == null) return;
+    const dialog = openRecord({ topic, topicId, partition, offset }, signal);
+    shown = { record, dialog };
+    dialog.addEventListener("close", () => {
+      if (shown?.dialog !== dialog) return;
+      shown = null;
+      if (!signal.aborted && address().query.record === record) leaveRecord();
+    });
   }
 
-  const [alert, table, bar] = elements;
-  return [poll(signal, step), alert, bar, table];
+  addEventListener("hashchange", follow, { signal });
+  // The dialog must wait until the view is on the page, which would remove it.
+  queueMicrotask(follow);
+  return ({ partition, offset }, topicId) => {
+    goTo({ ...address().query, record: `${partition}-${offset}`, topicId });
+    follow();
+  };
 }
 
-export function records(query, signal) {
-  const list = h("div", { class: "records" });
-  let running = new AbortController();
+export function records(given, signal) {
+  const [list, open] = [h("div", { class: "records" }), followRecord(given.topic, signal)];
+  let [query, running] = [withoutRecord(given), new AbortController()];
   signal.addEventListener("abort", () => running.abort());
 
-  function search(query) {
+  function show() {
     running.abort();
     running = new AbortController();
-    list.replaceChildren(...(query.from === "live" ? tail : results)(query, running.signal));
+    list.replaceChildren(...(query.from === "live" ? live : results)(query, open, running.signal));
   }
 
-  search(query);
+  function search(next) {
+    query = next;
+    goTo(query);
+    show();
+  }
+
+  const refresh = ({ detail }) => detail.topic === query.topic && query.from !== "live" && show();
+  addEventListener("produced", refresh, { signal });
+  show();
   return [
     h("section", { class: "card", "aria-label": "Records" }, searchForm(query, search), list),
   ];

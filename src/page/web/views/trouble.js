@@ -8,7 +8,8 @@ import { stalls } from "../stalls.js";
 
 const NODES_PERIOD_MS = 2000;
 const GROUPS_PERIOD_MS = 5000;
-const QUEUES_PERIOD_MS = 15_000;
+/** The queues are checked in one of this many checks of the consumer groups. */
+const QUEUES_EVERY = 3;
 const GROUPS_NAMED = 3;
 
 const line = (mood, ...words) => h("p", { class: `alert ${mood}` }, ...words);
@@ -22,21 +23,33 @@ function ofBehind({ node, bytes, seconds, loses }) {
   return line(loses ? "bad" : "warn", `${far}: it ${loses ? "loses ground" : "doesn't gain"}.`);
 }
 
+/** The warning for journals without a leader. It is red if that stops a partition. */
+function ofLeaderless({ leaderless, journals, stopped, down }) {
+  const cause = `There is no leader for ${count(leaderless)} of ${plural(journals, "journal")}`;
+  const cure = down.length > 0 && " Start the nodes that are down.";
+  if (!stopped) return line("bad", cause, ", so partitions that lie there take no records.", cure);
+  if (stopped.topics.length === 0) {
+    const effect = "but consumer groups and transactions that are kept there must wait.";
+    return line("warn", cause, ". No topic that you can see has a partition there, ", effect, cure);
+  }
+  const topics = stopped.topics.flatMap(([topic, partitions]) => [
+    ", ",
+    `${plural(partitions, "partition")} of `,
+    link(visible(topic), "topic", { topic, tab: "Partitions" }),
+  ]);
+  const more = stopped.more > 0 && `, and those of ${plural(stopped.more, "other topic")}`;
+  return line("bad", cause, ", so these take no records: ", topics.slice(1), more, ".", cure);
+}
+
 /** The warnings about nodes. `before`, the previous answer, is used to hide brief elections. */
 function ofNodes(answer, before) {
-  const { nodes, down, full, bucket, journals, leaderless, filling, behind, racks } = answer;
+  const { node, nodes, down, full, bucket, leaderless, filling, behind, racks } = answer;
   const isLost = 2 * down.length >= nodes;
   const isStopped = leaderless > 0 && (isLost || before?.leaderless > 0);
   return [
-    isLost && line("bad", `The majority is lost. ${named(down)} down, or cut off from this one.`),
+    isLost && line("bad", `The majority is lost. ${named(down)} down, or cut off from node ${node}, which serves this page.`),
     !isLost && down.length > 0 && line("warn", `${named(down)} down. The others go on.`),
-    isStopped &&
-      line(
-        "bad",
-        `There is no leader for ${count(leaderless)} of ${plural(journals, "journal")}, so their`,
-        " partitions take no records.",
-        down.length > 0 && " Start the nodes that are down.",
-      ),
+    isStopped && ofLeaderless(answer),
     full.length > 0 &&
       line(
         "bad",
@@ -108,7 +121,7 @@ const unknown = (what, error) => [line("warn", sentence(`${what} is unknown: ${e
 export function trouble(signal) {
   const [nodes, groups, stalled] = [h("div"), h("div"), stalls(signal)];
   const queues = h("div");
-  let before = null;
+  let [before, rounds] = [null, 0];
 
   async function askNodes() {
     try {
@@ -122,15 +135,13 @@ export function trouble(signal) {
 
   async function askGroups() {
     patch(groups, await stalled().then(ofGroups, (why) => unknown("the state of consumers", why)));
-  }
-
-  // If this request fails, so does the one about consumers, whose warning is enough.
-  async function askQueues() {
-    patch(queues, await get("holding", {}, signal).then(ofQueues, () => []));
+    // This request has no poll of its own, since a browser only has six connections to a node. If
+    // it fails, so does the one above, whose warning is enough.
+    if (rounds++ % QUEUES_EVERY === 0)
+      patch(queues, await get("holding", {}, signal).then(ofQueues, () => []));
   }
 
   poll(signal, askNodes, NODES_PERIOD_MS);
   poll(signal, askGroups, GROUPS_PERIOD_MS);
-  poll(signal, askQueues, QUEUES_PERIOD_MS);
   return [nodes, groups, queues];
 }
