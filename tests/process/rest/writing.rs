@@ -141,6 +141,8 @@ fn concurrent_requests_share_batches_and_each_gets_its_own_offset() {
     }));
     let (records, _) = caller.read_all("new", "");
     assert_eq!(records.len(), 51);
-    assert!(offsets.iter().enumerate().all(|(sent, at)| records[*at]["value"] == sent.to_string()));
+    assert!(
+        offsets.iter().enumerate().all(|(sent, at)| records[*at]["value"] == *sent.to_string())
+    );
     assert!(batches(&client.fetch("new", 0, 1).3).count() < 25);
 }
