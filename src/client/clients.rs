@@ -56,7 +56,8 @@ pub fn clients(cluster: &mut Cluster, topic: Option<&str>, user: Option<&str>) -
     brokers.sort_by_key(|broker| *broker.broker_id);
     // The metadata gives the brokers' addresses. It is only requested if that is needed, because a
     // broker without a majority closes the connection after a Metadata request.
-    if brokers.iter().any(|it| !it.is_fenced && cluster.dialer(*it.broker_id).is_err()) {
+    if brokers.iter().any(|broker| !broker.is_fenced && cluster.dialer(*broker.broker_id).is_err())
+    {
         cluster.metadata(Some(&[]))?;
     }
     let (topic, user) = (topic.map(str::to_owned), user.map(str::to_owned));

@@ -53,6 +53,12 @@ pub fn is_final(refusal: &Refusal) -> bool {
 pub fn check(code: i16, message: Option<&StrBytes>) -> Result<(), Refusal> {
     let status = match ErrorCode(code) {
         ErrorCode::NONE => return Ok(()),
+        ErrorCode::TOPIC_AUTHORIZATION_FAILED if message.is_none() => {
+            let why = "an ACL is missing, or denies this: reading needs the right READ on the \
+                       topic, writing needs WRITE, and a new topic CREATE; see 'hutong acl \
+                       explain' and 'hutong acl allow'";
+            return Err(Refusal::new(403, why));
+        }
         code if is_denial(code) => 403,
         ErrorCode::POLICY_VIOLATION => 409,
         ErrorCode::MESSAGE_TOO_LARGE | ErrorCode::RECORD_LIST_TOO_LARGE => 413,
@@ -117,7 +123,8 @@ impl Written {
     /// The status and the reason of the whole request, unless all its records are written.
     fn failure(&self) -> Option<Refusal> {
         let failures = self.parts.iter().filter_map(|(_, fate)| fate.as_ref().err());
-        let worst = failures.max_by_key(|it| (it.status == UNKNOWN, is_final(it)))?;
+        let worst =
+            failures.max_by_key(|failure| (failure.status == UNKNOWN, is_final(failure)))?;
         let written = self.places.iter().filter(|(part, _)| self.parts[*part].1.is_ok()).count();
         Some(match written {
             0 => worst.clone(),
@@ -145,7 +152,9 @@ impl Written {
             }
             (Err(refusal), _) => {
                 let (status, error) = (refusal.status, &refusal.why);
-                let mut told = json!({ "partition": partition, "offset": null, "status": status, "error": error });
+                let mut told = json!({
+                    "partition": partition, "offset": null, "status": status, "error": error
+                });
                 if form == Form::Version2 {
                     // Confluent's codes tell errors that are final from those that may pass.
                     told["error_code"] = (if is_final(refusal) { 1 } else { 2 }).into();

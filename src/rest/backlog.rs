@@ -49,8 +49,8 @@ pub struct Backlog {
     pub has_spent_id: bool,
     /// The most parts of the next batch, while the part that a leader refuses is searched for.
     parts_max: Option<usize>,
-    /// Whether the last attempt has ended without a clear answer. The leader must then prove that it
-    /// leads, so that no further batch gets into doubt for nothing.
+    /// Whether the last attempt has ended without a clear answer. The leader must then prove that
+    /// it leads, so that no further batch gets into doubt for nothing.
     is_leader_suspect: bool,
     /// Why the last attempt has failed.
     failure: Option<Refusal>,
@@ -123,9 +123,9 @@ impl Backlog {
     pub fn settle(&mut self, answer: Result<&PartitionProduceResponse, Refusal>) -> bool {
         let Some(mut sealed) = self.sealed.take() else { return true };
         let code =
-            answer.as_ref().map_or(ErrorCode::REQUEST_TIMED_OUT, |it| ErrorCode(it.error_code));
-        let offset = answer.and_then(|it| {
-            check(it.error_code, it.error_message.as_ref()).map(|()| it.base_offset)
+            answer.as_ref().map_or(ErrorCode::REQUEST_TIMED_OUT, |told| ErrorCode(told.error_code));
+        let offset = answer.and_then(|told| {
+            check(told.error_code, told.error_message.as_ref()).map(|()| told.base_offset)
         });
         let refusal = match offset {
             Ok(offset) => {
@@ -242,7 +242,7 @@ mod tests {
     }
 
     fn fates(told: &mut [oneshot::Receiver<Fate>]) -> Vec<Result<i64, u16>> {
-        told.iter_mut().map(|it| it.try_recv().unwrap().map_err(|why| why.status)).collect()
+        told.iter_mut().map(|fate| fate.try_recv().unwrap().map_err(|why| why.status)).collect()
     }
 
     #[test]

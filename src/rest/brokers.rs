@@ -18,9 +18,10 @@ use super::answers::check;
 use super::limits::{REST_BROKER_TIMEOUT, REST_DIALS_MAX, REST_LINK_IDLE};
 use super::link::{Link, Purpose};
 use crate::page::entrance::Entrance;
-use hutong_client::connection::{Connection, Endpoint};
+use hutong_client::connection::{Connection, Endpoint, in_words};
 use hutong_client::login::Login;
 use hutong_node::http::{Jobs, Priority, Refusal};
+use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::Producer;
 use hutong_protocol::model::ids::{NodeId, ShardId, broker_id, node_and_shard_of};
 
@@ -117,7 +118,7 @@ impl Brokers {
         }
         let node = &self.node;
         let (jobs, at) = match node_and_shard_of(broker) {
-            None => return Err(Refusal::new(503, "the partition has no leader")),
+            None => return Err(Refusal::new(503, in_words(ErrorCode::LEADER_NOT_AVAILABLE.0))),
             // In a container, the address that clients are told may only work from outside.
             Some((of, shard)) if of.0 == node.entrance.facts.node => {
                 (&node.own_dials, Some(node.entrance.shard(shard.0)))
@@ -221,7 +222,8 @@ impl Brokers {
     fn take_idle(&self, broker: i32, purpose: Purpose) -> Option<Link> {
         let mut idle = self.idle.borrow_mut();
         loop {
-            let at = idle.iter().rposition(|it| it.broker == broker && it.purpose == purpose)?;
+            let at =
+                idle.iter().rposition(|link| link.broker == broker && link.purpose == purpose)?;
             let mut link = idle.remove(at);
             if link.is_open() {
                 return Some(link);

@@ -58,7 +58,8 @@ impl Cursor {
         let (id, mut rest) =
             bytes.strip_prefix(&[VERSION]).filter(|_| is_whole)?.split_first_chunk()?;
         let turn = usize::from(u16::try_from(take_unsigned(&mut rest)?).ok()?);
-        let only = Some(i32::try_from(take_unsigned(&mut rest)?).ok()? - 1).filter(|it| *it >= 0);
+        let only = Some(i32::try_from(take_unsigned(&mut rest)?).ok()? - 1)
+            .filter(|partition| *partition >= 0);
         let mut offsets = Vec::new();
         while !rest.is_empty() {
             offsets.push(i64::try_from(take_unsigned(&mut rest)?).ok()?);

@@ -1,7 +1,10 @@
 //! Reads the records of a request. Its path says what the body is, and nothing is guessed.
 
+use std::borrow::Cow;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use encoding_rs::Encoding;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
@@ -19,7 +22,8 @@ pub const OF_VALUE: &[&str] = &["key", "headers", "partition", "timestamp", "tom
 
 const BATCH_CURE: &str =
     "a batch has objects such as {\"key\":\"a\",\"value\":\"b\"}, one in a line";
-const VERSION_2_CURE: &str = "send {\"records\":[{\"key\":\"a\",\"value\":\"b\"}]}";
+const VERSION_2_CURE: &str = "send {\"records\":[{\"key\":\"a\",\"value\":\"b\"}]}, or use \
+                              /topics/NAME/batch for headers and timestamps";
 
 /// The record whose value is the body, byte for byte.
 pub fn value(query: &mut Query, body: Vec<u8>) -> Result<Vec<Entry>, Refusal> {
@@ -42,7 +46,9 @@ pub fn value(query: &mut Query, body: Vec<u8>) -> Result<Vec<Entry>, Refusal> {
 }
 
 /// The records of JSON objects, as `hutong produce --json` reads them.
-pub fn batch(mut body: &[u8]) -> Result<Vec<Entry>, Refusal> {
+pub fn batch(body: &[u8]) -> Result<Vec<Entry>, Refusal> {
+    let text = in_utf8(body);
+    let mut body = &text[..];
     let (mut objects, mut entries) = (Objects::default(), Vec::new());
     loop {
         let taken = objects.take(&mut body, usize::MAX);
@@ -132,13 +138,24 @@ pub fn version_2(
         }
         Ok(Entry { key, value, partition: partition.or(record.partition), ..Entry::default() })
     };
-    let all: Version2<'_> = serde_json::from_slice(body).map_err(|why| bad(unreadable(why)))?;
+    let text = in_utf8(body);
+    let all: Version2<'_> = serde_json::from_slice(&text).map_err(|why| bad(unreadable(why)))?;
     let numbered = counted(all.records, VERSION_2_CURE)?.into_iter().zip(1_usize..);
     let wrong = |number, why| Refusal::new(422, format!("record {number}: {why}"));
     numbered.map(|(record, number)| entry(record).map_err(|why| wrong(number, why))).collect()
 }
 
-/// Refuses a compressed body where records are parsed.
+/// A JSON text without its byte-order mark. PowerShell saves UTF-16, for example. A text with a
+/// mistake in its encoding stays as it is, so that its parser refuses it.
+fn in_utf8(body: &[u8]) -> Cow<'_, [u8]> {
+    let decode = |(encoding, mark_bytes): (&'static Encoding, usize)| {
+        encoding.decode_without_bom_handling_and_without_replacement(&body[mark_bytes..])
+    };
+    let text = Encoding::for_bom(body).and_then(decode);
+    text.map_or(Cow::Borrowed(body), |text| Cow::Owned(text.into_owned().into_bytes()))
+}
+
+/// Refuses a compressed body. Stored as it is, it would lose what tells a reader its encoding.
 pub fn check_encoding(request: &Request) -> Result<(), Refusal> {
     match request.header("content-encoding") {
         Some(encoding) if !encoding.eq_ignore_ascii_case("identity") => {

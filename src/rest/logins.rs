@@ -1,8 +1,8 @@
 //! Finds the caller of a request by its header `Authorization`.
 //!
 //! Only a broker checks a password or a token. A login that it has accepted is remembered with its
-//! connections, so a request costs one lookup. The brokers still check the ACLs of each request, and
-//! close the connections of a deleted user.
+//! connections, so a request costs one lookup. The brokers still check the ACLs of each request,
+//! and close the connections of a deleted user.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -85,7 +85,7 @@ impl Credentials {
             STANDARD.decode(rest.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
         let colon = both.iter().position(|byte| *byte == b':')?;
         let user =
-            str::from_utf8(&both[..colon]).ok().filter(|it| it.len() <= USER_NAME_BYTES_MAX)?;
+            str::from_utf8(&both[..colon]).ok().filter(|user| user.len() <= USER_NAME_BYTES_MAX)?;
         Some(Credentials { user: Some(user.to_owned()), secret: Secret::new(&both[colon + 1..]) })
     }
 
@@ -98,7 +98,10 @@ impl Credentials {
             // PLAIN is checked against the same keys, so it would only fail once more.
             Mechanism::Plain => self.user.is_some() && !has_all_scram,
         };
-        Mechanism::ALL.into_iter().filter(|it| offered.contains(it) && fits(it)).collect()
+        Mechanism::ALL
+            .into_iter()
+            .filter(|mechanism| offered.contains(mechanism) && fits(mechanism))
+            .collect()
     }
 }
 

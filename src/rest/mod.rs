@@ -1,4 +1,5 @@
-//! Records over HTTP: the REST API at the address of `--http`. A program that uses it is a *caller*.
+//! Records over HTTP: the REST API at the address of `--http`. A program that uses it is a
+//! *caller*.
 //!
 //! Like the web UI, this is a Kafka client of its own cluster, with the login of its caller. So the
 //! brokers apply their ACLs and quotas, and it has no rights of its own. All requests run on one

@@ -7,6 +7,9 @@ use percent_encoding::percent_decode;
 use super::answers::bad;
 use hutong_node::http::{Refusal, Request};
 
+/// The further headers of `hutong consume --post`, which may so forward jobs to a topic.
+const OF_JOBS: [&str; 3] = ["topic", "offset", "delivery"];
+
 /// A request's parameters, decoded. Each name is there once at most.
 #[derive(Default)]
 pub struct Query(Vec<(&'static str, Vec<u8>)>);
@@ -28,7 +31,8 @@ impl Query {
         Ok(all)
     }
 
-    /// Adds the headers `Hutong-NAME`, which stand for the parameters with these names.
+    /// Adds the headers `Hutong-NAME`, which stand for the parameters with these names. Any other
+    /// such header is refused, unless it only says where a worker's job comes from.
     pub fn add_headers(
         &mut self,
         request: &Request,
@@ -40,7 +44,19 @@ impl Query {
                 // The record's headers are a query string of their own, which is decoded later.
                 Some(&name) if name == "headers" => self.add(name, value.to_vec())?,
                 Some(&name) => self.add(name, percent_decode(value).collect())?,
-                None => {}
+                None if OF_JOBS.contains(&rest) => {}
+                None if names.is_empty() => {
+                    return Err(bad(format!(
+                        "the header {header} only counts at /topics/NAME/records: put that into \
+                         each record of the body"
+                    )));
+                }
+                None => {
+                    let known = names.join(", hutong-");
+                    return Err(bad(format!(
+                        "there is no header {header}: this path takes hutong-{known}"
+                    )));
+                }
             }
         }
         Ok(())

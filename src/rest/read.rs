@@ -1,9 +1,9 @@
 //! Reads committed records from a cursor on, and waits for them if the caller asks for that.
 //!
-//! A read goes in *rounds*, each with a Fetch request to every leader. The first round doesn't wait.
-//! A later one ends as soon as one leader has records. The other leaders' requests then run out by
-//! themselves, so that their connections can be used again. No round waits longer than the read has
-//! lasted, so few such requests are ever left over.
+//! A read goes in *rounds*, each with a Fetch request to every leader. The first round doesn't
+//! wait. A later one ends as soon as one leader has records. The other leaders' requests then run
+//! out by themselves, so that their connections can be used again. No round waits longer than the
+//! read has lasted, so few such requests are ever left over.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -35,12 +35,13 @@ use hutong_client::records::{FetchOptions, Fetched, fetch_request, fetched};
 use hutong_client::topic::offsets::{EARLIEST, LATEST};
 use hutong_node::http::{Refusal, Response};
 use hutong_protocol::kafka::error_code::ErrorCode;
-use hutong_protocol::model::units::duration;
+use hutong_protocol::model::units::{duration, size};
 
 /// The parameters of a read.
 pub const OF_READ: &[&str] = &["from", "cursor", "partition", "wait", "max_records", "max_bytes"];
 
-/// The first version of Fetch that names a topic by its id. So a topic that was made anew is refused.
+/// The first version of Fetch that names a topic by its id. So a topic that was made anew is
+/// refused.
 const FETCH_VERSION: i16 = 13;
 /// The shortest and the longest wait of a round that waits.
 const ROUND_WAITS: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
@@ -70,7 +71,10 @@ impl Asked {
         {
             return Err(bad("a cursor says where to read: leave from and partition out"));
         }
-        let bytes_max = query.number("max_bytes", 1..=REST_READ_BYTES_MAX)?;
+        let bytes_max = query.parsed("max_bytes", |text| match size(text)? as usize {
+            bytes @ 1..=REST_READ_BYTES_MAX => Ok(bytes),
+            _ => Err(format!("give a size from 1 to {REST_READ_BYTES_MAX}")),
+        })?;
         Ok(Asked {
             from: from.unwrap_or(Position::BEGINNING),
             cursor,
@@ -229,8 +233,9 @@ impl Read<'_> {
         }
         let mut found = Found::default();
         let mut all = self.fetch(&topic, wait, &mut found).await;
-        let is_outside = |it: &&Fetched| it.code == ErrorCode::OFFSET_OUT_OF_RANGE;
-        let outside = Vec::from_iter(all.values().filter(is_outside).map(|it| it.partition));
+        let is_outside = |fetched: &&Fetched| fetched.code == ErrorCode::OFFSET_OUT_OF_RANGE;
+        let outside =
+            Vec::from_iter(all.values().filter(is_outside).map(|fetched| fetched.partition));
         if !outside.is_empty() {
             return self.out_of_range(&topic, &outside).await.map(ControlFlow::Break);
         }
@@ -274,8 +279,9 @@ impl Read<'_> {
         let options = FetchOptions { wait, bytes, committed_only: true, is_delayed: true };
         let (tell, mut told) = mpsc::unbounded_channel();
         for (leader, partitions) in led {
-            let from =
-                partitions.iter().map(|it| ((topic.name.clone(), *it), *self.cursor.offset(*it)));
+            let from = partitions
+                .iter()
+                .map(|number| ((topic.name.clone(), *number), *self.cursor.offset(*number)));
             let from = Vec::from_iter(from);
             let (topics, topic, tell) = (self.topics.clone(), topic.clone(), tell.clone());
             spawn_local(async move {
@@ -287,10 +293,10 @@ impl Read<'_> {
         let mut all = BTreeMap::new();
         while let Some((partitions, fetched)) = told.recv().await {
             match fetched {
-                Ok(fetched) => all.extend(fetched.into_iter().map(|it| (it.partition, it))),
+                Ok(fetched) => all.extend(fetched.into_iter().map(|part| (part.partition, part))),
                 Err(refusal) => found.fail(&partitions, refusal),
             }
-            if !wait.is_zero() && all.values().any(|it: &Fetched| !it.is_empty()) {
+            if !wait.is_zero() && all.values().any(|part: &Fetched| !part.is_empty()) {
                 break;
             }
         }
@@ -390,7 +396,7 @@ async fn fetch_from(
     topics.brokers.keep(link);
     let all = fetched(&request, answer, from).map_err(failed)?;
     // A quota may have kept records back, and the caller must not take that for the end.
-    if throttle_ms > 0 && all.iter().all(|it| it.is_empty() && it.code == ErrorCode::NONE) {
+    if throttle_ms > 0 && all.iter().all(|part| part.is_empty() && part.code == ErrorCode::NONE) {
         return Err(Refusal::new(429, "the user has used up its quota consumer_byte_rate"));
     }
     Ok(all)
@@ -415,14 +421,22 @@ async fn cursor_at(
     };
     let firsts = offsets_at(topics, topic, &partitions, EARLIEST).await?;
     let ends = offsets_at(topics, topic, &partitions, LATEST).await?;
+    if let (Position::Offset(offset), Some(&end)) = (from, ends.values().max())
+        && offset > end
+    {
+        return Err(bad(format!(
+            "there is no offset {offset} yet: give one up to {end}, or write @ before a time since \
+             1970"
+        )));
+    }
     let timed = match from {
         Position::Time(ms) => offsets_at(topics, topic, &partitions, ms).await?,
         _ => BTreeMap::new(),
     };
-    let offset = |it: &i32| match from {
+    let offset = |number: &i32| match from {
         // An offset that was deleted is kept, so that the read tells of the gap.
-        Position::Offset(offset @ 1..) if offset < firsts[it] => offset,
-        _ => from.between(firsts[it], ends[it], timed.get(it).copied()),
+        Position::Offset(offset @ 1..) if offset < firsts[number] => offset,
+        _ => from.between(firsts[number], ends[number], timed.get(number).copied()),
     };
     Ok(Cursor { topic: topic.id, turn: 0, only, offsets: partitions.iter().map(offset).collect() })
 }
@@ -449,8 +463,8 @@ fn partition_count(topic: &Topic) -> Result<usize, Refusal> {
     match topic.leaders.len() {
         count @ ..=REST_CURSOR_PARTITIONS_MAX => Ok(count),
         count => Err(bad(format!(
-            "the topic has {count} partitions, and a cursor holds {REST_CURSOR_PARTITIONS_MAX}: read \
-             each with the parameter partition"
+            "the topic has {count} partitions, and a cursor holds {REST_CURSOR_PARTITIONS_MAX}: \
+             read each with the parameter partition"
         ))),
     }
 }

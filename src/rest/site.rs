@@ -92,17 +92,12 @@ impl Rest {
         };
         // Half of the room is left for the records that a body turns into.
         let bytes_max = REST_BODY_BYTES_MAX.min(self.room / 2);
+        query.add_headers(request, parameters)?;
+        forms::check_encoding(request)?;
         let entries = match form {
-            Form::Value => {
-                query.add_headers(request, parameters)?;
-                forms::value(&mut query, call.body(bytes_max).await?)?
-            }
-            Form::Batch => {
-                forms::check_encoding(request)?;
-                forms::batch(&call.body(bytes_max).await?)?
-            }
+            Form::Value => forms::value(&mut query, call.body(bytes_max).await?)?,
+            Form::Batch => forms::batch(&call.body(bytes_max).await?)?,
             Form::Version2 => {
-                forms::check_encoding(request)?;
                 let partition = steps.nth(1).map(str::parse::<i32>).transpose();
                 let partition = partition.map_err(|_| bad("the path's partition is no number"))?;
                 forms::version_2(Embedded::of(request)?, partition, &call.body(bytes_max).await?)?
@@ -119,9 +114,12 @@ impl Rest {
         let told = caller.topics.brokers.metadata(self.node.first_broker(), &request).await?;
         let list: Value = match action {
             Action::Brokers => {
-                json!({ "brokers": Vec::from_iter(told.brokers.iter().map(|it| *it.node_id)) })
+                let ids = told.brokers.iter().map(|broker| *broker.node_id);
+                json!({ "brokers": Vec::from_iter(ids) })
             }
-            _ => told.topics.iter().filter_map(|it| Some(it.name.as_ref()?.as_str())).collect(),
+            _ => {
+                told.topics.iter().filter_map(|topic| Some(topic.name.as_ref()?.as_str())).collect()
+            }
         };
         Ok(response(200, JSON, list.to_string().into_bytes()))
     }

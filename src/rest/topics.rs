@@ -54,7 +54,10 @@ impl Topic {
         if (0..=last).contains(&partition) {
             return Ok(());
         }
-        let why = format!("there is no partition {partition}: the topic's last one is {last}");
+        let why = format!(
+            "there is no partition {partition}, since the topic's last one is {last}: name \
+             another, or none"
+        );
         Err(Refusal::new(404, why))
     }
 }
@@ -150,13 +153,15 @@ impl Topics {
     async fn explain(&self, name: &str, if_missing: IfMissing, code: ErrorCode) -> Refusal {
         match code {
             ErrorCode::INVALID_TOPIC_EXCEPTION => {
-                Refusal::new(400, "a topic's name has up to 249 of a-z A-Z 0-9 . _ -")
+                let why =
+                    "a topic's name has up to 249 of a-z A-Z 0-9 . _ -, and is neither . nor ..";
+                Refusal::new(400, why)
             }
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
                 let why = match if_missing {
                     IfMissing::Create => format!(
-                        "there is no topic {name}, and the cluster makes none by itself: run \
-                         'hutong topic create {name}'"
+                        "there is no topic {name}, and the cluster doesn't make it by itself: \
+                         'hutong topic create {name}' makes it, or says why it can't"
                     ),
                     IfMissing::Refuse => format!("there is no topic {name}: check its name"),
                 };

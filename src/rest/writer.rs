@@ -54,7 +54,8 @@ impl Writer {
         self.topic.replace(topic.clone());
     }
 
-    /// The partition for records without keys. One that has no leader, or is in trouble, is avoided.
+    /// The partition for records without keys. One that has no leader, or is in trouble, is
+    /// avoided.
     pub fn keyless_partition(&self) -> i32 {
         let (topic, backlogs) = (self.topic.borrow(), self.backlogs.borrow());
         let count = topic.leaders.len();
@@ -240,6 +241,8 @@ impl Writer {
 
     fn hold_up(&self, partitions: &[i32], refusal: &Refusal) {
         let mut backlogs = self.backlogs.borrow_mut();
-        partitions.iter().for_each(|it| backlogs.entry(*it).or_default().hold_up(refusal));
+        partitions
+            .iter()
+            .for_each(|partition| backlogs.entry(*partition).or_default().hold_up(refusal));
     }
 }

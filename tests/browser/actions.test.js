@@ -4,8 +4,8 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { after, afterEach, before, beforeEach, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { launch, serve, stopAll } from "./rig.js";
 import { visit } from "./phone.js";
+import { launch, serve, stopAll } from "./rig.js";
 
 const mishaps = [];
 let node, browser, page, button, click, closed, fill, look, see;
@@ -36,7 +36,8 @@ after(async () => {
 const open = (path) => page.goto(`${node.url}#/${path}`);
 const json = (line) => JSON.parse(node.run(`${line} --json`));
 const values = (topic, format = "%v;") => String(node.run(`consume ${topic} -e -f ${format}`));
-const committed = (group) => json(`group describe ${group}`)[0].partitions.map((it) => it.committed);
+const committed = (group) =>
+  json(`group describe ${group}`)[0].partitions.map((it) => it.committed);
 const choose = (name, value) => page.locator(`dialog [name=${name}]`).selectOption(value);
 
 async function until(isSo) {
@@ -169,10 +170,13 @@ test("neither Enter nor a double click confirms a preview, which names running c
 
 test("Abort hits the transaction that was shown, and not its producer's next one", async () => {
   node.run("topic create paid -p 1");
-  const isOpenAt = (offset) => json("transaction describe --topic paid")[0]?.start_offset === offset;
+  const isOpenAt = (offset) =>
+    json("transaction describe --topic paid")[0]?.start_offset === offset;
 
   async function begin(value, offset) {
-    const writer = node.kcat("-P -t paid -X transactional.id=till -X transaction.timeout.ms=900000");
+    const writer = node.kcat(
+      "-P -t paid -X transactional.id=till -X transaction.timeout.ms=900000",
+    );
     // kcat reads whole blocks, and skips empty lines.
     writer.stdin.write(`${value}${"\n".repeat(10_000)}`);
     await until(() => isOpenAt(offset));

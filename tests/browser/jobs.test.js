@@ -19,7 +19,9 @@ test("a failing job says what happens next, and leads to its record", async () =
   await until(() => jobsOf(node, "workers").jobs[0].state === "waiting");
   worker.kill("SIGKILL");
   const { page, see, click } = await visit(`${node.url}#/group?group=workers`);
-  await see(/Offset 0 has failed 1 of 5 times, is tried again in \d+ min, and then goes to dlq.work/);
+  await see(
+    /Offset 0 has failed 1 of 5 times, is tried again in \d+ min, and then goes to dlq.work/,
+  );
   await rows(page, "Settings").filter({ hasText: "hutong.backoff.ms" }).getByText("1h").waitFor();
 
   node.run("group alter workers --config hutong.paused=true");

@@ -4,8 +4,8 @@ import assert from "node:assert/strict";
 import { generateKeyPairSync, sign } from "node:crypto";
 import { writeFileSync } from "node:fs";
 import { after, afterEach, before, test } from "node:test";
-import { launch, local, scratch, serve, stopAll, times } from "./rig.js";
 import { visit } from "./phone.js";
+import { launch, local, scratch, serve, stopAll, times } from "./rig.js";
 
 const ISSUER = "https://login.example";
 const AS_ADMIN = "--user admin --password-file password --ssl-ca ca/ca.crt";

@@ -114,7 +114,8 @@ def read_kcat(topic: str) -> Placed:
     for line in run(*KCAT, "-C", "-t", topic, "-e", "-J").split(b"\n")[:-1]:
         it = json.loads(line.decode("latin-1"))
         headers = [field(text) for text in it.get("headers", [])]
-        found.append((it["partition"], Record(field(it["key"]), field(it["payload"]), tuple(zip(headers[::2], headers[1::2], strict=True)))))
+        pairs = tuple(zip(headers[::2], headers[1::2], strict=True))
+        found.append((it["partition"], Record(field(it["key"]), field(it["payload"]), pairs)))
     return found
 
 

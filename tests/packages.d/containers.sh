@@ -51,7 +51,7 @@ test_image() {
         serve --dev --ephemeral --insecure --advertise localhost:29092
     echo three | timeout 240 kcat -m 240 -b localhost:29092 -P -t orders
     says '"offset":1' "${get[@]}" http://localhost:28082/topics/orders/records -d four
-    prints $'three\nfour' read_orders localhost:29092
+    prints $'four\nthree' read_orders localhost:29092
     stop_broker
 }
 

@@ -153,7 +153,7 @@ fn the_size_of_a_topic_follows_its_compaction() {
     }
     let described = ask(&broker.address(), "topic describe prices").ok();
     let size = format!("  {} B", keyless.len() + 2 * keyed.len());
-    assert_eq!(described.matches(&size).count(), 2, "topic and partition: {described}");
+    assert_eq!(described.matches(&size).count(), 3, "topic, partition, producer: {described}");
     let said =
         ask(&broker.address(), "topic alter prices --config cleanup.policy=compact --execute").ok();
     assert!(said.contains("records without a key will vanish"), "{said}");

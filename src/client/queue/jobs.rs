@@ -188,7 +188,8 @@ fn worth_asking(queues: &Queues, topics: &[MetadataResponseTopic]) -> (Vec<Led>,
     for topic in topics {
         let own = Led::all_of(topic).into_iter();
         let own = own.filter_map(|at| Some((queues.get(&at.key)?.state, at))).enumerate();
-        let busy = own.filter(|(at, (state, _))| *at == 0 || state.is_none_or(|it| it.lag > 0));
+        let busy =
+            own.filter(|(at, (state, _))| *at == 0 || state.is_none_or(|known| known.lag > 0));
         all.extend(busy.map(|(_, (state, at))| (state.unwrap_or_default(), at)));
     }
     all.sort_by_key(|(state, _)| Reverse((state.dying, state.waiting, state.locked, state.lag)));

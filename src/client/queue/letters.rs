@@ -135,7 +135,7 @@ pub fn unsent<T>(
     let by_name = BTreeMap::from_iter(told.topics.iter().map(|topic| (&*topic.name, topic)));
     for (name, topic) in by_name {
         let found =
-            topics.iter().find(|found| found.name.as_ref().is_some_and(|it| it.as_str() == name));
+            topics.iter().find(|found| found.name.as_ref().is_some_and(|own| own.as_str() == name));
         let Some(found) = found.filter(|found| found.error_code == 0) else { continue };
         let id = TopicId(*found.topic_id.as_bytes());
         let mut extent = Extent { name: name.to_owned(), id, ends: BTreeMap::new() };

@@ -165,9 +165,9 @@ pub fn undelete(
 /// Sends one request for the open tasks, and notes their outcomes.
 fn try_to_undelete(cluster: &mut Cluster, tasks: &mut [Task<'_>], replace: bool) -> Result<()> {
     let mut open = Vec::from_iter(tasks.iter_mut().filter(|task| task.is_open()));
-    let names = open
-        .iter()
-        .flat_map(|task| task.replaced().map(|it| it.new_name.as_str()).chain([task.wanted.name]));
+    let names = open.iter().flat_map(|task| {
+        task.replaced().map(|old| old.new_name.as_str()).chain([task.wanted.name])
+    });
     let owners = owners(cluster, names.map(str::to_owned).collect())?;
     let mut request = CreateTopicsRequest::default().with_timeout_ms(cluster.timeout_ms());
     for task in &mut open {
@@ -179,7 +179,7 @@ fn try_to_undelete(cluster: &mut Cluster, tasks: &mut [Task<'_>], replace: bool)
                 let is_renamed = |Replaced { id, new_name }: &&Replaced| {
                     owners.get(new_name) == Some(&id.renamed(new_name))
                 };
-                let replaced = task.replaced().find(is_renamed).map(|it| it.new_name.clone());
+                let replaced = task.replaced().find(is_renamed).map(|old| old.new_name.clone());
                 task.outcome = Some(Ok(Outcome::Back { replaced }));
                 continue;
             }
@@ -203,9 +203,9 @@ fn try_to_undelete(cluster: &mut Cluster, tasks: &mut [Task<'_>], replace: bool)
     for task in open.into_iter().filter(|task| task.outcome.is_none()) {
         let told = answer.topics.iter().find(|told| told.name.as_str() == task.wanted.name);
         let replaced = task.sent.last().and_then(|sent| sent.replaces.as_ref());
-        let back = Outcome::Back { replaced: replaced.map(|it| it.new_name.clone()) };
-        task.outcome =
-            told.map(|it| check(it.error_code, it.error_message.as_ref()).map(|()| back));
+        let back = Outcome::Back { replaced: replaced.map(|old| old.new_name.clone()) };
+        task.outcome = told
+            .map(|result| check(result.error_code, result.error_message.as_ref()).map(|()| back));
     }
     Ok(())
 }
@@ -240,7 +240,7 @@ pub fn records_of(cluster: &mut Cluster, name: &str) -> Option<u64> {
 /// The topics among these that have had records, and have none left. Topics whose leaders don't
 /// tell are left out.
 pub fn emptied(cluster: &mut Cluster, names: &[&str]) -> Vec<String> {
-    let is_emptied = |ends: &[Ends]| count(ends) == 0 && ends.iter().any(|it| it.earliest > 0);
+    let is_emptied = |ends: &[Ends]| count(ends) == 0 && ends.iter().any(|own| own.earliest > 0);
     let all = ends_of(cluster, names).into_iter();
     all.filter(|(_, ends)| is_emptied(ends)).map(|(name, _)| name).collect()
 }
@@ -253,7 +253,8 @@ fn ends_of(cluster: &mut Cluster, names: &[&str]) -> Vec<(String, Vec<Ends>)> {
     let whole =
         told.topics.iter().filter(|topic| !topic.partitions.is_empty()).filter_map(|topic| {
             let name = topic.name.as_ref()?;
-            let keys = topic.partitions.iter().map(|it| (name.clone(), it.partition_index));
+            let keys =
+                topic.partitions.iter().map(|partition| (name.clone(), partition.partition_index));
             let ends = keys.map(|key| found.remove(&key)?.ok()).collect::<Option<_>>()?;
             Some((name.to_string(), ends))
         });

@@ -64,10 +64,14 @@ impl RestConfig {
         listeners: &[Listener],
         security: &Security,
     ) -> Result<Option<ListenerTls>, ConfigError> {
-        self.hosts.extend(listeners.iter().map(|it| it.reach.advertise_host.to_ascii_lowercase()));
+        self.hosts.extend(
+            listeners.iter().map(|listener| listener.reach.advertise_host.to_ascii_lowercase()),
+        );
         let tls = self.certificate.tls("--http", security)?;
         let (address, all) = (self.address, &security.listeners);
-        let takes_login = |it: &ListenerSecurity| it.protocol.has_sasl() && !it.needs_certificate();
+        let takes_login = |listener: &ListenerSecurity| {
+            listener.protocol.has_sasl() && !listener.needs_certificate()
+        };
         let has_login = all.iter().any(takes_login);
         let is_closed = self.is_loopback() || security.insecure;
         let why = if !has_login && all.iter().any(ListenerSecurity::needs_certificate) {

@@ -1,8 +1,8 @@
 //! The text that one gets by copying a key or a value from the web UI into a search field.
 //!
-//! The browser indents JSON and spells out invisible characters (`web/bytes.js`), and a search field
-//! turns line breaks into spaces. The functions here do the same, and write each run of white space
-//! as one space.
+//! The browser indents JSON and spells out invisible characters (`web/bytes.js`), and a search
+//! field turns line breaks into spaces. The functions here do the same, and write each run of white
+//! space as one space.
 
 /// A field as the view *Text* shows it.
 pub fn as_text(field: &[u8]) -> String {

@@ -36,7 +36,8 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         [client_id, user, address, &library].into_iter().chain(topics).any(|text| fits(text))
     });
     // Only the magnitude of a rate counts, or the rows would change their places at each refresh.
-    let magnitude = |it: &Client| rate(&it.writes).max(rate(&it.reads)).checked_ilog10();
+    let magnitude =
+        |client: &Client| rate(&client.writes).max(rate(&client.reads)).checked_ilog10();
     all.sort_by_cached_key(|client| Reverse(magnitude(client)));
     let mut answer = json!({ "omitted": cut(&mut all, PAGE_ROWS_MAX), "problem": problem });
     answer["rows"] = all.into_iter().map(|client| row(client, &fits)).collect();

@@ -89,7 +89,8 @@ pub fn settings(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     // The list of letters names their topics, as far as the visitor may know of them.
     let own = all.iter().filter(|setting| {
         let name = setting.name.as_str();
-        name != TOPICS && ["share.", "hutong.", "errors."].iter().any(|it| name.starts_with(it))
+        name != TOPICS
+            && ["share.", "hutong.", "errors."].iter().any(|prefix| name.starts_with(prefix))
     });
     let rows = own.map(|setting| {
         let value = settings::with_unit(setting).unwrap_or_else(|| settings::value(setting));

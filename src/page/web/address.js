@@ -16,7 +16,9 @@ export const withoutRecord = ({ record, topicId, ...query }) => query;
 
 /** Whether two addresses differ in no more than the open record. */
 export function isSameView(...urls) {
-  const [left, right] = urls.map(address).map(({ view, query }) => href(view, withoutRecord(query)));
+  const [left, right] = urls
+    .map(address)
+    .map(({ view, query }) => href(view, withoutRecord(query)));
   return left === right;
 }
 

@@ -2,6 +2,7 @@
 
 import { alertBox, say } from "./dom.js";
 import { sentence } from "./format.js";
+import { watchAge } from "./freshness.js";
 
 const TOKEN = "hutong-session";
 const PERIOD_MS = 1000;
@@ -85,19 +86,24 @@ export const sleep = (millis) => new Promise((wake) => setTimeout(wake, millis))
  * the step's error, or the problem that the step returns.
  */
 export function poll(signal, step, periodMs = PERIOD_MS) {
-  const alert = alertBox();
+  const [alert, age] = [alertBox(), watchAge(signal)];
   async function repeat() {
     while (!signal.aborted) {
       const began = performance.now();
+      let isAnswered = !document.hidden;
       try {
-        if (!document.hidden) say(alert, sentence(await step()));
+        if (isAnswered) say(alert, sentence(await step()));
       } catch (error) {
+        isAnswered = false;
         say(alert, sentence(error.message));
+        if (error.status) age.refuse();
         // Each further try would be a line in the audit log.
         if (error.status === 403) return;
       }
       const took = performance.now() - began;
-      await sleep(Math.min(30_000, Math.max(periodMs - took, took * REST_FACTOR)));
+      const rest = Math.min(30_000, Math.max(periodMs - took, took * REST_FACTOR));
+      if (isAnswered) age.renew(rest + took);
+      await sleep(rest);
     }
   }
   repeat();

@@ -18,7 +18,9 @@ function byPartition(places) {
 function report(all, saved, gone, problem) {
   const unread = all - saved - gone;
   return [
-    saved === all ? `Saved ${plural(all, "record")}.` : `Saved ${count(saved)} of ${plural(all, "record")}.`,
+    saved === all
+      ? `Saved ${plural(all, "record")}.`
+      : `Saved ${count(saved)} of ${plural(all, "record")}.`,
     gone > 0 && `${count(gone)} had expired or been deleted.`,
     unread > 0 && sentence(`${count(unread)} couldn't be read: ${problem}`),
   ]
@@ -38,7 +40,8 @@ export async function saveRecords({ topic, topicId }, places, signal, tell) {
     for (const record of await get("download", { topic, topicId, partition, offsets }, signal)) {
       const place = queue.shift();
       if (!record) gone++;
-      else if (record.problem) problem = `offset ${place.offset} of partition ${partition}: ${record.problem}`;
+      else if (record.problem)
+        problem = `offset ${place.offset} of partition ${partition}: ${record.problem}`;
       else lines.set(place, asLine(topic, partition, record));
       done++;
     }

@@ -42,7 +42,9 @@ function warning(late, isSilent, node) {
   const times = late.map((poll) => poll.answeredAt).filter((at) => at != null);
   const since = times.length ? time(Math.min(...times)).slice(0, 19) : null;
   if (!isSilent)
-    return since ? `Some of what is shown is from ${since}. ${sentence(`${node} has sent nothing newer`)}` : "";
+    return since
+      ? `Some of what is shown is from ${since}. ${sentence(`${node} has sent nothing newer`)}`
+      : "";
   const cure = "Check the network, or open the page of another node.";
   const old = since ? `What is shown is from ${since}. ` : "";
   return `${old}${sentence(`${node} doesn't answer`)} ${cure}`;

@@ -38,4 +38,5 @@ const scope = ({ topic, topicId = "", show = "", from, time, until }) => ({
 export const askRanges = (query, signal) =>
   get("ranges", { ...scope(query), partition: query.partition ?? "" }, signal);
 
-export const askStep = (query, step, signal) => get("records", { ...scope(query), ...step }, signal);
+export const askStep = (query, step, signal) =>
+  get("records", { ...scope(query), ...step }, signal);

@@ -33,7 +33,9 @@ fn listed_for(node: &mut Node, user: &str, mut wanted: WantedClients) -> Vec<Cli
     let mut all = Vec::new();
     loop {
         let ClientPage { clients, next, .. } = page(node, user, &wanted);
-        all.extend(clients.into_iter().filter(|it| it.writes.len() + it.reads.len() > 0));
+        all.extend(
+            clients.into_iter().filter(|client| client.writes.len() + client.reads.len() > 0),
+        );
         let Some(next) = next else { return all };
         wanted.from = next;
     }
@@ -137,7 +139,10 @@ fn consumers_of_all_kinds_are_listed_also_before_their_first_record() {
         assert!(client.writes.is_empty());
     }
     let of_b = listed_for(node, "root", of_topic("b"));
-    assert_eq!(Vec::from_iter(of_b.iter().map(|it| bytes_by_topic(&it.reads))), [[("b", 0)]; 4]);
+    assert_eq!(
+        Vec::from_iter(of_b.iter().map(|client| bytes_by_topic(&client.reads))),
+        [[("b", 0)]; 4]
+    );
 }
 
 #[test]
@@ -157,7 +162,10 @@ fn the_closed_connections_of_a_client_add_up_until_newer_clients_need_the_room()
 
     (0..DEPARTED_CLIENTS_MAX).for_each(|number| _ = run(node, &format!("user-{number}")));
     let all = listed(node);
-    assert!(all.len() == DEPARTED_CLIENTS_MAX && all.iter().all(|it| it.identity.user != "cron"));
+    assert!(
+        all.len() == DEPARTED_CLIENTS_MAX
+            && all.iter().all(|client| client.identity.user != "cron")
+    );
 }
 
 #[test]
@@ -184,7 +192,8 @@ fn a_deleted_topic_is_not_taken_for_a_new_one_of_its_name() {
     node.must(&create_topics(&["a", "b"], 1));
     let new = write(node, client, &["a"], 20);
     let uses = listed(node).remove(0).writes;
-    let uses = BTreeSet::from_iter(uses.iter().map(|it| (&*it.topic, it.is_deleted, it.bytes)));
+    let uses =
+        BTreeSet::from_iter(uses.iter().map(|used| (&*used.topic, used.is_deleted, used.bytes)));
     assert_eq!(Vec::from_iter(uses), [("a", false, new), ("a", true, old)]);
 }
 

@@ -67,7 +67,9 @@ fn assignment(topics: &[&str], user_data: Option<&'static str>, version: i16) ->
 fn form(node: &mut Node, group: &str, protocol_type: &str, [metadata, assigned]: [Bytes; 2]) {
     let (root, mut request) = (node.client("root"), join(group));
     (request.protocol_type, request.protocols[0].metadata) = (text(protocol_type), metadata);
-    let joined = node.ask(root, 3, &request.with_session_timeout_ms(600_000));
+    (request.session_timeout_ms, request.rebalance_timeout_ms) = (600_000, 600_000);
+    let joined = node.ask(root, 3, &request);
+    assert_eq!(joined.error_code, 0);
     let own = sync_group_request::SyncGroupRequestAssignment::default()
         .with_member_id(joined.member_id.clone())
         .with_assignment(assigned);

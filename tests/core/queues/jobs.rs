@@ -49,14 +49,14 @@ fn spans(list: &JobList) -> Vec<(Range<i64>, u16, JobState)> {
 
 #[test]
 fn a_failing_job_has_its_deliveries_its_next_try_and_the_topic_for_its_letter() {
-    let cluster = &mut replicated(&[]);
+    let cluster = &mut replicated(&[(BACKOFF_MS, "0")]);
     fill(cluster, 0..3, 3);
     let mut own = worker(cluster);
     own.poll(cluster, 3);
     own.ack(cluster, &[(0, 0, Accept), (2, 2, Release)]);
     for backoff in ["0", "20000"] {
         configure(cluster, On::Group(G), &[(BACKOFF_MS, backoff)]);
-        assert_eq!(own.drain(cluster).len(), 1);
+        assert_eq!(own.poll(cluster, 1).records.len(), 1);
         own.ack(cluster, &[(2, 2, Release)]);
     }
     fill(cluster, 3..1000, 500);
@@ -92,7 +92,7 @@ fn delivered_jobs_come_first_and_the_list_is_bounded() {
     let dues = [now(cluster) + 600_000, 0];
     fill_with(cluster, 0..2, 1, |at| header("hutong.deliver.at", dues[at as usize]));
     let mut own = worker(cluster);
-    assert_eq!(own.drain(cluster), nth(1, [1]));
+    assert_eq!(own.poll(cluster, 10).records, nth(1, [1]));
     let list = list_of(cluster, G, None, 10);
     let is_in_order = matches!(
         spans(&list)[..],
@@ -186,7 +186,7 @@ fn a_bookmark_keeps_single_sent_letters_and_no_other_group_takes_them() {
     fail_over(cluster);
     let unsent = [(2..3, 0, Ready), (4..5, 0, Ready), (6..10, 0, UNREAD)];
     assert_eq!(spans(&list_of(cluster, BOOKMARK, Some(0), 10)), unsent);
-    assert_eq!(cluster.queue(BOOKMARK, HERE).map(|it| (it.start, it.lag)), Some((2, 6)));
+    assert_eq!(cluster.queue(BOOKMARK, HERE).map(|queue| (queue.start, queue.lag)), Some((2, 6)));
 }
 
 #[test]

@@ -143,7 +143,8 @@ fn a_command_makes_no_part_of_a_change_if_another_is_refused() {
         admin(line);
     }
     // The lines of producers change with the time.
-    let lasting = |text: String| String::from_iter(text.lines().filter(|it| !it.ends_with(" ago")));
+    let lasts = |line: &&str| !line.ends_with(" ago") && !line.ends_with("LAST RECORD");
+    let lasting = |text: String| String::from_iter(text.lines().filter(lasts));
     let lines = ["topic describe own other", "group describe own", "user list"];
     let state = || lines.map(admin).map(lasting);
     let before = state();

@@ -88,7 +88,7 @@ fn a_node_that_does_not_answer_is_named_beside_the_clients_of_the_others() {
     });
     let connections = |printed: &str| {
         let all: Vec<Value> = serde_json::from_str(printed).unwrap_or_default();
-        all.iter().find(|it| it["client_id"] == "process-test")?["connections"].as_u64()
+        all.iter().find(|client| client["client_id"] == "process-test")?["connections"].as_u64()
     };
     wait_until("all nodes are listed", PATIENCE, || {
         let ran = ask(&at, "client list --json");

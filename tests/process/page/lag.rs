@@ -49,7 +49,7 @@ fn a_consumer_that_is_stuck_at_a_first_record_has_lag() {
         let nodes = [Broker::start(1, &[PAGE, METRICS].concat())];
         let at = &nodes[0].address();
         run(at, "topic create t -p 2");
-        (0..2).for_each(|it| drop(produce(at, &format!("t -p {it}"), "a\nb\nc\n")));
+        (0..2).for_each(|partition| drop(produce(at, &format!("t -p {partition}"), "a\nb\nc\n")));
         run(at, "group reset-offsets g --topic t:0 --to-latest --execute");
         let mut config = config(at);
         config.set("group.id", "g").set("group.protocol", protocol);

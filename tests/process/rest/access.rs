@@ -82,7 +82,8 @@ fn a_caller_has_the_rights_and_the_quota_of_its_user() {
     wait_until("the audit log has it all", PATIENCE, || {
         let lines = audit_lines(&dir);
         let of_bob = || lines.iter().filter(|line| line["principal"] == "User:bob");
-        let has_login = |ok: bool| of_bob().any(|it| it["listener"] == "http" && it["ok"] == ok);
+        let has_login =
+            |ok: bool| of_bob().any(|line| line["listener"] == "http" && line["ok"] == ok);
         has_login(true) && has_login(false) && of_bob().any(|line| line["audit"] == "denial")
     });
 

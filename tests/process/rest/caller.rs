@@ -81,7 +81,9 @@ impl Caller {
 
     /// Sends a request again as long as the answer is that nothing was done.
     pub fn send(&self, line: &str, body: &[u8]) -> Reply {
-        wait_for(line, PATIENCE, || Some(self.try_send(line, body)).filter(|it| it.status != 503))
+        wait_for(line, PATIENCE, || {
+            Some(self.try_send(line, body)).filter(|reply| reply.status != 503)
+        })
     }
 
     pub fn post(&self, path: &str, body: impl AsRef<[u8]>) -> Reply {

@@ -20,7 +20,9 @@ fn any_node_answers_and_no_status_lies() {
         *statuses.entry(value.clone()).or_insert(caller.try_send(&line, value.as_bytes()).status)
     };
     let mut write_through = |callers: &[Caller]| {
-        for (caller, partition) in callers.iter().flat_map(|it| (0..3).map(move |at| (it, at))) {
+        for (caller, partition) in
+            callers.iter().flat_map(|caller| (0..3).map(move |at| (caller, at)))
+        {
             wait_until("a record is written", LONG_PATIENCE, || write(caller, partition) == 200);
         }
     };
@@ -45,7 +47,7 @@ fn any_node_answers_and_no_status_lies() {
 
     read.extend(Caller::at(&nodes.all[1]).read_all("t", &cursor).0);
     for (value, status) in statuses.into_iter().chain(alone) {
-        let times = values(&read).iter().filter(|it| **it == value).count();
+        let times = values(&read).iter().filter(|found| **found == value).count();
         let is_true = times == usize::from(status == 200) || (status, times) == (504, 1);
         assert!(is_true, "{value} has got {status}, and is read {times} times");
     }

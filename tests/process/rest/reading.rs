@@ -37,6 +37,7 @@ fn a_cursor_gives_each_record_once_and_partitions_take_turns() {
     for (query, status, words) in [
         (&end[..end.len() - 1], 400, "cursor can't be read"),
         (&format!("{end}&from=end"), 400, "leave from"),
+        ("from=1799210491", 400, "write @ before a time"),
         ("wait=1h", 400, "at most 30s"),
         ("partition=3", 404, "no partition 3"),
     ] {
@@ -47,8 +48,9 @@ fn a_cursor_gives_each_record_once_and_partitions_take_turns() {
     // A long poll finds a record in a partition that is added while it waits.
     std::thread::scope(|scope| {
         let poll = || Some(caller.get(&format!("t/records?{end}&wait=20s")).ok()["records"].take());
-        let waiting =
-            scope.spawn(move || wait_for("it", PATIENCE, || poll().filter(|it| it[0].is_object())));
+        let waiting = scope.spawn(move || {
+            wait_for("it", PATIENCE, || poll().filter(|records| records[0].is_object()))
+        });
         run(&broker.address(), "topic alter t --partitions 4");
         caller.post("t/records?partition=3", "late").ok();
         assert_eq!(values(waiting.join().unwrap().as_array().unwrap()), ["late"]);

@@ -30,7 +30,9 @@ fn the_openapi_file_has_the_routes_and_parameters_of_the_port() {
         for (method, operation) in methods.as_object().unwrap() {
             let route = format!("{} {path}", method.to_uppercase());
             let all = operation["parameters"].as_array().into_iter().flatten().map(resolved);
-            let names = all.filter(|it| it["in"] == "query").map(|it| it["name"].as_str().unwrap());
+            let names = all
+                .filter(|parameter| parameter["in"] == "query")
+                .map(|parameter| parameter["name"].as_str().unwrap());
             let line = route.replace(['{', '}'], "") + "?unknown";
             assert_eq!(listed(&line, "takes "), names.map(String::from).collect(), "{route}");
             routes.insert(route);
@@ -101,7 +103,9 @@ fn dev_opens_the_port_without_a_thread_and_only_warns_if_it_is_taken() {
             let all = fs::read_dir(format!("/proc/{}/task", broker.pid())).unwrap().flatten();
             let names = all.filter_map(|task| fs::read_to_string(task.path().join("comm")).ok());
             names
-                .filter(|name| ["http", "page", "tokio"].iter().any(|it| name.starts_with(it)))
+                .filter(|name| {
+                    ["http", "page", "tokio"].iter().any(|prefix| name.starts_with(prefix))
+                })
                 .count()
         };
         assert!(http_threads(&first) <= 1);

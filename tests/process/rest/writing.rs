@@ -38,7 +38,8 @@ fn each_form_writes_what_a_kafka_client_reads_at_the_told_offset() {
     });
     let of = |key: &[u8]| partition_of_key(key, 5);
     let headers = json!([
-        { "key": "to", "value": "a@b c" }, { "key": "none", "value": null }, { "key": "to", "value": "" }
+        { "key": "to", "value": "a@b c" }, { "key": "none", "value": null },
+        { "key": "to", "value": "" }
     ]);
     let wanted = [
         json!({ "partition": of(b"a+b\xff"), "key_base64": "YSti/w==", "value_base64": "AP8NCg==",
@@ -54,11 +55,12 @@ fn each_form_writes_what_a_kafka_client_reads_at_the_told_offset() {
     ];
     let printed = consume(&broker.address(), "t --json");
     let stored =
-        Vec::from_iter(printed.lines().map(|it| serde_json::from_str::<Value>(it).unwrap()));
+        Vec::from_iter(printed.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()));
     assert_eq!((stored.len(), places.concat().len()), (wanted.len(), wanted.len()));
     for (place, wanted) in places.concat().iter().zip(wanted) {
-        let is_there =
-            |it: &&Value| ["partition", "offset"].iter().all(|name| it[name] == place[name]);
+        let is_there = |record: &&Value| {
+            ["partition", "offset"].iter().all(|name| record[name] == place[name])
+        };
         let record = stored.iter().find(is_there).unwrap();
         for (name, value) in wanted.as_object().unwrap() {
             assert_eq!(record.get(name), Some(value), "{name} of {record}");
@@ -99,6 +101,9 @@ fn bad_input_gets_its_cause_and_nothing_is_written() {
     for (header, path, body, status, words) in [
         ("A: b", "t/batch", "", 400, "no records"),
         ("Content-Encoding: gzip", "t/batch", "x", 415, "uncompressed"),
+        ("Content-Encoding: gzip", "t/records?key=a", "x", 415, "uncompressed"),
+        ("Hutong-Kye: a", "t/records?key=a", "x", 400, "no header hutong-kye"),
+        ("Hutong-Key: a", "t/batch", r#"{"key":1,"value":1}"#, 400, "only counts at"),
         ("A: b", "t/records?kye=a", "x", 400, "no parameter 'kye'"),
         ("Hutong-Key: a", "t/records?key=b", "x", 400, "given twice"),
         ("Hutong-Tombstone: true", "t/records?key=b", "x", 400, "empty body"),
@@ -119,6 +124,18 @@ fn bad_input_gets_its_cause_and_nothing_is_written() {
     let many = (0..100).map(|number| format!("{{\"key\":1,\"value\":\"{number:050}\"}}"));
     let offsets = caller.post("t/batch", String::from_iter(many)).ok()["offsets"].take();
     assert!((0..100).all(|number| offsets[number]["offset"] == number));
+}
+
+#[test]
+fn json_may_have_a_byte_order_mark_and_be_in_utf_16() {
+    let (_broker, caller, mut client) = start(1, "");
+    client.create_topic("t", 1, &[]);
+    let marked = |json: &str| format!("\u{feff}{json}\r\n");
+    let line = marked(r#"{"value":"Zoë"}"#);
+    caller.post("t/batch", Vec::from_iter(line.encode_utf16().flat_map(u16::to_le_bytes))).ok();
+    caller.with(JSON_2).post("t", marked(r#"{"records":[{"value":7}]}"#)).ok();
+    let (records, _) = caller.read_all("t", "");
+    assert_eq!(Vec::from_iter(records.iter().map(|record| &record["value"])), ["Zoë", "7"]);
 }
 
 #[test]

@@ -123,7 +123,7 @@ impl Catalog {
             self.remove_trashed(since).expect("it was checked");
         let foreign_from = (has_successor || *topic.name != **name).then_some(floor);
         let mut keys = topic.keys();
-        let (owner, copies) = replaced.map(|it| self.withdraw(&it.id, terms)).unzip();
+        let (owner, copies) = replaced.map(|replaced| self.withdraw(&replaced.id, terms)).unzip();
         self.bring_back(topic, name, foreign_from, terms);
         if let Some((owner, Replaced { new_name, .. })) = owner.zip(replaced) {
             keys.extend(owner.keys());

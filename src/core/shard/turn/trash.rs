@@ -47,7 +47,8 @@ impl Shard {
         let may_purge = leads && !catalog.broker_config().holds_retention;
         let Some(evidence) = self.gate.evidence(now).filter(|_| may_purge) else { return };
         let expired = catalog.trash().iter().filter(|trashed| evidence.has_expired(trashed));
-        let expired = expired.map(|it| Expiry { since: it.since, ms: it.topic.config.trash_ms });
+        let expired = expired
+            .map(|trashed| Expiry { since: trashed.since, ms: trashed.topic.config.trash_ms });
         let expired = Vec::from_iter(expired.take(EXPIRIES_PER_COMMAND_MAX));
         if !expired.is_empty() {
             self.propose_purge(TrashChange::Expire(expired));

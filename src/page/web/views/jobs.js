@@ -106,7 +106,8 @@ function jobs({ group, topic, partition, from }, signal) {
     const later = last && { group, ...only, from: last.offset + 1 };
     const note = only.topic
       ? `These are the jobs of partition ${partition} from offset ${only.from} on.`
-      : answer.hasMore && "There are more jobs. A partition's number above leads to all of its jobs.";
+      : answer.hasMore &&
+        "There are more jobs. A partition's number above leads to all of its jobs.";
     table.show(answer, [
       note && muted(note),
       only.topic && link("All partitions", "group", { group }),
@@ -174,7 +175,10 @@ function letters(group, signal) {
     button(text, () => {
       from = to();
     });
-  const [first, later] = [turn("First letters", () => ({})), turn("Later letters", () => shown.next)];
+  const [first, later] = [
+    turn("First letters", () => ({})),
+    turn("Later letters", () => shown.next),
+  ];
   const pager = h("div", { class: "bar", hidden: true }, muted(), first, later);
   table.element.append(pager);
 
@@ -202,5 +206,9 @@ function settings(group, signal) {
 export function queueParts(query, signal) {
   const [warnings, unfinished] = jobs(query, signal);
   const { group } = query;
-  return { warnings, lists: [unfinished, letters(group, signal)], settings: settings(group, signal) };
+  return {
+    warnings,
+    lists: [unfinished, letters(group, signal)],
+    settings: settings(group, signal),
+  };
 }

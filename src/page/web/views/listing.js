@@ -1,7 +1,7 @@
 // The table of the records that a search has found, and the button that saves them.
 
-import { saveRecords } from "../download.js";
 import { alertBox, button, h, say } from "../dom.js";
+import { saveRecords } from "../download.js";
 import { count, plural, sentence, size, time } from "../format.js";
 import { scroller } from "../table.js";
 import { preview, previewKey, ZONE } from "./record.js";

@@ -36,7 +36,11 @@ class Ends {
     if (answer.topicId !== this.topicId) this.#begin(answer);
     await this.#findUnknown(answer);
     const known = answer.ranges.filter(([number]) => !this.#unknown.has(number));
-    const cut = ([number, from, to]) => [number, Math.max(from, this.#offsets.get(number) ?? 0), to];
+    const cut = ([number, from, to]) => [
+      number,
+      Math.max(from, this.#offsets.get(number) ?? 0),
+      to,
+    ];
     return { ...answer, ranges: known.map(cut) };
   }
 
@@ -95,7 +99,8 @@ export function live(query, open, signal) {
     const { unfinished, canRetry } = search;
     for (const range of ranges) {
       const [number] = range;
-      const isUntouched = unfinished.has(number) && !found.some((it) => it.partition === number);
+      const isUntouched =
+        unfinished.has(number) && !found.some((record) => record.partition === number);
       // What a failure has held up is read in the next refresh.
       if (isUntouched && canRetry) continue;
       ends.pass(range);
@@ -110,7 +115,10 @@ export function live(query, open, signal) {
       hasSkipped ? " Some came too fast, and are left out." : "",
       listing.cut,
     ];
-    say(listing.status, `${plural(listing.found, "new record")}. Waiting for more…${notes.join("")}`);
+    say(
+      listing.status,
+      `${plural(listing.found, "new record")}. Waiting for more…${notes.join("")}`,
+    );
     return search.problem || answer.problem;
   }
 

@@ -12,7 +12,9 @@ const named = (nodes) => (nodes ? `node${nodes.length > 1 ? "s" : ""} ${sorted(n
 
 function target({ from_nodes: from, to_nodes: to }) {
   if (!from || !to || sorted(from) !== sorted(to)) return named(to);
-  return from[0] === to[0] ? `another journal on ${named(to)}` : `${named(to)}, led by node ${to[0]}`;
+  return from[0] === to[0]
+    ? `another journal on ${named(to)}`
+    : `${named(to)}, led by node ${to[0]}`;
 }
 
 const PROGRESS = [
@@ -32,7 +34,10 @@ const topicOf = ({ topic }) => link(visible(topic), "topic", { topic, tab: "Part
 
 /** Returns a table of the moves of all topics, and a function to fill it. */
 export const allMoves = () =>
-  occasional("Moves of partitions", [{ title: "Topic", cell: topicOf, style: "name" }, ...PROGRESS]);
+  occasional("Moves of partitions", [
+    { title: "Topic", cell: topicOf, style: "name" },
+    ...PROGRESS,
+  ]);
 
 /** The moves of one topic. A cancelled move stays listed for good, so it is only shown if wanted. */
 export function moves(topic, withCancelled, signal) {

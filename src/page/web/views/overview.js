@@ -46,7 +46,8 @@ function tiles({ cluster, topics, records, produced, fetched }) {
   const { mayDescribe } = cluster;
   const lacking = (key) => topics.rows.filter((row) => row[key] == null).length + topics.omitted;
   const silent = cluster.rows.filter((row) => mayDescribe && !row.pulse).map((row) => row.node);
-  const nodes = silent.length > 1 ? plural(silent.length, "node") : silent.length > 0 && `node ${silent}`;
+  const nodes =
+    silent.length > 1 ? plural(silent.length, "node") : silent.length > 0 && `node ${silent}`;
   const sized = topics.rows.filter((row) => !mayDescribe || row.bytes != null);
   return [
     tile("Records/s", count(records.at(-1)), [

@@ -79,7 +79,7 @@ function results(query, open, signal) {
     say(alert, sentence(await fill().catch((error) => error.message)));
     say(status, search ? summary(search, listing) : "");
     [more.ariaDisabled, meter.hidden] = [null, true];
-    listing.hasMore = !search || !search.isDone || search.canRetry;
+    listing.hasMore = !search?.isDone || search.canRetry;
     more.hidden = !listing.hasMore;
     say(more, search?.isDone === false ? "More" : "Try again");
   }

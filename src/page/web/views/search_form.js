@@ -17,7 +17,14 @@ const KEY_FORMS = {
 function timeInput(name, given, more) {
   const millis = new Date(given).getTime();
   const value = Number.isNaN(millis) ? null : time(millis).slice(0, 19).replace(" ", "T");
-  const input = h("input", { name, value, type: "datetime-local", step: 1, max: "9999-12-31T23:59", ...more });
+  const input = h("input", {
+    name,
+    value,
+    type: "datetime-local",
+    step: 1,
+    max: "9999-12-31T23:59",
+    ...more,
+  });
   const first = input.value;
   // When summer time ends, a local time names two moments. So an unchanged field keeps its own.
   const utc = () => new Date(input.value === first ? millis : input.value).toISOString();

@@ -8,6 +8,7 @@ import { numbers, polledTable, Table } from "../table.js";
 import { alterTopic, deleteTopic, sendRecord } from "./changes.js";
 import { producers } from "./clients.js";
 import { GROUPS } from "./groups.js";
+import { moves } from "./moves.js";
 import { records } from "./records.js";
 import { GROWTH } from "./topics.js";
 
@@ -86,6 +87,7 @@ export function topic({ topic = "", tab, ...query }, signal) {
   const [open, bar] = tabs("Topic", TABS, tab, "topic", { topic });
   return [
     heading(visible(topic), sendRecord(topic), alterTopic(topic), deleteTopic(topic)),
+    moves(topic, open === "Partitions", signal),
     bar,
     ...TABS[open]({ topic, ...query }, signal),
   ];

@@ -47,7 +47,11 @@ function ofNodes(answer, before) {
   const isLost = 2 * down.length >= nodes;
   const isStopped = leaderless > 0 && (isLost || before?.leaderless > 0);
   return [
-    isLost && line("bad", `The majority is lost. ${named(down)} down, or cut off from node ${node}, which serves this page.`),
+    isLost &&
+      line(
+        "bad",
+        `The majority is lost. ${named(down)} down, or cut off from node ${node}, which serves this page.`,
+      ),
     !isLost && down.length > 0 && line("warn", `${named(down)} down. The others go on.`),
     isStopped && ofLeaderless(answer),
     full.length > 0 &&

@@ -14,7 +14,8 @@ pub fn falsified(lie: Lie, message: &ShardMessage, to: &Receiver<'_>) -> Option<
             ShardMessage::Applied { version, command },
         ) => {
             let Command::Trash(TrashChange::Put { id, terms, .. }) = command else { return None };
-            let mut groups = to.catalog.topic_by_id(id)?.partitions.iter().map(|it| it.group);
+            let mut groups =
+                to.catalog.topic_by_id(id)?.partitions.iter().map(|partition| partition.group);
             let has_partition = groups.any(|group| shard_of_group(group, to.shards) == to.shard);
             let command = Command::DeleteTopic { id: *id, terms: terms.clone() };
             (has_partition == (lie == Lie::DropsTrashedPartitions))

@@ -270,7 +270,9 @@ impl AdminRequests {
         let of_request = self.deadlines.first().map(|(deadline, _)| *deadline);
         match self.losses.next_deadline() {
             None => of_request,
-            Some(of_question) => Some(of_request.map_or(of_question, |it| it.min(of_question))),
+            Some(of_question) => {
+                Some(of_request.map_or(of_question, |deadline| deadline.min(of_question)))
+            }
         }
     }
 }

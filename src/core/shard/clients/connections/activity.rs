@@ -173,7 +173,7 @@ impl Connections {
     ) -> bool {
         let Some(slot) = self.slot_of(id) else { return false };
         let connection = self.slots.get_mut(slot);
-        let flow = connection.and_then(|it| it.activity.flows(direction).get_mut(topic));
+        let flow = connection.and_then(|open| open.activity.flows(direction).get_mut(topic));
         let Some(flow) = flow else { return false };
         // Only a read can be empty, so the compiler drops this comparison for writes.
         if matches!(direction, Direction::Write) || bytes > 0 {
@@ -221,7 +221,7 @@ impl Connections {
     /// that have departed. Each keeps its place while others come and go.
     pub(crate) fn clients_from(&self, from: u64) -> impl Iterator<Item = Listed<'_>> {
         let open = (from..self.slots.capacity() as u64).filter_map(|place| {
-            let open = self.slots.get(place as usize).filter(|it| it.next_request > 0)?;
+            let open = self.slots.get(place as usize).filter(|slot| slot.next_request > 0)?;
             Some(Listed { place, connection: Some(open.id), activity: &open.activity })
         });
         let end = DEPARTED_FROM + self.departed.slots.capacity() as u64;
