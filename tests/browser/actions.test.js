@@ -119,9 +119,11 @@ test("a reset sets the offsets of its preview, also in one partition", async () 
   await click("Preview");
   await see("All must stay stopped");
   await loseAnswer("Reset offsets");
+  assert.deepEqual(committed("shown"), [10, 7]);
+  node.run("consume shown --group shown --count 1");
   await click("Reset offsets");
   await closed();
-  assert.deepEqual(committed("shown"), [10, 7]);
+  assert.deepEqual(committed("shown"), [10, 8]);
 
   await click("Reset offsets");
   await choose("to", "latest");
@@ -140,6 +142,13 @@ test("a reset sets the offsets of its preview, also in one partition", async () 
   await see("no longer has the offset 0, so nothing is changed");
   await button("Preview").waitFor();
   assert.deepEqual(committed("shown"), [10, 10]);
+
+  await click("Preview");
+  await see("New offsets");
+  node.run("topic delete shown");
+  readAll("shown");
+  await click("Reset offsets");
+  await see("A topic was deleted meanwhile");
 });
 
 test("neither Enter nor a double click confirms a preview, which names running consumers", async () => {

@@ -139,11 +139,15 @@ pub fn run(cluster: &mut Cluster, args: &JobsArgs) -> Result<()> {
 }
 
 fn to_text(group: &str, Told { unfinished, jobs, letters, settings: set }: &Told) -> String {
+    let count = (!letters.hides_some).then_some(letters.count);
     let mut text = format!(
         "{group}  unfinished jobs {}  dead letters {}\n",
         or_dash(*unfinished),
-        up_to(letters.count.is_bound, letters.count.letters.to_string())
+        or_dash(count.map(|count| up_to(count.is_bound, count.letters.to_string())))
     );
+    if letters.hides_some {
+        text += "  To see all dead letters, you need the right DESCRIBE on their topics.\n";
+    }
     if jobs.is_paused {
         text += "  The queue is paused: set hutong.paused=false to let it go on.\n";
     }
@@ -211,7 +215,7 @@ fn to_json(group: &str, Told { unfinished, jobs, letters, settings: set }: &Told
         "letter_problems": jobs.obstacles,
         "jobs": listed.collect::<Value>(),
         "more_jobs": jobs.has_more,
-        "dead_letters": letters.count.letters,
+        "dead_letters": (!letters.hides_some).then_some(letters.count.letters),
         "letters": unsent.collect::<Value>(),
         "configs": set.as_deref().map(settings::to_json),
     })

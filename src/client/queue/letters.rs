@@ -51,7 +51,8 @@ pub fn count(
     all: &[Standing],
     ends: &Offsets,
 ) -> Option<Count> {
-    let (told, id) = (group.letters.as_ref()?, bookmark_of(&group.id));
+    let told = group.letters.as_ref().filter(|told| !told.hides_some)?;
+    let id = bookmark_of(&group.id);
     let bookmark = match all.binary_search_by(|listed| listed.id.cmp(&id)) {
         _ if !told.has_bookmark || told.topics.is_empty() => &Queues::new(),
         Ok(at) if all[at].letters.is_some() => &all[at].queues,
@@ -100,6 +101,8 @@ pub struct Extent {
 #[derive(Debug)]
 pub struct Unsent<T> {
     pub count: Count,
+    /// Whether all this leaves out topics that the user may not describe.
+    pub hides_some: bool,
     pub topics: Vec<Extent>,
     /// The first letters that the user may read, by topic, partition and offset.
     pub first: Vec<Letter<T>>,
@@ -130,8 +133,13 @@ pub fn unsent<T>(
     let bookmark =
         if told.has_bookmark { Bookmark::read(cluster, page.group)? } else { Bookmark::default() };
     let all_ends = offsets(cluster, topics);
-    let mut unsent =
-        Unsent { count: Count::default(), topics: Vec::new(), first: Vec::new(), next: None };
+    let mut unsent = Unsent {
+        count: Count::default(),
+        hides_some: told.hides_some,
+        topics: Vec::new(),
+        first: Vec::new(),
+        next: None,
+    };
     let by_name = BTreeMap::from_iter(told.topics.iter().map(|topic| (&*topic.name, topic)));
     for (name, topic) in by_name {
         let found =

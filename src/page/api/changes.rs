@@ -4,8 +4,8 @@
 //! A request names exactly what the visitor has confirmed: the offsets of a preview, a topic's id,
 //! a transaction's start, or a producer id. So a browser may repeat it after a lost answer.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::Context;
@@ -15,7 +15,7 @@ use super::{Form, Handler, Problem, Result, Visitor, table, trash, unknown};
 use hutong_client::cluster::{Cluster, Key, topic};
 use hutong_client::group::consumer_group;
 use hutong_client::group::coordinator::Committed;
-use hutong_client::group::reset::{Reset, Target};
+use hutong_client::group::reset::{Reset, Target, topic_names};
 use hutong_client::losses::{self, losses};
 use hutong_client::produce::{Entry, Receipts, SendOptions, Sender, new_producer};
 use hutong_client::records::retry::RetryTimeout;
@@ -272,8 +272,8 @@ fn send_record(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
 }
 
 /// Plans a reset of a `group`, which a `topic` and a `partition` may limit. The answer has a table
-/// of old and new offsets, the number of the group's `members`, and all new `offsets` in the form
-/// that the change takes.
+/// of old and new offsets, and the number of the group's `members`. The change takes the rest: all
+/// new `offsets`, the `topicIds`, and a random name of this `preview`.
 pub fn preview_reset(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let target = match form.text("to") {
         "earliest" => Target::Offset(0),
@@ -285,6 +285,7 @@ pub fn preview_reset(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     };
     let reset = Reset::new(&mut visitor.cluster, form.text("group"), false)?;
     let chosen = chosen_partitions(visitor, form, &reset)?;
+    let ids = topic_ids(visitor, &chosen)?;
     let new = reset.plan(&mut visitor.cluster, &chosen, &target)?;
     let rows = new.iter().map(|(key @ (topic, partition), new)| {
         let old = reset.old.get(key);
@@ -294,7 +295,16 @@ pub fn preview_reset(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let mut answer = table(form, rows);
     answer["members"] = group.map_or(0, |group| group.members.len()).into();
     answer["offsets"] = write_offsets(&new).into();
+    answer["topicIds"] = ids.into();
+    answer["preview"] = fastrand::u128(..).to_string().into();
     Ok(answer)
+}
+
+/// The ids that the topics of these partitions have now, as one text.
+fn topic_ids(visitor: &mut Visitor<'_>, partitions: &BTreeSet<Key>) -> Result<String> {
+    let topics = visitor.topics(Some(&topic_names(partitions.iter())))?;
+    let ids = BTreeSet::from_iter(topics.iter().map(|topic| topic.topic_id.to_string()));
+    Ok(Vec::from_iter(ids).join(","))
 }
 
 fn chosen_partitions(
@@ -346,14 +356,28 @@ fn read_offsets(text: &str) -> Option<Committed> {
     Some(offsets)
 }
 
-/// Sets the `offsets` of a preview, and no others.
+/// The last previews whose offsets this node has set. A repeated request must not set them again,
+/// since consumers may have gone on meanwhile.
+static APPLIED: Mutex<VecDeque<u128>> = Mutex::new(VecDeque::new());
+const APPLIED_MAX: usize = 1000;
+
+/// Sets the `offsets` of a `preview` once, and no others.
 fn reset_offsets(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
-    let (group, cluster) = (confirmed(form, "group")?, &mut visitor.cluster);
+    let (group, preview) = (confirmed(form, "group")?, form.optional::<u128>("preview")?);
+    let applied = || APPLIED.lock().unwrap_or_else(PoisonError::into_inner);
+    if preview.is_some_and(|preview| applied().contains(&preview)) {
+        return Ok(Value::Null);
+    }
     let new = read_offsets(form.text("offsets"))
         .ok_or_else(|| Problem::Bad("the new offsets are missing: ask for a preview".into()))?;
+    let chosen = new.keys().cloned().collect();
+    if preview.is_some() && topic_ids(visitor, &chosen)? != form.text("topicIds") {
+        let why = "a topic was deleted meanwhile, so nothing is changed: ask for a new preview";
+        return Err(Problem::Bad(why.into()));
+    }
+    let cluster = &mut visitor.cluster;
     let reset = Reset::new(cluster, group, false)?;
     // At an offset that retention has passed since the preview, a consumer may skip to the end.
-    let chosen = new.keys().cloned().collect();
     let readable = reset.plan(cluster, &chosen, &Target::Each(new.clone()))?;
     if let Some(((name, partition), offset)) = new.iter().find(|(key, at)| readable[*key] != **at) {
         return Err(Problem::Bad(format!(
@@ -363,6 +387,11 @@ fn reset_offsets(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         )));
     }
     reset.execute(cluster, &new)?;
+    let mut applied = applied();
+    applied.extend(preview);
+    if applied.len() > APPLIED_MAX {
+        applied.pop_front();
+    }
     Ok(Value::Null)
 }
 

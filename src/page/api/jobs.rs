@@ -135,6 +135,7 @@ pub fn letters(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     Ok(json!({
         "count": unsent.count.letters,
         "isBound": unsent.count.is_bound,
+        "hidesSome": unsent.hides_some,
         "topics": topics.collect::<Value>(),
         "rows": rows.collect::<Value>(),
         "next": next,

@@ -6,7 +6,7 @@ import { watchAge } from "./freshness.js";
 
 const TOKEN = "hutong-session";
 const PERIOD_MS = 1000;
-/** After a slow answer the pause is this much longer, so that a large cluster isn't kept busy. */
+/** After slow answers the pause is this much longer, so that a large cluster isn't kept busy. */
 const REST_FACTOR = 4;
 /** After this time without an answer, the outcome of a change counts as unknown. */
 const CHANGE_MS = 60_000;
@@ -88,6 +88,7 @@ export const sleep = (millis) => new Promise((wake) => setTimeout(wake, millis))
 export function poll(signal, step, periodMs = PERIOD_MS) {
   const [alert, age] = [alertBox(), watchAge(signal)];
   async function repeat() {
+    let tookBefore = 0;
     while (!signal.aborted) {
       const began = performance.now();
       let isAnswered = !document.hidden;
@@ -101,7 +102,10 @@ export function poll(signal, step, periodMs = PERIOD_MS) {
         if (error.status === 403) return;
       }
       const took = performance.now() - began;
-      const rest = Math.min(30_000, Math.max(periodMs - took, took * REST_FACTOR));
+      // One slow answer mostly means that a node has just failed, and the next one tells which.
+      const usual = Math.min(took, tookBefore);
+      const rest = Math.min(30_000, Math.max(periodMs - took, usual * REST_FACTOR));
+      tookBefore = took;
       if (isAnswered) age.renew(rest + took);
       await sleep(rest);
     }

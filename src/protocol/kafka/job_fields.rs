@@ -286,6 +286,8 @@ pub struct LetterTopic {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LetterTopics {
     pub topics: Vec<LetterTopic>,
+    /// Whether there are further topics, which the client may not describe.
+    pub hides_some: bool,
     /// Whether the group has a bookmark, and the client may describe it.
     pub has_bookmark: bool,
     /// Whether the client may read the group's settings.
@@ -295,7 +297,8 @@ pub struct LetterTopics {
 impl LetterTopics {
     /// Encodes the value for its tagged field.
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = vec![self.has_bookmark.into(), self.has_settings.into()];
+        let mut out =
+            Vec::from([self.hides_some, self.has_bookmark, self.has_settings].map(u8::from));
         put_list(&mut out, &self.topics, |out, topic| {
             put_text(out, &topic.name);
             out.extend([topic.is_shared, topic.is_readable].map(u8::from));
@@ -306,12 +309,13 @@ impl LetterTopics {
     /// Reads what `encode` wrote.
     pub fn decode(bytes: &[u8]) -> Result<LetterTopics, DecodeError> {
         let reader = &mut Reader::new(bytes);
+        let hides_some = reader.boolean()?;
         let (has_bookmark, has_settings) = (reader.boolean()?, reader.boolean()?);
         let topics = read_list(reader, usize::MAX, |reader| {
             let name = read_text(reader)?;
             Ok(LetterTopic { name, is_shared: reader.boolean()?, is_readable: reader.boolean()? })
         })?;
-        Ok(LetterTopics { topics, has_bookmark, has_settings })
+        Ok(LetterTopics { topics, hides_some, has_bookmark, has_settings })
     }
 }
 

@@ -222,7 +222,9 @@ fn a_client_only_learns_of_the_topics_that_it_may_describe() {
     let mut letter_topics = |user| {
         let group = node.ask_as(user, &request).groups.remove(0);
         let field = group.unknown_tagged_fields.get(&LETTERS_TAG);
-        field.map(|field| LetterTopics::decode(field).unwrap().topics.len())
+        let told = field.map(|field| LetterTopics::decode(field).unwrap());
+        told.map(|told| (told.topics.len(), told.hides_some))
     };
-    assert_eq!(["ann", "bob", "eve"].map(&mut letter_topics), [Some(1), Some(0), None]);
+    let expected = [Some((1, false)), Some((0, true)), None];
+    assert_eq!(["ann", "bob", "eve"].map(&mut letter_topics), expected);
 }

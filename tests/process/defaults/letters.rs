@@ -79,6 +79,13 @@ fn sending_letters_back_fails_if_a_job_is_gone() {
     produce(at, "t", "c\n");
     reject_all(at, "g", "t");
     run(at, "topic delete t");
+    for _ in 0..2 {
+        ask(at, "group resend-dead g").expect(1, "topic t is in the trash");
+    }
+    run(at, "topic undelete t");
+    ask(at, "group resend-dead g").expect(0, "1 dead letter");
+    reject_all(at, "g", "t");
+    run(at, "topic delete t --purge");
     ask(at, "group resend-dead g").expect(1, "topic t is gone");
 }
 

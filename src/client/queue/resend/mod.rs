@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, ensure};
 
 use self::replaced::CurrentValues;
 use super::bookmark::{Bookmark, Progress};
@@ -23,6 +23,7 @@ use crate::records::leaders::Leaders;
 use crate::records::retry::RetryTimeout;
 use crate::records::{FetchOptions, Fetched, Record, fetch};
 use crate::topic::offsets::{EARLIEST, Ends, list_offsets, offsets};
+use crate::topic::trash::trash;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::queue_headers::{
     DELIVER_AT, LETTER_COPY, LETTER_PREFIX, LETTER_SOURCE, of_letter,
@@ -317,6 +318,14 @@ impl<'a> Resender<'a> {
         let Some(leaders) =
             self.retry_timeout.retry(|| Leaders::find(self.cluster, topic, false))?
         else {
+            // The bookmark must stay before letters that can still be sent.
+            let deleted = self.retry_timeout.retry(|| trash(self.cluster))?.topics;
+            ensure!(
+                deleted.iter().all(|deleted| deleted.name != *topic),
+                "topic {} is in the trash, so its letters wait: bring it back with 'hutong topic \
+                 undelete', or give it up with 'hutong topic purge'",
+                printable(topic)
+            );
             self.outcome.gone += letters.len();
             let (topic, letters) = (printable(topic), count_letters(letters.len()));
             (self.complain)(&format!("topic {topic} is gone, so {letters} can't be sent back"));

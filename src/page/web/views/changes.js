@@ -186,9 +186,9 @@ export const resetOffsets = (group) =>
     prepare: ({ time: at, ...rest }) => (at ? { ...rest, at: new Date(at).getTime() } : rest),
     async preview(fields) {
       const table = new Table(PREVIEW);
-      const { members, offsets, ...answer } = await get("reset", fields);
+      const { members, offsets, topicIds, preview, ...answer } = await get("reset", fields);
       table.show(answer);
-      return { shown: [table.element, mustStop(members)], fields: { offsets } };
+      return { shown: [table.element, mustStop(members)], fields: { offsets, topicIds, preview } };
     },
   }));
 

@@ -187,8 +187,13 @@ function letters(group, signal) {
     const { topics, isBound, next } = shown;
     const links = topics.flatMap(({ name }) => [", ", topicLink(name)]).slice(1);
     const amount = sentence(`${upTo(isBound, plural(shown.count, "letter"))} not sent back`);
-    const empty = shown.count > 0 && "no letter is listed here: that needs the right READ on them";
-    table.show({ ...shown, empty }, [topics.length > 0 && muted(amount, " All letters: ", links)]);
+    const hidden =
+      shown.hidesSome && "to see all letters, you need the right DESCRIBE on their topics";
+    const empty =
+      hidden || (shown.count > 0 && "no letter is listed here: that needs the right READ on them");
+    table.show({ ...shown, empty }, [
+      topics.length > 0 && muted(amount, " ", sentence(hidden || ""), " All letters: ", links),
+    ]);
     all.hidden = shown.count === 0;
     [first.hidden, later.hidden] = [!from?.topic, !next];
     pager.hidden = first.hidden && later.hidden;

@@ -158,9 +158,9 @@ impl<'a> Sharing<'a> {
         let made = catalog.describe_letter_topics(id).map(|setting| setting.value);
         let made = made.as_deref().unwrap_or_default().split(',');
         let all = made.filter(|name| Some(*name) != named).chain(named);
-        let seen =
-            all.filter(|name| catalog.topic(name.as_bytes()).is_some() && rights.sees_topic(name));
-        let topics = seen.map(|name| LetterTopic {
+        let existing = all.filter(|name| catalog.topic(name.as_bytes()).is_some());
+        let (seen, hidden): (Vec<_>, Vec<_>) = existing.partition(|name| rights.sees_topic(name));
+        let topics = seen.into_iter().map(|name| LetterTopic {
             name: name.to_owned(),
             is_shared: Some(name) == named
                 && namers.get_or_insert_with(|| count_namers(catalog)).get(name) > Some(&1),
@@ -168,6 +168,7 @@ impl<'a> Sharing<'a> {
         });
         LetterTopics {
             topics: topics.collect(),
+            hides_some: !hidden.is_empty(),
             has_bookmark: catalog.share_groups().get(&bookmark).is_some()
                 && rights.has(ResourceKind::Group, &bookmark),
             has_settings: rights.for_api(ApiKey::DescribeConfigs).has(ResourceKind::Group, id),
