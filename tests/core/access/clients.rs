@@ -12,6 +12,7 @@ use hutong_protocol::limits::{CLIENT_ID_BYTES_MAX, CLIENTS_PAGE_ITEMS, DEPARTED_
 use hutong_protocol::model::ids::ConnectionId;
 use hutong_testkit::admin::On::{Cluster, Topic};
 use hutong_testkit::admin::*;
+use hutong_testkit::frame;
 use hutong_testkit::node::{HOST, Node, PLAINTEXT, SASL_PLAINTEXT};
 use hutong_testkit::requests::*;
 use hutong_testkit::shares::{beat, share_fetch};
@@ -92,6 +93,24 @@ fn a_producer_is_listed_with_who_it_is_and_what_it_writes() {
     node.pass(10_000);
     let used = listed(node).remove(0).writes.remove(0);
     assert_eq!((used.bytes_per_second, used.idle_ms.map(|ms| ms / 1000)), (0, Some(11)));
+}
+
+#[test]
+fn pipelined_writes_count_for_their_own_client_and_topic_also_if_it_is_cut_off() {
+    let node = &mut start();
+    let [ann, bob] = ["ann", "bob"].map(|user| node.client(user));
+    let batch = write(node, ann, &["a"], 10);
+    let frames = |topics: &[&str]| {
+        Vec::from_iter(topics.iter().flat_map(|topic| frame(9, &produce(&[*topic], 10))))
+    };
+    node.send(ann, &frames(&["a", "a", "b", "a", "b"]));
+    let undecodable = vec![0, 0, 0, 1, 0];
+    node.send(bob, &[frames(&["a", "a", "a"]), undecodable].concat());
+    node.pass(100);
+    let mut all = listed(node);
+    all.sort_by_key(|client| client.identity.user.clone());
+    assert_eq!(bytes_by_topic(&all[0].writes), [("a", 4 * batch), ("b", 2 * batch)]);
+    assert_eq!((bytes_by_topic(&all[1].writes), all[1].connections), (vec![("a", 3 * batch)], 0));
 }
 
 #[test]

@@ -100,6 +100,7 @@ impl Shard {
             }
             self.connections.put_back(connection, read);
         }
+        self.connections.end_tally();
         self.connections.update_pause(connection, &mut self.outputs);
     }
 

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use slab::Slab;
 
-use super::Connections;
-use super::flows::{Flow, Flows};
+use super::flows::{Flow, Flows, Tally};
+use super::{Connections, NO_CONNECTION};
 use crate::shard::boundary::request_ids::Ticket;
 use hutong_protocol::kafka::client_fields::Identity;
 use hutong_protocol::limits::{
@@ -180,6 +180,30 @@ impl Connections {
             flow.add(bytes, self.order.now);
         }
         true
+    }
+
+    /// Counts a write of the connection whose requests are being taken, if its first write of this
+    /// turn had the same topic. Otherwise it returns false, and the caller must count the write.
+    #[inline(always)]
+    #[must_use]
+    pub(crate) fn tally_write(&mut self, id: ConnectionId, topic: &TopicId, bytes: usize) -> bool {
+        if self.tally.add(topic, bytes) {
+            return true;
+        }
+        if self.tally.connection == NO_CONNECTION {
+            self.tally = Tally { connection: id, topic: *topic, bytes: 0 };
+        }
+        false
+    }
+
+    /// Adds the tally to its flow. This must come before another connection's requests are taken.
+    #[inline]
+    pub(crate) fn end_tally(&mut self) {
+        let Tally { connection, topic, bytes } = std::mem::replace(&mut self.tally, Tally::NONE);
+        if bytes > 0 {
+            // A topic that has found no place for a flow isn't counted.
+            let _ = self.count_records(connection, Direction::Write, &topic, bytes);
+        }
     }
 
     /// Begins to count the records of a topic for a connection of this user.

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use rustc_hash::FxHashMap;
 
+use super::NO_CONNECTION;
 use hutong_protocol::limits::{CLIENT_RATE_PERIOD, CLIENT_TOPICS_MAX};
-use hutong_protocol::model::ids::TopicId;
+use hutong_protocol::model::ids::{ConnectionId, TopicId};
 use hutong_protocol::model::time::Time;
 
 /// A flow that has rested for this long gives its place to a new one, if there is no other.
@@ -42,6 +43,30 @@ pub(crate) struct Flows {
     next_search: Time,
     /// Whether a topic has found no place.
     pub lacks_some: bool,
+}
+
+/// The bytes that pipelined requests write to one topic, until they are added to their flow. To
+/// find that flow for each request would cost the smallest ones over 1 % of their instructions.
+#[derive(Debug)]
+pub(super) struct Tally {
+    pub connection: ConnectionId,
+    pub topic: TopicId,
+    pub bytes: usize,
+}
+
+impl Tally {
+    /// The tally between the reads of two connections.
+    pub const NONE: Tally = Tally { connection: NO_CONNECTION, topic: NO_TOPIC, bytes: 0 };
+
+    /// Counts bytes, if they are for the tally's topic.
+    #[inline(always)]
+    pub fn add(&mut self, topic: &TopicId, bytes: usize) -> bool {
+        let is_same = key(&self.topic) == key(topic);
+        if is_same {
+            self.bytes += bytes;
+        }
+        is_same
+    }
 }
 
 /// The half of a topic's id by which flows are told apart. Ids are random, and a Produce request

@@ -39,6 +39,7 @@ mod throttle;
 use activity::{Activity, Departed};
 pub(crate) use activity::{Direction, Listed};
 pub(crate) use flows::Flows;
+use flows::Tally;
 pub use throttle::throttle_ms;
 
 /// Received bytes with complete frames, and how far these have been handled.
@@ -89,6 +90,7 @@ pub struct Connections {
     /// How many flows of the open connections take memory of their own.
     allocated_flows: usize,
     departed: Departed,
+    tally: Tally,
 }
 
 /// How long responses had to wait for those of earlier requests on the same connection.
@@ -164,6 +166,7 @@ impl Connections {
             next_idle_check: Time(0),
             allocated_flows: 0,
             departed: Departed::default(),
+            tally: Tally::NONE,
         }
     }
 
@@ -240,6 +243,7 @@ impl Connections {
     }
 
     fn remove(&mut self, id: ConnectionId) -> Option<Connection> {
+        self.end_tally();
         self.last = (NO_CONNECTION, 0);
         let slot = self.by_id.remove(&id)?;
         let mut connection = self.slots.remove(slot);

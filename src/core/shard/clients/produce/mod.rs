@@ -205,7 +205,11 @@ impl<'a> Produce<'a> {
         match checked {
             Ok((topic, checked)) => {
                 let (partition, records) = (only.partition, only.records.unwrap_or_default());
-                self.count_write(request_id, &header, frame, &topic.id, records.len());
+                // A transactional request may have waited, so it isn't part of a connection's read.
+                let (connection, bytes) = (request_id.connection, records.len());
+                if TRANSACTIONAL || !self.connections.tally_write(connection, &topic.id, bytes) {
+                    self.count_write(request_id, &header, frame, &topic.id, bytes);
+                }
                 let answer = self.single_answer::<BY_ID>(
                     request_id,
                     &header,
