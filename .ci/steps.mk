@@ -15,6 +15,7 @@ $(call step,rustdoc,clippy-glommio,RUSTDOCFLAGS="-D warnings" cargo doc --worksp
 $(call step,build,rustdoc lint,cargo test --workspace --no-run)
 $(call step,tests,build,cargo test --workspace)
 
+$(call step,browser,build,tests/browser/run)
 $(call step,mirror,build,tests/interop/mirror --only kafka-4.4)
 $(call step,released-1b980ab,build,tests/released/open 1b980ab lone)
 $(call step,released-7c5deea,build,tests/released/open 7c5deea lone three)
@@ -27,5 +28,4 @@ $(call step,queues,build,tests/interop/queues --only java)
 $(call step,security,build,tests/interop/security --only confluent-kafka --mechanism SCRAM-SHA-512)
 $(call step,bucket,build,tests/bucket/run garage)
 $(call step,alerts,build,tests/alerts)
-$(call step,browser,build,tests/browser/run)
 $(call step,kill-and-compare,build,tests/kill_and_compare.sh)
