@@ -5,6 +5,8 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::sync::{Arc, Mutex};
 
+use base64::Engine;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use jsonwebtoken::jwk::Jwk;
 use jsonwebtoken::{Algorithm, EncodingKey, Header};
 use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
@@ -219,4 +221,23 @@ fn an_open_listener_is_warned_of_at_each_start() {
     let meant = restart(&[&open[..], &["--insecure"]].concat());
     assert!(meant.contains("--insecure: the listener") && !meant.contains("hutong cert"));
     assert!(!restart(&[]).contains("needs no login") && !for_doctor.exists());
+}
+
+#[test]
+fn a_token_whose_header_nests_json_in_texts_is_refused() {
+    let (files, (keys, token)) = (Scratch::new(), new_key("only"));
+    let file = files.path.join("keys.json");
+    fs::write(&file, keys).unwrap();
+    let broker = start(&files, Some(&format!("file://{}", file.display())));
+    for dollar in ["$", r"\u0024"] {
+        let (open, close) = ("[".repeat(120), "]".repeat(120));
+        let nested = (0..50).fold(String::new(), |inner, _| {
+            let text = inner.replace('\\', r"\u005c").replace('"', r"\u0022");
+            format!(r#"{open}{{"{dollar}serde_json::private::RawValue":"{text}"}}"#)
+        });
+        let header = format!(r#"{{"alg":"ES256","x":{nested}{close}}}"#);
+        let header = BASE64_URL_SAFE_NO_PAD.encode(header);
+        assert_eq!(bearer(&broker, &format!("{header}.e30.AA")), Err(Failure::Refused));
+    }
+    assert_eq!(bearer(&broker, &token), Ok(()));
 }

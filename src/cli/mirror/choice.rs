@@ -77,7 +77,8 @@ impl Scope {
     /// Decodes the options that [`Scope::to_note`] has encoded. An option that can't be decoded is
     /// ignored, so it excludes nothing.
     pub fn of_note(note: &str) -> Scope {
-        let all: Value = serde_json::from_str(note).unwrap_or_default();
+        let all: Value =
+            hutong_protocol::model::json::from_slice(note.as_bytes()).unwrap_or_default();
         let sets = |name: &str| {
             let patterns = serde_json::from_value::<Vec<String>>(all[name].clone()).ok();
             Vec::from_iter(patterns.and_then(|patterns| whole_names(patterns.into_iter()).ok()))

@@ -11,6 +11,7 @@
 //! - `restore`: which topic leaves the trash, and which one it replaces
 //! - `time`: times as values
 //! - `text`: decodes text files, and makes text from outside safe to print
+//! - `json`: reads JSON from outside without overflowing the stack
 //! - `units`: durations and sizes as people write them
 //! - `words`: what is told about a mistake in such a text
 //! - `release`: what nodes of different releases must know about each other
@@ -21,6 +22,7 @@ pub mod codec;
 pub mod failure;
 pub mod fields;
 pub mod ids;
+pub mod json;
 pub mod letters;
 pub mod moves;
 pub mod position;

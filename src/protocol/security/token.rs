@@ -6,12 +6,13 @@
 use std::time::Duration;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
-use jsonwebtoken::{Algorithm, DecodingKey, Validation};
+use jsonwebtoken::{Algorithm, DecodingKey, Header, Validation};
 use serde_json::Value;
 
 use super::check::LoginResult;
 use super::names::is_user_name;
 use super::secret::Secret;
+use crate::model::json;
 use crate::model::time::Wallclock;
 
 #[cfg(test)]
@@ -83,7 +84,7 @@ impl KeySet {
     ) -> Result<LoginResult, UnknownKey> {
         let refused = |why: &str| Ok(LoginResult::Refused(why.into()));
         // The library's errors aren't passed on, since they may quote the token.
-        let Ok(header) = jsonwebtoken::decode_header(token.expose()) else {
+        let Some(header) = header_of(token.expose()) else {
             return refused("the token is no JWT that is signed with a known algorithm");
         };
         // A provider with a single key needn't name it.
@@ -137,6 +138,13 @@ impl Key {
             && algorithm.family() == public.family();
         verifies.then(|| Key { id: text("kid").map(String::from), algorithm, public })
     }
+}
+
+/// A token's header. Nobody has checked its signature yet, so anybody may have written it.
+fn header_of(token: &[u8]) -> Option<Header> {
+    let encoded = token.split(|byte| *byte == b'.').next()?;
+    json::check(&BASE64_URL_SAFE_NO_PAD.decode(encoded).ok()?).ok()?;
+    jsonwebtoken::decode_header(token).ok()
 }
 
 impl TokenRules {
