@@ -25,6 +25,7 @@ $(call step,ecosystem,build,tests/interop/ecosystem --only connect --only stream
 $(call step,transactions,build,tests/interop/transactions --only confluent-kafka --only franz-go)
 $(call step,clients,build,tests/interop/run --only kcat --only confluent-kafka --only java --only franz-go)
 $(call step,queues,build,tests/interop/queues --only java)
+$(call step,schemas,build,tests/interop/schemas --only confluent-kafka)
 $(call step,security,build,tests/interop/security --only confluent-kafka --mechanism SCRAM-SHA-512)
 $(call step,bucket,build,tests/bucket/run garage)
 $(call step,alerts,build,tests/alerts)

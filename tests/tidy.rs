@@ -19,6 +19,7 @@ use std::path::Path;
 const IMPORTS: &[(&str, &[&str])] = &[
     ("protocol/model", &[]),
     ("protocol/limits", &[]),
+    ("protocol/kafka/rights_fields", &["limits", "model", "security"]),
     ("protocol/", &["limits", "model"]),
     ("core/dense", &["journal", "kafka", "limits", "model", "partition"]),
     ("core/packs", &["dense", "journal", "limits", "model", "replicated"]),
@@ -31,6 +32,8 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("core/moves", &["limits", "model", "replicated", "transactions"]),
     ("core/queues", &["kafka", "limits", "model", "replicated"]),
     ("core/", &["limits", "model"]),
+    // The checks of records read Produce requests, and the registry's topic holds batches.
+    ("node/schemas", &["kafka", "limits", "model", "shard"]),
     // From `kafka`, only the end of a frame is needed, because sockets deliver bytes and a shard
     // takes complete frames, and the findings about the bucket that a shard passes on. From
     // `metadata`, a node needs its cluster's layout and first settings, and a backup the deleted
@@ -60,6 +63,8 @@ const IMPORTS: &[(&str, &[&str])] = &[
             "shard",
         ],
     ),
+    // It knows formats of records, and neither requests nor the broker.
+    ("schema/", &["kafka::varint", "limits", "model"]),
     // It reads the files of a stopped node, so it must know their contents and recover them like a
     // start.
     ("cli/journal", CORE),

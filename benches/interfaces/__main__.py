@@ -13,7 +13,10 @@ from pathlib import Path
 
 import objects
 import operations
+import page_schemas
 import records
+import registry_routes
+import schema_commands
 from rig import Bench, Failure, Options
 from table import Table
 
@@ -23,6 +26,9 @@ PARTS: dict[str, Callable[[Bench], None]] = {
     "binary": records.binary,
     "tiny": records.tiny,
     "queues": records.queues,
+    "registry": registry_routes.routes,
+    "schema-commands": schema_commands.commands,
+    "page-schemas": page_schemas.page,
     "topics": objects.topics,
     "partitions": objects.partitions,
     "members": objects.members,

@@ -8,7 +8,9 @@ mod journal_recover;
 mod kafka_decode;
 mod pending_responses_ops;
 mod record_lookup;
+mod registry_records;
 mod sasl_messages;
+mod schemas;
 mod transaction_records;
 
 pub use group_records::group_records;
@@ -16,7 +18,10 @@ pub use journal_recover::journal_recover;
 pub use kafka_decode::kafka_decode;
 pub use pending_responses_ops::pending_responses_ops;
 pub use record_lookup::record_lookup;
+pub use registry_records::registry_records;
 pub use sasl_messages::sasl_messages;
+pub use schemas::{EXAMPLES, Example, SEPARATOR};
+pub use schemas::{avro_schema, json_schema, protobuf_schema, schema_content};
 pub use transaction_records::transaction_records;
 
 /// Takes numbers off the front of an input. An input that has ended goes on with zeros.

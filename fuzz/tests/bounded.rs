@@ -4,6 +4,8 @@
 
 mod seeds;
 
+use hutong_schema::Format;
+
 /// A small generator of numbers.
 struct Random(u64);
 
@@ -118,4 +120,29 @@ fn journal_recover() {
 #[test]
 fn pending_responses_ops() {
     fuzz(hutong_fuzz::pending_responses_ops, &[], 3_000, 400);
+}
+
+#[test]
+fn avro_schema() {
+    fuzz(hutong_fuzz::avro_schema, &seeds::schemas::texts(Format::Avro), 1_500, 100);
+}
+
+#[test]
+fn protobuf_schema() {
+    fuzz(hutong_fuzz::protobuf_schema, &seeds::schemas::texts(Format::Protobuf), 400, 100);
+}
+
+#[test]
+fn json_schema() {
+    fuzz(hutong_fuzz::json_schema, &seeds::schemas::texts(Format::Json), 400, 100);
+}
+
+#[test]
+fn schema_content() {
+    fuzz(hutong_fuzz::schema_content, &seeds::schemas::content(), 10_000, 60);
+}
+
+#[test]
+fn registry_records() {
+    fuzz(hutong_fuzz::registry_records, &seeds::schemas::registry_records(), 2_000, 100);
 }

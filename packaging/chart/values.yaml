@@ -76,6 +76,12 @@ http:
   # Further names under which an open node answers, such as that of an Ingress.
   hosts: []
 
+# The schema registry at port 8081, with the same TLS and logins: docs/use/schemas.md. Its values mean the same as above.
+registry:
+  enabled: false
+  origins: []
+  hosts: []
+
 # Who may connect, besides the chart's own pods. Each is a `from` of a NetworkPolicy, and an empty one lets all in.
 networkPolicy:
   enabled: true

@@ -15,6 +15,8 @@
 //! - `retry`: how long `produce` and `consume` keep trying
 //! - `topic/`, `group/`, `transaction/`: these commands are ordinary Kafka clients, and work with
 //!   any Kafka cluster
+//! - `schema/`: `hutong schema` is a client of any schema registry
+//! - `registry`: the options that name a schema registry, and the login there
 //! - `client_cmd`: `hutong client` shows who is connected
 //! - `settings`: the settings of topics, groups and the cluster, as users type and see them
 //! - `confirm`: says which records a change would delete, and asks for a confirmation
@@ -66,7 +68,9 @@ pub(crate) mod position;
 mod produce;
 mod progress;
 mod quota;
+mod registry;
 mod retry;
+mod schema;
 mod secrets;
 mod serve;
 mod settings;
@@ -125,11 +129,12 @@ struct Cli {
 #[derive(Debug, Subcommand)]
 enum Command {
     Serve(Box<ServeArgs>),
-    Produce(produce::ProduceArgs),
+    Produce(Box<produce::ProduceArgs>),
     Consume(Box<consume::ConsumeArgs>),
     Topic(topic::TopicArgs),
     Group(group::GroupArgs),
     Transaction(transaction::TransactionArgs),
+    Schema(schema::SchemaArgs),
     Client(client_cmd::ClientArgs),
     Cluster(cluster_cmd::ClusterArgs),
     User(user::UserArgs),
@@ -207,12 +212,13 @@ fn run(command: Command) -> anyhow::Result<()> {
     }
     match command {
         Command::Serve(args) => serve::run(*args),
-        Command::Produce(args) => produce::run(args),
+        Command::Produce(args) => produce::run(*args),
         Command::Consume(args) => consume::run(&args),
         Command::Mirror(args) => mirror::run(&args),
         Command::Topic(args) => topic::run(args),
         Command::Group(args) => group::run(args),
         Command::Transaction(args) => transaction::run(&args),
+        Command::Schema(args) => schema::run(&args),
         Command::Client(args) => client_cmd::run(&args),
         Command::Cluster(args) => cluster_cmd::run(&args),
         Command::User(args) => user::run(&args),

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use crate::page::entrance::Entrance;
-use crate::{page, rest};
+use crate::{page, registry, rest};
 use hutong_node::config::{Config, ServeArgs};
 use hutong_node::data_dir::{ephemeral, mount_note};
 use hutong_node::http;
@@ -36,13 +36,16 @@ pub fn run(args: ServeArgs) -> anyhow::Result<()> {
     ended
 }
 
-/// Starts the web UI and records over HTTP, as far as the node has them.
+/// Starts the web UI, records over HTTP and the schema registry, as far as the node has them.
 fn serve_http(config: &Config, node: Started) {
     let entrance = || Entrance::new(config, &node);
-    let (page, for_rest) = (page::server(config, entrance()), entrance());
+    let (page, for_rest, for_registry) = (page::server(config, entrance()), entrance(), entrance());
     let rest = node.rest.and_then(|listener| rest::server(config, listener, for_rest));
-    if let Err(error) = http::start_on_demand(page.into_iter().chain(rest).collect()) {
-        tracing::warn!("no thread starts for the web UI or for records over HTTP: {error}");
+    let registry = node.registry.and_then(|port| registry::server(config, port, for_registry));
+    if let Err(error) =
+        http::start_on_demand([page, rest, registry].into_iter().flatten().collect())
+    {
+        tracing::warn!("no thread starts for the ports with HTTP: {error}");
     }
 }
 

@@ -73,6 +73,16 @@ impl ConnectArgs {
         Ok(move || Cluster::connect_as(&self.bootstrap, self.timeout(), &login))
     }
 
+    /// The brokers that are asked first.
+    pub fn bootstrap(&self) -> &[Endpoint] {
+        &self.bootstrap
+    }
+
+    /// The options of the login.
+    pub fn login_args(&self) -> &LoginArgs {
+        &self.login
+    }
+
     /// How long to wait for each answer.
     pub fn timeout(&self) -> Duration {
         Duration::from_secs(self.timeout)
@@ -123,6 +133,11 @@ impl Cluster {
     pub fn another(&self) -> anyhow::Result<Cluster> {
         let known = Vec::from_iter(self.bootstrap.iter().chain(self.brokers.values()).cloned());
         Cluster::connect_as(&known, self.timeout, &self.login)
+    }
+
+    /// The login of all connections.
+    pub fn login(&self) -> &Login {
+        &self.login
     }
 
     /// The user as whom this client has logged in with a password.

@@ -19,6 +19,8 @@ pub struct Objects {
     feeds_before: u64,
     is_in_array: bool,
     strings: Strings,
+    /// Whether keys, and whether values will be encoded with a schema.
+    encoded: [bool; 2],
 }
 
 /// Tells the brackets of a JSON text from those in its strings.
@@ -44,6 +46,11 @@ impl Nesting {
 }
 
 impl Objects {
+    /// A reader for records whose keys or values will be encoded with a schema, as the flags say.
+    pub fn to_encode(encoded: [bool; 2]) -> Objects {
+        Objects { encoded, ..Objects::default() }
+    }
+
     /// The line in which the last object or mistake begins.
     pub fn line(&self) -> u64 {
         self.feeds_before + 1
@@ -61,6 +68,10 @@ impl Objects {
                 break;
             }
             input.consume(1);
+        }
+        if self.encoded.contains(&true) {
+            let object = self.whole_object(input, bytes_max)?;
+            return parse::entry_to_encode(&object, self.encoded).map(Some);
         }
         if let Some(found) = one_pass::read(input.fill_buf()?, &mut self.strings) {
             input.consume(found.bytes);

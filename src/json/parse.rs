@@ -10,7 +10,6 @@ use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
 use super::Entry;
-use super::objects::Nesting;
 use crate::cli::moment::calendar;
 use hutong_protocol::kafka::record_batch::NewHeader;
 use hutong_protocol::model::words::plain;
@@ -35,6 +34,9 @@ struct Object<'a> {
     #[serde(borrow, default, deserialize_with = "present", alias = "payload")]
     value: Option<Raw<'a>>,
     value_base64: Option<String>,
+    /// The schemas with which `hutong consume --decode` has decoded the key and the value.
+    key_schema: Option<IgnoredAny>,
+    value_schema: Option<IgnoredAny>,
     #[serde(borrow)]
     headers: Raw<'a>,
     #[serde(borrow, alias = "ts")]
@@ -82,20 +84,47 @@ fn present<'de, D: Deserializer<'de>>(field: D) -> Result<Option<Raw<'de>>, D::E
 
 /// The record that an object describes.
 pub fn entry(text: &[u8]) -> Result<Entry> {
+    entry_to_encode(text, [false; 2])
+}
+
+/// Like [`entry`]. The two flags say whether the key and the value will be encoded with a schema.
+/// Such a field stays JSON, so a string keeps its quotes.
+pub fn entry_to_encode(text: &[u8], [encodes_key, encodes_value]: [bool; 2]) -> Result<Entry> {
     let text = str::from_utf8(text).ok().context("it isn't UTF-8: save the text as UTF-8")?;
     let object: Object<'_> = serde_json::from_str(text).map_err(unreadable)?;
     ensure!(
         object.value.is_some() || object.value_base64.is_some(),
         "it has no value: give one, or \"value\":null for a tombstone"
     );
+    let key = (object.key, object.key_base64, object.key_schema);
+    let value = (object.value.flatten(), object.value_base64, object.value_schema);
     Ok(Entry {
-        key: bytes("key", object.key, object.key_base64)?,
-        value: bytes("value", object.value.flatten(), object.value_base64)?,
+        key: field("key", key, encodes_key)?,
+        value: field("value", value, encodes_value)?,
         headers: object.headers.map(|raw| headers(raw.get())).transpose()?.unwrap_or_default(),
         timestamp: object.timestamp.map(timestamp).transpose()?.flatten(),
         partition: object.partition,
         origin: (),
     })
+}
+
+/// A record's key or value, from the three fields that an object may have for it.
+fn field(
+    name: &str,
+    (raw, base64, schema): (Raw<'_>, Option<String>, Option<IgnoredAny>),
+    is_encoded: bool,
+) -> Result<Option<Vec<u8>>> {
+    ensure!(
+        is_encoded || schema.is_none(),
+        "its {name} was decoded with a schema: encode it again with 'hutong produce --encode', \
+         or remove {name}_schema to send it as JSON"
+    );
+    if !is_encoded {
+        return bytes(name, raw, base64);
+    }
+    ensure!(base64.is_none(), "{name}_base64 can't be encoded: give the {name} as JSON");
+    // A schema may allow null, which then is content, and not a tombstone.
+    Ok(raw.map(RawValue::get).or(schema.map(|_| "null")).map(Vec::from))
 }
 
 /// Headers are an object, an array of objects, or kcat's array of names and values in turn.
@@ -156,12 +185,7 @@ fn bytes(name: &str, field: Raw<'_>, base64: Option<String>) -> Result<Option<Ve
 
 /// The JSON text without the white space outside its strings.
 pub fn without_spaces(json: &str) -> Vec<u8> {
-    let (mut nesting, mut bytes) = (Nesting::default(), json.as_bytes().to_vec());
-    bytes.retain(|byte| {
-        nesting.step(*byte);
-        nesting.is_in_string || !byte.is_ascii_whitespace()
-    });
-    bytes
+    hutong_schema::json::without_spaces(json.as_bytes())
 }
 
 fn unreadable(error: serde_json::Error) -> Error {

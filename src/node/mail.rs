@@ -13,11 +13,13 @@ use std::time::Duration;
 use crate::cache::Grant;
 use crate::counters::Counters;
 use crate::os::channel;
+use crate::schemas::SchemaMail;
 use hutong_core::dense::Report;
 use hutong_core::journal::source::GroupFiles;
 use hutong_core::metadata::Catalog;
 use hutong_core::shard::boundary::bucket::BucketEvent;
 use hutong_core::shard::boundary::ends::EndsPart;
+use hutong_core::shard::boundary::schemas::RecordChecks;
 use hutong_core::shard::input::{DiskSpace, IoFailure};
 use hutong_core::shard::message::ShardMessage;
 use hutong_core::shard::peers::pulse::Pulse;
@@ -79,6 +81,7 @@ pub enum ShardMail {
     },
     JobDone(Box<Report>),
     Bucket(Box<BucketEvent>),
+    Schemas(Box<SchemaMail>),
     /// The shard gets more or less memory for its journal cache.
     Cache(Box<Grant>),
     /// Answer a question between two turns.
@@ -125,7 +128,7 @@ pub enum Question {
 }
 
 /// The settings of a topic by which its leaders refuse records.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct WriteRules {
     pub batch_bytes_max: usize,
     pub needs_keys: bool,
@@ -135,6 +138,8 @@ pub struct WriteRules {
     /// The longest delay in milliseconds, and whether there are priorities. `None` if the topic
     /// ignores the headers for queues.
     pub queue_headers: Option<(i64, bool)>,
+    /// `None` if the topic checks no schemas.
+    pub schemas: Option<RecordChecks>,
 }
 
 impl WriteRules {
@@ -147,6 +152,8 @@ impl WriteRules {
             needs_keys: config.compaction.is_some(),
             timestamp_limits_ms: (!config.append_time).then_some(limits_ms),
             queue_headers: config.has_queue_headers.then_some(for_queues),
+            schemas: Some(config.schemas.checks(topic))
+                .filter(|all| *all != RecordChecks::default()),
         })
     }
 }

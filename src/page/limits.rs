@@ -78,18 +78,7 @@ pub const PAGE_PATTERN_BYTES_MAX: usize = 1024;
 
 /// How long the schema registry may take for one schema, with those that it refers to.
 pub const PAGE_REGISTRY_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long the web UI waits before it asks the registry again for a schema that it didn't get.
-pub const PAGE_REGISTRY_BACKOFF: Duration = Duration::from_secs(10);
-/// After this many unknown schema ids in keys or values of the same length, a search request stops
-/// asking the schema registry about that length. Such fields are probably binary numbers.
-pub const PAGE_REGISTRY_MISSES_MAX: usize = 3;
-/// The most schemas that are remembered.
-pub const PAGE_SCHEMAS_MAX: usize = 1000;
-/// The most bytes of text of all remembered schemas together.
-pub const PAGE_SCHEMAS_BYTES_MAX: usize = 8 << 20;
-/// The most schemas that one schema may refer to, directly or indirectly.
-pub const PAGE_SCHEMA_REFERENCES_MAX: usize = 100;
-/// The most bytes of text of one schema together with the schemas that it refers to.
-pub const PAGE_SCHEMA_BYTES_MAX: usize = 1 << 20;
-/// The most JSON objects and arrays in one schema together with the schemas that it refers to.
-pub const PAGE_SCHEMA_PARTS_MAX: usize = 20_000;
+/// How many subjects of a list are shown with their formats and latest versions.
+pub const PAGE_SUBJECT_DETAILS_MAX: usize = 100;
+/// How many of a partition's newest offsets are read to find out whether its records have a schema.
+pub const PAGE_SAMPLE_OFFSETS: i64 = 10;

@@ -4,7 +4,8 @@
 //! The web UI is a Kafka client of its own cluster, with the credentials of its visitor. So the
 //! brokers' ACLs decide what it shows and what it may change. `site` routes requests, `entrance`
 //! and `sessions` connect a visitor to the cluster, `api` makes the answers within `limits`,
-//! `audit` logs changes, and the folder `web` has the files that the browser runs.
+//! `schemas` reaches the schema registry, `audit` logs changes, and the folder `web` has the files
+//! that the browser runs.
 
 mod api;
 mod assets;

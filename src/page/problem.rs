@@ -1,5 +1,6 @@
 //! Why a request has no answer, as a status of HTTP and a sentence for the visitor.
 
+use crate::schemas::Failure;
 use hutong_client::connection::{ClientError, code_of, is_denial, without_code};
 use hutong_client::records::retry::is_final;
 use hutong_node::http::Response;
@@ -36,6 +37,19 @@ impl From<anyhow::Error> for Problem {
 impl From<ClientError> for Problem {
     fn from(error: ClientError) -> Problem {
         Problem::Unavailable(error.to_string())
+    }
+}
+
+impl From<Failure> for Problem {
+    fn from(failure: Failure) -> Problem {
+        let why = failure.to_string();
+        match failure {
+            _ if failure.is_not_found() => Problem::Missing(why),
+            // A 401 is about the node's login at the registry, and must not end the visitor's.
+            _ if failure.is_denied() => Problem::Forbidden(why),
+            _ if failure.may_pass() => Problem::Unavailable(why),
+            _ => Problem::Bad(why),
+        }
     }
 }
 

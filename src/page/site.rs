@@ -20,7 +20,7 @@ use super::limits::{
     PAGE_LARGE_CHANGES_MAX, PAGE_LOGIN_CHECKS_MAX,
 };
 use super::problem::{Problem, Result};
-use super::schemas::Schemas;
+use super::schemas::{Origin, Schemas};
 use super::sessions::{Identity, Sessions};
 use hutong_client::login::{Login, random};
 use hutong_node::config::PageConfig;
@@ -58,7 +58,7 @@ struct Shared {
     sessions: Mutex<Sessions>,
     pulses: Mutex<Pulses>,
     metrics: Asked,
-    schemas: Option<Schemas>,
+    schemas: Origin,
     /// The reason why the web UI allows no changes, or `None` if it allows them.
     read_only: Option<&'static str>,
     began: Instant,
@@ -78,10 +78,10 @@ impl Page {
         let shared = Shared {
             audit: Mutex::new(Audit::new(facts.clone())),
             metrics: Asked::new(facts.clone()),
+            schemas: Origin::new(config.registry.as_ref(), facts),
             entrance,
             sessions: Mutex::default(),
             pulses: Mutex::default(),
-            schemas: config.registry.clone().map(Schemas::new),
             read_only,
             began: Instant::now(),
         };
@@ -306,12 +306,13 @@ impl Shared {
     fn ask(&self, identity: &Identity, handler: Handler, form: &Form) -> Result<Value> {
         let facts = &self.entrance.facts;
         let pulses = || lock(&self.pulses).now(facts);
-        let visit =
-            |cluster| Visitor::new(cluster, facts, &pulses, self.schemas.as_ref(), self.began);
         let (reloads, _) = self.entrance.facts.security.tls.reloads();
-        let kept = lock(&self.sessions).take_cluster(identity, reloads);
+        let kept = || lock(&self.sessions).take_cluster(identity, reloads);
+        let connect = || kept().map_or_else(|| self.entrance.connect(identity.login.clone()), Ok);
+        let schemas = Schemas::new(&self.schemas, &connect);
+        let visit = |cluster| Visitor::new(cluster, facts, &pulses, &schemas, self.began);
         // The broker closes a connection whose user was deleted. A new login then tells why.
-        let visitor = match kept.map(visit) {
+        let visitor = match kept().map(visit) {
             Some(Ok(visitor)) => Ok(visitor),
             _ => self.entrance.connect(identity.login.clone()).and_then(visit),
         };
@@ -320,7 +321,9 @@ impl Shared {
         }
         let mut visitor = visitor?;
         let answer = handler(&mut visitor, form);
-        lock(&self.sessions).keep_cluster(identity, visitor.cluster, reloads);
+        for cluster in schemas.take_cluster().into_iter().chain([visitor.cluster]) {
+            lock(&self.sessions).keep_cluster(identity, cluster, reloads);
+        }
         answer
     }
 }

@@ -583,6 +583,16 @@ pub const AUDIT_EVENTS_MAX: usize = 16_384;
 /// set of an identity provider.
 pub const SECURITY_FILE_BYTES_MAX: usize = 1 << 20;
 
+/// The most names on which one request may ask for its client's rights.
+pub const RIGHTS_NAMES_MAX: usize = 10_000;
+
+/// How many requests about the topic `_schemas` may wait at the leaders of a shard.
+pub const SCHEMA_LOG_REQUESTS_MAX: usize = 256;
+/// How long such a request waits for a majority, in milliseconds.
+pub const SCHEMA_LOG_TIMEOUT_MS: u32 = 2000;
+/// A read of that topic ends after so many bytes, once it has one batch.
+pub const SCHEMA_LOG_PART_BYTES: usize = 1 << 20;
+
 /// The limits that depend on the memory which a node may use. All are in bytes, except where the
 /// name says otherwise. [`MemorySizes::DEFAULT`] names the constant that explains each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

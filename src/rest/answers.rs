@@ -7,14 +7,13 @@
 use std::io::Write;
 
 use kafka_protocol::protocol::StrBytes;
-use serde_json::{Value, json};
+use serde_json::json;
 
+use crate::port::responses::{JSON, refused, response};
 use hutong_client::connection::{is_denial, server_error};
 use hutong_node::http::{Refusal, Response};
 use hutong_protocol::kafka::error_code::ErrorCode;
 
-/// The content type of all responses but those of version 2.
-pub const JSON: &str = "application/json";
 const VERSION_2: &str = "application/vnd.kafka.v2+json";
 
 /// The status of a write that may or may not have happened.
@@ -66,29 +65,6 @@ pub fn check(code: i16, message: Option<&StrBytes>) -> Result<(), Refusal> {
         _ => 503,
     };
     Err(Refusal::new(status, server_error(code, message)))
-}
-
-/// The response to a request that is refused as a whole.
-pub fn refused(refusal: &Refusal) -> Response {
-    refused_with(refusal, json!({}))
-}
-
-/// Like [`refused`], with further fields.
-pub fn refused_with(refusal: &Refusal, mut fields: Value) -> Response {
-    fields["error_code"] = refusal.status.into();
-    fields["message"] = refusal.why.as_str().into();
-    response(refusal.status, JSON, fields.to_string().into_bytes())
-}
-
-/// A response with this JSON text.
-pub fn response(status: u16, content_type: &'static str, mut body: Vec<u8>) -> Response {
-    // The line feed keeps a shell's prompt out of the line.
-    body.push(b'\n');
-    let response = Response::new(status, content_type, body.into());
-    match status {
-        429 | 503 => response.with_header("retry-after", "1"),
-        _ => response,
-    }
 }
 
 impl Written {
@@ -190,7 +166,7 @@ mod tests {
             let written = Written { parts, places: vec![(0, 0), (1, 0), (0, 1)] };
             for form in [Form::Batch, Form::Version2] {
                 let response = written.response(form);
-                let body: Value = serde_json::from_slice(&response.body).unwrap();
+                let body: serde_json::Value = serde_json::from_slice(&response.body).unwrap();
                 assert_eq!(response.status, of_all, "{statuses:?}");
                 assert_eq!(body["offsets"][2]["offset"] == 8, statuses[0] == 200);
             }

@@ -141,8 +141,10 @@ impl Backlog {
                 | ErrorCode::INVALID_PRODUCER_EPOCH
         );
         let is_refused = is_final(&refusal) || code == ErrorCode::KAFKA_STORAGE_ERROR;
-        let is_clear =
-            is_refused || has_lost_producer || code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
+        // The second code means that the schemas couldn't be checked.
+        let is_unwritten =
+            matches!(code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::NOT_ENOUGH_REPLICAS);
+        let is_clear = is_refused || has_lost_producer || is_unwritten;
         self.is_leader_suspect = !is_clear;
         self.failure = Some(refusal.clone());
         if sealed.is_in_doubt || !is_clear {

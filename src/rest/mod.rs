@@ -1,16 +1,13 @@
-//! Records over HTTP: the REST API at the address of `--http`. A program that uses it is a
-//! *caller*.
+//! Records over HTTP: the REST API at the address of `--http`.
 //!
-//! Like the web UI, this is a Kafka client of its own cluster, with the login of its caller. So the
-//! brokers apply their ACLs and quotas, and it has no rights of its own. All requests run on one
-//! thread, and wait without blocking it. So the records of concurrent requests can share a Produce
-//! request, and a long poll costs no thread.
+//! Like the web UI, this is a Kafka client of its own cluster, with the login of its caller.
+//! So the brokers apply their ACLs and quotas, and it has no rights of its own. All requests run on
+//! one thread, and wait without blocking it. So the records of concurrent requests can share a
+//! Produce request, and a long poll costs no thread.
 //!
 //! - `site`: routes requests. `openapi.json` describes the routes
-//! - `browsers`: keeps foreign web sites out, and lets listed ones in
-//! - `logins`: finds the caller of a request, and remembers its login
-//! - `brokers`, `link`: a caller's connections to the brokers
 //! - `topics`: the leaders of a topic, as a caller may know them
+//! - `questions`: asks the brokers for offsets and producer ids
 //! - `query`, `forms`: read the parameters of a request, and the records in its body
 //! - `write`: checks the records of a request, and gives them their partitions
 //! - `writer`, `backlog`: send the records of many requests together, and find out their fate
@@ -20,14 +17,11 @@
 
 mod answers;
 mod backlog;
-mod brokers;
-mod browsers;
 mod cursor;
 mod forms;
 pub mod limits;
-mod link;
-mod logins;
 mod query;
+mod questions;
 mod read;
 mod site;
 mod topics;
@@ -44,13 +38,7 @@ use limits::REST_BODIES_BYTES_MAX;
 /// The server for the port that the node has bound.
 pub(crate) fn server(config: &Config, port: TcpListener, entrance: Entrance) -> Option<Server> {
     let rest = config.rest.clone()?;
-    let has_tls = config.security.rest.is_some();
-    let address = port.local_addr().unwrap_or(rest.address);
-    tracing::info!("records over HTTP at {}://{address}/", if has_tls { "https" } else { "http" });
-    if !rest.is_loopback() && (!has_tls || entrance.listener.mechanisms.is_empty()) {
-        let lack = if has_tls { "a login" } else { "TLS" };
-        tracing::warn!("other machines can use records over HTTP without {lack} (--insecure)");
-    }
+    crate::port::announce(&rest, &port, &entrance);
     // A body is in memory about three times: as it has come, as records, and as batches.
     let of_limit = config.limits.memory.map_or(usize::MAX, |limit| (limit / 32) as usize);
     let room = REST_BODIES_BYTES_MAX.min(of_limit);

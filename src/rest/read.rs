@@ -17,18 +17,20 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::spawn_local;
 use tokio::time::{Instant, timeout};
 
-use super::answers::{JSON, bad, check, is_final, refused_with};
+use super::answers::{bad, check, is_final};
 use super::cursor::Cursor;
 use super::limits::{
     REST_CURSOR_PARTITIONS_MAX, REST_READ_BYTES_DEFAULT, REST_READ_BYTES_MAX, REST_READ_TIMEOUT,
     REST_READS_MAX, REST_RECORDS_MAX, REST_WAIT_MAX,
 };
-use super::link::Purpose;
 use super::query::Query;
-use super::topics::{IfMissing, Topic, Topics, is_behind, pause, retry};
+use super::topics::{IfMissing, Topic, Topics, pause, retry};
 use crate::cli::limits::CONSOLE_DECOMPRESSED_BYTES_MAX;
 use crate::cli::position::Position;
 use crate::json::print;
+use crate::port::brokers::is_behind;
+use crate::port::link::Purpose;
+use crate::port::responses::{JSON, refused_with};
 use hutong_client::cluster::Key;
 use hutong_client::records::leaders::TopicIds;
 use hutong_client::records::{FetchOptions, Fetched, fetch_request, fetched};

@@ -1,25 +1,27 @@
 //! Takes a caller's request, finds out what it asks for and who sent it, and passes it on.
 
-use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
-use super::answers::{Form, JSON, bad, refused, response};
-use super::brokers::Node;
-use super::browsers;
+use super::answers::{Form, bad};
 use super::forms::{self, Embedded, OF_VALUE};
-use super::limits::{REST_BODY_BYTES_MAX, REST_CLIENT_TIMEOUT, REST_CLIENTS_MAX};
-use super::logins::{Caller, Logins};
+use super::limits::REST_BODY_BYTES_MAX;
 use super::query::Query;
 use super::read::{Asked, OF_READ, Reads};
+use super::topics::Topics;
+use super::write::Writers;
 use crate::page::entrance::Entrance;
+use crate::port::brokers::Brokers;
+use crate::port::limits::{PORT_CLIENT_TIMEOUT, PORT_CLIENTS_MAX};
+use crate::port::responses::{JSON, refused, response};
+use crate::port::{self, Port, matches};
 use hutong_client::cluster::metadata_request;
 use hutong_node::config::RestConfig;
 use hutong_node::http::{Call, Refusal, Request, Response, Site};
-use hutong_tls::server::{Handshake, ShardTls};
+use hutong_tls::server::Handshake;
 
 /// What a request asks for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -43,12 +45,29 @@ const ROUTES: [(&str, &str, Action, &[&str]); 8] = [
     ("GET", "/openapi.json", Action::Describe, &[]),
 ];
 
+/// All that the requests with one login share.
+struct Caller {
+    topics: Rc<Topics>,
+    writers: Writers,
+}
+
+impl port::Caller for Caller {
+    fn new(brokers: Brokers) -> Caller {
+        Caller { topics: Rc::new(Topics::new(brokers)), writers: Writers::default() }
+    }
+
+    fn brokers(&self) -> &Brokers {
+        &self.topics.brokers
+    }
+
+    fn tidy(&self) -> bool {
+        self.topics.tidy() | self.writers.tidy()
+    }
+}
+
 /// The port for records over HTTP.
 pub struct Rest {
-    config: RestConfig,
-    node: Rc<Node>,
-    tls: Option<RefCell<ShardTls>>,
-    logins: Logins,
+    port: Port<Caller>,
     reads: Reads,
     /// The most bytes of all large bodies together.
     room: usize,
@@ -56,18 +75,10 @@ pub struct Rest {
 
 impl Rest {
     pub fn new(config: RestConfig, entrance: Entrance, room: usize) -> Rest {
-        let certificates = entrance.facts.security.tls.clone();
-        let tls =
-            entrance.security.rest.as_ref().map(|_| RefCell::new(ShardTls::new(certificates)));
-        let node = Rc::new(Node::new(entrance));
-        let (logins, reads) = (Logins::new(node.clone()), Reads::new(room));
-        Rest { config, node, tls, logins, reads, room }
+        Rest { port: Port::new(config, entrance), reads: Reads::new(room), room }
     }
 
     async fn route(&self, request: &Request, mut call: Call) -> Result<Response, Refusal> {
-        if !self.logins.are_needed() {
-            browsers::check_host(&self.config, request)?;
-        }
         let is_asked = |(method, path, ..): &&(&str, &str, Action, &[&str])| {
             *method == request.method && matches(path, &request.path)
         };
@@ -78,7 +89,7 @@ impl Rest {
         if action == Action::Describe {
             return Ok(Response::new(200, JSON, include_str!("openapi.json").into()));
         }
-        let caller = self.logins.caller(request, call.connected()).await?;
+        let caller = self.port.logins.caller(request, call.connected()).await?;
         let mut steps = request.path.split('/');
         let topic = percent_decode_str(steps.nth(2).unwrap_or_default()).decode_utf8_lossy();
         let Action::Write(form) = action else {
@@ -111,7 +122,7 @@ impl Rest {
     /// Lists the topics that the caller may see, or the brokers, as Confluent's API does.
     async fn list(&self, caller: &Caller, action: Action) -> Result<Response, Refusal> {
         let request = metadata_request((action == Action::Brokers).then_some(&[][..]), false);
-        let told = caller.topics.brokers.metadata(self.node.first_broker(), &request).await?;
+        let told = caller.topics.brokers.metadata(self.port.node.first_broker(), &request).await?;
         let list: Value = match action {
             Action::Brokers => {
                 let ids = told.brokers.iter().map(|broker| *broker.node_id);
@@ -126,52 +137,25 @@ impl Rest {
 }
 
 impl Site for Rest {
-    const CLIENTS_MAX: usize = REST_CLIENTS_MAX;
-    const CLIENT_TIMEOUT: Duration = REST_CLIENT_TIMEOUT;
-    /// With this, no foreign site can load a response as a script or a picture.
-    const HEADERS: &'static [(&'static str, &'static str)] =
-        &[("x-content-type-options", "nosniff")];
+    const CLIENTS_MAX: usize = PORT_CLIENTS_MAX;
+    const CLIENT_TIMEOUT: Duration = PORT_CLIENT_TIMEOUT;
+    const HEADERS: &'static [(&'static str, &'static str)] = port::HEADERS;
 
     fn bodies_bytes_max(&self) -> usize {
         self.room
     }
 
     fn handshake(&self) -> Option<Handshake> {
-        Some(self.tls.as_ref()?.borrow_mut().begin(self.node.entrance.security.rest_id()))
+        self.port.handshake()
     }
 
     async fn answer(&self, request: Request, call: Call) -> Response {
-        let origin = match browsers::listed_origin(&self.config, &request) {
-            Ok(origin) => origin,
-            Err(refusal) => return refused(&refusal),
-        };
-        let mut response = match origin {
-            Some(_) if request.method == "OPTIONS" => browsers::preflight(&request),
-            _ => self.route(&request, call).await.unwrap_or_else(|refusal| refused(&refusal)),
-        };
-        if response.status == 401 {
-            response = response.with_header("www-authenticate", self.logins.challenge());
-        }
-        match origin {
-            Some(origin) => browsers::share_with(origin, response),
-            None => response,
-        }
+        self.port.answer(&request, self.route(&request, call)).await
     }
 
     fn tidy(&self) -> bool {
-        self.logins.tidy()
+        self.port.logins.tidy()
     }
-}
-
-/// Whether a path has the steps of a route's pattern. It may end with a slash.
-fn matches(pattern: &str, path: &str) -> bool {
-    let mut steps = path.strip_suffix('/').unwrap_or(path).split('/');
-    let fits = |wanted: &str| {
-        steps
-            .next()
-            .is_some_and(|step| step == wanted || wanted.starts_with('{') && !step.is_empty())
-    };
-    pattern.split('/').all(fits) && steps.next().is_none()
 }
 
 fn no_route(path: &str) -> Response {

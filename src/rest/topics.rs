@@ -11,8 +11,9 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::answers::{check, is_final};
-use super::brokers::Brokers;
-use super::limits::{REST_LINK_IDLE, REST_METADATA_AGE, REST_READ_TIMEOUT};
+use super::limits::REST_READ_TIMEOUT;
+use crate::port::brokers::{Brokers, is_behind};
+use crate::port::limits::{PORT_LINK_IDLE, PORT_METADATA_AGE};
 use hutong_client::cluster::{metadata_request, topic};
 use hutong_node::http::Refusal;
 use hutong_node::mail::WriteRules;
@@ -84,7 +85,7 @@ impl Topics {
 
     /// The topic as it was a moment ago.
     pub async fn recent(&self, name: &str, if_missing: IfMissing) -> Result<Rc<Topic>, Refusal> {
-        match self.known(name).filter(|topic| topic.asked.elapsed() < REST_METADATA_AGE) {
+        match self.known(name).filter(|topic| topic.asked.elapsed() < PORT_METADATA_AGE) {
             Some(topic) => Ok(topic),
             None => self.present(name, if_missing).await,
         }
@@ -142,7 +143,7 @@ impl Topics {
     /// whether any are left.
     pub fn tidy(&self) -> bool {
         let mut known = self.known.borrow_mut();
-        known.retain(|_, topic| topic.asked.elapsed() < REST_LINK_IDLE);
+        known.retain(|_, topic| topic.asked.elapsed() < PORT_LINK_IDLE);
         self.brokers.tidy() || !known.is_empty()
     }
 
@@ -187,11 +188,6 @@ pub async fn retry<T>(attempt: impl AsyncFn() -> Result<T, Refusal>) -> Result<T
 /// Waits before another try, the longer the longer the tries have failed.
 pub async fn pause(failing_since: Instant) {
     sleep((failing_since.elapsed() / 2).clamp(PAUSE_MIN, PAUSE_MAX)).await;
-}
-
-/// The refusal of a node that doesn't know what its cluster does.
-pub fn is_behind() -> Refusal {
-    Refusal::new(503, "this node lags behind its cluster, or reaches no majority of it")
 }
 
 fn only_topic(mut answer: MetadataResponse) -> Result<MetadataResponseTopic, Refusal> {

@@ -14,9 +14,11 @@ use super::limits::REST_WRITE_TIMEOUT;
 use super::topics::{IfMissing, Topic, Topics};
 use super::writer::Writer;
 use crate::json::Entry;
+use crate::port::brokers::is_behind;
 use hutong_client::records::now_ms;
 use hutong_node::http::Refusal;
 use hutong_node::mail::WriteRules;
+use hutong_node::schemas::Verdict;
 use hutong_protocol::kafka::partitioner::partition_of_key;
 use hutong_protocol::kafka::queue_headers;
 use hutong_protocol::kafka::record_batch::{BATCH_HEADER_BYTES, Producer, Timestamps};
@@ -38,6 +40,12 @@ impl Writers {
             // The caller may just have changed the topic, as the last refusal has advised.
             topic = topics.present(name, IfMissing::Create).await?;
             check_all(&topic, &entries)?;
+        }
+        // A lone record can't leave others written, so its leader's check is enough.
+        if entries.len() > 1 && check_schemas(topics, &topic, &entries).await.is_err() {
+            topic = topics.present(name, IfMissing::Create).await?;
+            check_all(&topic, &entries)?;
+            check_schemas(topics, &topic, &entries).await?;
         }
         let writer = self.writer(topics, name, &topic);
         let (deadline, keyless) = (Instant::now() + REST_WRITE_TIMEOUT, writer.keyless_partition());
@@ -66,7 +74,11 @@ impl Writers {
         let mut parts = Vec::with_capacity(told.len());
         for (partition, fate) in told {
             let is_lost = |_| Err(Refusal::new(UNKNOWN, "the node has lost track of the records"));
-            parts.push((partition, fate.await.unwrap_or_else(is_lost)));
+            let mut fate = fate.await.unwrap_or_else(is_lost);
+            if let (Err(refusal), 1) = (&mut fate, places.len()) {
+                refusal.why = refusal.why.replacen(" of record 0 ", " ", 1);
+            }
+            parts.push((partition, fate));
         }
         Ok(Written { parts, places })
     }
@@ -98,6 +110,22 @@ fn check_all(topic: &Topic, entries: &[Entry]) -> Result<(), Refusal> {
             _ => Refusal::new(refusal.status, format!("record {number}: {}", refusal.why)),
         })
     })
+}
+
+/// Refuses records of which one doesn't fit the topic's schemas.
+async fn check_schemas(topics: &Topics, topic: &Topic, entries: &[Entry]) -> Result<(), Refusal> {
+    let Some(checks) = topic.rules.schemas.clone() else { return Ok(()) };
+    let schemas = &topics.brokers.node.entrance.facts.schemas;
+    let batch = batch_of(entries.iter(), Producer::NONE).into();
+    match Box::pin(schemas.try_batch(batch, checks)).await {
+        Verdict::Passed => Ok(()),
+        Verdict::Mismatch { index, why } => {
+            let why = why.replacen(&format!(" of record {index} "), " ", 1);
+            Err(Refusal::new(422, format!("record {}: {why}", index + 1)))
+        }
+        Verdict::Unreadable(error) => Err(Refusal::new(413, error.to_string())),
+        Verdict::Unknown => Err(is_behind()),
+    }
 }
 
 /// Refuses a record that the topic's leaders would refuse.

@@ -14,9 +14,10 @@ use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep_until};
 
 use super::backlog::{Backlog, Part};
-use super::limits::{REST_BROKER_TIMEOUT, REST_CALLER_IDLE, REST_PRODUCE_BYTES_MAX};
-use super::link::{Link, Purpose};
+use super::limits::REST_PRODUCE_BYTES_MAX;
 use super::topics::{IfMissing, Topic, Topics, pause};
+use crate::port::limits::{PORT_BROKER_TIMEOUT, PORT_CALLER_IDLE};
+use crate::port::link::{Link, Purpose};
 use hutong_client::topic::offsets::LATEST;
 use hutong_node::http::Refusal;
 use hutong_protocol::kafka::record_batch::Producer;
@@ -69,7 +70,7 @@ impl Writer {
 
     /// Whether the writer may be dropped.
     pub fn is_unused(&self) -> bool {
-        self.used.get().elapsed() >= REST_CALLER_IDLE
+        self.used.get().elapsed() >= PORT_CALLER_IDLE
     }
 
     /// Writes records. Their fate is told to the part's channel.
@@ -193,7 +194,7 @@ impl Writer {
         }
         ProduceRequest::default()
             .with_acks(ACKS_DURABLE)
-            .with_timeout_ms(REST_BROKER_TIMEOUT.as_millis() as i32)
+            .with_timeout_ms(PORT_BROKER_TIMEOUT.as_millis() as i32)
             .with_topic_data(vec![data])
     }
 

@@ -3,20 +3,55 @@
 use std::time::Duration;
 
 use ureq::Agent;
-use ureq::tls::{Certificate, RootCerts, TlsConfig};
+use ureq::tls::{Certificate, ClientCert, PrivateKey, RootCerts, TlsConfig};
 
+use crate::client::ClientSettings;
+use crate::pem::Pem;
 use hutong_protocol::limits::SECURITY_FILE_BYTES_MAX;
 use hutong_protocol::security::secret::Secret;
 
 /// A blocking client that trusts these CAs in DER, or else those of the system. It uses the proxy
 /// that the environment names, unless the server is on loopback. No status counts as an error.
 pub fn agent(roots: Option<Vec<Vec<u8>>>, is_loopback: bool, timeout: Duration) -> Agent {
+    agent_showing(None, roots, is_loopback, timeout)
+}
+
+/// Like [`agent`], with the CAs and the client's certificate of these settings.
+///
+/// # Errors
+/// A sentence that names the file with the mistake.
+pub fn agent_with(
+    settings: &ClientSettings,
+    is_loopback: bool,
+    timeout: Duration,
+) -> anyhow::Result<Agent> {
+    let roots = settings.ca.as_ref().map(Pem::certificates_der).transpose()?;
+    let identity = settings.identity.as_ref().map(|(chain, key)| client_certificate(chain, key));
+    Ok(agent_showing(identity.transpose()?, roots, is_loopback, timeout))
+}
+
+fn client_certificate(chain: &Pem, key: &Pem) -> anyhow::Result<ClientCert> {
+    let signs = chain.with_key(key)?.signs;
+    // ureq would panic at a certificate that fails this check.
+    signs.keys_match().map_err(|error| chain.refused(&error))?;
+    let certificates = signs.cert.iter().map(|der| Certificate::from_der(der).to_owned());
+    let key = PrivateKey::from_pem(key.key_block()?.as_bytes())?;
+    Ok(ClientCert::new_with_certs(&Vec::from_iter(certificates), key))
+}
+
+fn agent_showing(
+    identity: Option<ClientCert>,
+    roots: Option<Vec<Vec<u8>>>,
+    is_loopback: bool,
+    timeout: Duration,
+) -> Agent {
     let roots = roots.unwrap_or_else(|| {
         rustls_native_certs::load_native_certs().certs.iter().map(|der| der.to_vec()).collect()
     });
     let roots: Vec<_> = roots.iter().map(|der| Certificate::from_der(der).to_owned()).collect();
     let tls = TlsConfig::builder()
         .unversioned_rustls_crypto_provider(super::provider())
+        .client_cert(identity)
         .root_certs(RootCerts::new_with_certs(&roots));
     let mut agent = Agent::config_builder()
         .tls_config(tls.build())

@@ -169,6 +169,18 @@ impl Pem {
         PrivateKeyDer::try_from(self.decode(label, rest)?).map_err(|_| self.unusable_key())
     }
 
+    /// The private key alone, in the strict form of PEM that other libraries read.
+    pub(super) fn key_block(&self) -> Result<String> {
+        let key = self.key()?;
+        let label = match key {
+            PrivateKeyDer::Pkcs1(_) => "RSA PRIVATE KEY",
+            PrivateKeyDer::Sec1(_) => "EC PRIVATE KEY",
+            _ => "PRIVATE KEY",
+        };
+        let body = STANDARD.encode(key.secret_der());
+        Ok(format!("-----BEGIN {label}-----\n{body}\n-----END {label}-----\n"))
+    }
+
     fn unusable_key(&self) -> Error {
         anyhow!(
             "the key in {} can't be used: make one for ECDSA (P-256, P-384, P-521), Ed25519, or \

@@ -14,6 +14,7 @@ mod consumer_protocol;
 mod defaults;
 mod moves;
 mod queues;
+mod schemas;
 mod shard;
 mod transactions;
 mod undo;

@@ -23,6 +23,7 @@ needs() {
     debezium) echo python3 java mvn micromamba unshare ;;
     confluent-kafka-1.8) echo python3 micromamba ;;
     franz-go) echo go ;;
+    confluent-kafka-go) echo go cc ;;
     platformatic | kafkajs) echo node npm ;;
     esac
 }
@@ -91,6 +92,26 @@ prepare_go() {
     installed go "$here/go/go.mod" "$here/go/go.sum" "$here/go/"*.go && return
     # With `local`, a Go that is too old for go.mod fails instead of downloading a newer one.
     GOTOOLCHAIN=local GOFLAGS=-mod=readonly go -C "$here/go" build -o "$installed/franz-go" .
+    finish_installing
+}
+
+prepare_python_serializers() {
+    installed python-serializers "$here/serializers/python/requirements.txt" && return
+    python3 -m venv "$installed/venv"
+    "$installed/venv/bin/pip" install --quiet --requirement "$here/serializers/python/requirements.txt"
+    finish_installing
+}
+
+prepare_go_serializers() {
+    installed go-serializers "$here/serializers/go/"* && return
+    GOTOOLCHAIN=local GOFLAGS=-mod=readonly go -C "$here/serializers/go" build -o "$installed/check" .
+    finish_installing
+}
+
+prepare_java_serializers() {
+    installed java-serializers "$here/serializers/java/"* && return
+    fetch_jars "$here/serializers/java/pom.xml"
+    javac -proc:none -cp "$installed/libs/*" -d "$installed/classes" "$here/serializers/java/"*.java
     finish_installing
 }
 

@@ -10,13 +10,14 @@ use regex::Regex;
 use crate::reference::all_commands;
 
 /// Where the routes stand: a file, a pattern for a route in it, and the route's name in the bench.
-const ROUTES: [(&str, &str, &str); 6] = [
+const ROUTES: [(&str, &str, &str); 7] = [
     ("src/page/api/mod.rs", r#""(/api/[^"]+)" =>"#, "GET page$1"),
     ("src/page/api/changes.rs", r#""([a-z-]+)" =>[ \n{]*\([a-z_:]+,"#, "POST page/api/change/$1"),
     ("src/page/site.rs", r#"\("([A-Z]+)", "(/[^"]*)""#, "$1 page$2"),
     ("src/page/site.rs", r#": &str = "(/[^"]*)""#, "GET page$1"),
     ("src/node/metrics/mod.rs", r#""(/[^"]*)" =>"#, "GET metrics$1"),
     ("src/rest/site.rs", r#"\("([A-Z]+)", "(/[^"]*)""#, "$1 rest$2"),
+    ("src/registry/api/routes.rs", r#"\("([A-Z]+)", "(/[^"]*)""#, "$1 registry$2"),
 ];
 
 #[test]
@@ -31,7 +32,8 @@ fn each_command_and_each_route_has_a_row_in_the_bench() {
     let files = files.unwrap().map(|file| file.unwrap().path());
     let scripts = files.filter(|path| path.extension().is_some_and(|ending| ending == "py"));
     let bench = String::from_iter(scripts.map(|path| fs::read_to_string(path).unwrap()));
-    let rows = found(&bench, r#"bench\.(?:row|route|call)\([ \n]*"([^"]+)""#, "$1 ");
+    let row = r#"(?:bench\.(?:row|route|call)|time_route)\([ \n]*"([^"]+)""#;
+    let rows = found(&bench, row, "$1 ");
     let excused = found(&read("docs/dev/benches.md"), r"(?m)^- `([^`]+)` has no row", "$1");
     let has_row = |name: &String| rows.iter().any(|row| row.starts_with(&format!("{name} ")));
     let missing = BTreeSet::from_iter(all.into_iter().filter(|name| !has_row(name)));

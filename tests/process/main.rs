@@ -65,6 +65,7 @@ mod replicas;
 mod rest;
 mod restart_time;
 mod retention;
+mod schemas;
 mod security_commands;
 mod settled;
 mod shared_disk;

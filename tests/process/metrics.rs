@@ -23,8 +23,9 @@ use crate::tls::Ca;
 use crate::waiting::{PATIENCE, wait_until};
 use hutong_protocol::kafka::record_batch::{self, build_batch};
 
-/// These need a cluster or a bucket in use. The tests of zones, alerts and buckets read them.
-const SAMPLED_ELSEWHERE: [&str; 4] = [
+/// These need a cluster, a bucket or schemas in use. The tests of those features read them.
+const SAMPLED_ELSEWHERE: [&str; 5] = [
+    "hutong_schema_checks_total",
     "hutong_rack_groups_at_risk",
     "hutong_peer_up",
     "hutong_bucket_backup_time_seconds",

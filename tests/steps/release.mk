@@ -39,6 +39,7 @@ $(call script,clients-reassignments,tests/interop/reassignments)
 $(call script,clients-plan,tests/interop/run)
 $(call script,clients-kafka-tools,tests/interop/kafka-tools)
 $(call script,clients-http,tests/http/agreement)
+$(call script,clients-schemas,tests/interop/schemas)
 $(call script,clients-moves,tests/interop/moves)
 $(call each,clients-transactions,tests/interop/transactions --nodes 3,java confluent-kafka franz-go kafkajs aiokafka \
     platformatic)
@@ -68,6 +69,7 @@ $(call part,faults-chaos-transactions,build-tests,tests/transactions_under_fault
 $(call part,faults-chaos-queue,build-tests,tests/transactions_under_faults --queue 120)
 $(call part,faults-chaos-ordered,build-tests,tests/transactions_under_faults --ordered 120)
 $(call script,faults-http,tests/http/failover)
+$(call part,faults-registry,build-tests,HUTONG_REGISTRY_KILLS=20 $(process) schemas::faults::three)
 $(call script,faults-bucket,tests/bucket/trouble)
 
 # --- upgrade

@@ -1,5 +1,7 @@
 //! Valid inputs to begin from.
 
+pub mod schemas;
+
 use std::io::Write;
 
 use kafka_protocol::messages;

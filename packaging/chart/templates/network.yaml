@@ -12,7 +12,7 @@ spec:
             matchLabels:
               {{- include "hutong.labels" . | nindent 14 }}
     - from: {{ toJson .Values.networkPolicy.clients }}
-      ports: [{{ range until (int .Values.shards) }}{port: {{ add 9092 . }}}, {{ end }}{port: 9443}{{ if (.Values.http).enabled }}, {port: 8082}{{ end }}]
+      ports: [{{ range until (int .Values.shards) }}{port: {{ add 9092 . }}}, {{ end }}{port: 9443}{{ if (.Values.http).enabled }}, {port: 8082}{{ end }}{{ if (.Values.registry).enabled }}, {port: 8081}{{ end }}]
     - from: {{ toJson .Values.networkPolicy.metrics }}
       ports: [{port: 9644}]
 {{- end }}

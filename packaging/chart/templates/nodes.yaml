@@ -14,8 +14,12 @@
 {{- if and .Values.zoneLabel $serve.rack }}{{ fail "zoneLabel names the rack: leave serve.rack out" }}{{ end }}
 {{- $bucket := .Values.bucket }}
 {{- if and (not $bucket.url) (or $bucket.secret $bucket.restore) }}{{ fail "bucket.secret and bucket.restore need bucket.url" }}{{ end }}
-{{- /* `helm upgrade --reuse-values` from an older chart has no values for HTTP. */}}
-{{- $http := .Values.http | default dict }}
+{{- /* The REST APIs that are on. `helm upgrade --reuse-values` from an older chart has no values for them. */}}
+{{- $apis := dict }}
+{{- range $api, $port := dict "http" 8082 "registry" 8081 }}
+{{- $values := get $.Values $api | default dict }}
+{{- if $values.enabled }}{{ $_ := set $apis $api (merge (dict "port" $port) $values) }}{{ end }}
+{{- end }}
 {{- $secrets := ternary list (list "tls" "peer" "admin") .Values.open -}}
 # A container reads these when it starts. So growing restarts no pod. And the job of a failed upgrade, which Helm leaves
 # behind, can't apply its old file over a newer one.
@@ -39,17 +43,17 @@ spec:
     {{- range until (int .Values.shards) }}
     - {name: shard-{{ . }}, port: {{ add 9092 . }}}
     {{- end }}
-{{- if $http.enabled }}
+{{- range $api, $values := $apis }}
 ---
 # Any node answers any request over HTTP, so this spreads them over the pods that are ready.
 apiVersion: v1
 kind: Service
-{{ include "hutong.metadata" (list . "-http") }}
+{{ include "hutong.metadata" (list $ (print "-" $api)) }}
 spec:
   selector:
-    {{- include "hutong.nodeLabels" . | nindent 4 }}
+    {{- include "hutong.nodeLabels" $ | nindent 4 }}
   ports:
-    - {name: http, port: 8082, appProtocol: {{ ternary "http" "https" .Values.open }}}
+    - {name: {{ $api }}, port: {{ $values.port }}, appProtocol: {{ ternary "http" "https" $.Values.open }}}
 {{- end }}
 ---
 apiVersion: policy/v1
@@ -154,20 +158,20 @@ spec:
             - --bootstrap-user=admin
             - --bootstrap-password-file=/etc/hutong/admin/password
             {{- end }}
-            {{- if $http.enabled }}
-            - --http=[::]:8082
-            {{- if .Values.open }}
-            {{- $hosts := $http.hosts | default list }}
-            {{- range list $name (print $name "-http") }}
+            {{- range $api, $values := $apis }}
+            - --{{ $api }}=[::]:{{ $values.port }}
+            {{- if $.Values.open }}
+            {{- $hosts := $values.hosts | default list }}
+            {{- range list $name (print $name "-" $api) }}
             {{- $short := print . "." $.Release.Namespace }}
             {{- $hosts = concat $hosts (list . $short (print $short ".svc") (print $short ".svc.cluster.local")) }}
             {{- end }}
-            - {{ print "--http-hosts=" (join "," $hosts) | quote }}
+            - {{ print "--" $api "-hosts=" (join "," $hosts) | quote }}
             {{- else }}
-            - --http-tls
+            - --{{ $api }}-tls
             {{- end }}
-            {{- with $http.origins }}
-            - {{ print "--http-origins=" (join "," .) | quote }}
+            {{- with $values.origins }}
+            - {{ print "--" $api "-origins=" (join "," .) | quote }}
             {{- end }}
             {{- end }}
             {{- if .Values.zoneLabel }}
@@ -183,8 +187,8 @@ spec:
             {{- end }}
           ports:
             - {name: metrics, containerPort: 9644}
-            {{- if $http.enabled }}
-            - {name: http, containerPort: 8082}
+            {{- range $api, $values := $apis }}
+            - {name: {{ $api }}, containerPort: {{ $values.port }}}
             {{- end }}
           # A pod is ready once its replicas count. No probe may kill a node that recovers.
           readinessProbe:

@@ -11,12 +11,14 @@ use hutong_client::settings::{Of, own};
 use hutong_client::topic::change::{self, NewTopic};
 use hutong_client::topic::metadata;
 use hutong_client::topic::offsets::offsets;
+use hutong_protocol::model::schemas::REGISTRY_MARK;
 use hutong_protocol::model::{MIRROR_SOURCE, letters};
 
-/// Whether a setting holds state that a mirror, a restore, a node's first start or a queue has
-/// stored. Such a setting is neither exported nor deleted.
+/// Whether a setting holds state that a mirror, a restore, a node's first start, a queue or the
+/// schema registry has stored. Such a setting is neither exported nor deleted.
 pub fn is_state(setting: &str) -> bool {
     [MIRROR_SOURCE, "hutong.retention.hold", "hutong.journals.per.node"].contains(&setting)
+        || setting == REGISTRY_MARK
         || [letters::GROUP, letters::SOURCES, letters::OVERRIDES].contains(&setting)
 }
 

@@ -32,6 +32,7 @@ use hutong_client::access::{self, AclsOff};
 use hutong_client::cluster::{Cluster, ConnectArgs};
 use hutong_client::command_line::UsageError;
 use hutong_client::settings;
+use hutong_protocol::model::schemas::{REGISTRY_MARK, SCHEMAS_TOPIC};
 use hutong_protocol::model::text::printable;
 use plan::{Purpose, Step};
 
@@ -188,6 +189,10 @@ pub fn export(args: &ExportArgs) -> Result<()> {
     };
     // Each cluster makes its own topics for dead letters when it needs them.
     file.topics.retain(|_, topic| !current::is_automatic(&topic.settings));
+    // So does its schema registry, which wouldn't write to a topic that `apply` has made.
+    file.topics.retain(|name, topic| {
+        name != SCHEMAS_TOPIC || topic.settings.0.get(REGISTRY_MARK).is_none_or(|on| on != "true")
+    });
     for (name, _) in file.topics.iter().filter(|(_, topic)| topic.has_more_replicas) {
         complain(&format!("some partitions of topic {name} have more replicas than is exported"));
     }

@@ -9,6 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 
 use crate::cli::escapes::{put_harmless, put_unescaped};
 use hutong_client::records::Record;
+use hutong_schema::wire;
 
 /// The last millisecond of the year 9999, after which RFC 3339 has no dates.
 const DATE_MS_MAX: u64 = 253_402_300_799_999;
@@ -105,6 +106,14 @@ fn braced<'a>(rest: &mut Chars<'a>) -> Result<Option<&'a str>, &'static str> {
 }
 
 impl Format {
+    /// Whether the format prints anything of the key, or of the value.
+    pub fn shows(&self, wanted: wire::Part) -> bool {
+        self.0.iter().any(|part| match wanted {
+            wire::Part::Key => matches!(part, Part::Key(_) | Part::KeySize),
+            wire::Part::Value => matches!(part, Part::Value(_) | Part::ValueSize),
+        })
+    }
+
     /// Appends one record to `out` in this format.
     pub fn put(
         &self,

@@ -4,10 +4,12 @@
 //! (`session`) and talks to the group. The main thread never writes records, so a slow pipe delays
 //! neither heartbeats nor Ctrl-C. The threads share the state in `progress`. `topics` finds the
 //! topics, and `printer` writes records in the form that `format` gives them, or as JSON. `pipe`
-//! knows how many of them the reader of a pipe has read.
+//! knows how many of them the reader of a pipe has read. `decode` turns fields with a schema into
+//! JSON.
 //!
 //! `queue` consumes as a member of a share group instead.
 
+mod decode;
 mod format;
 mod pipe;
 mod printer;
@@ -28,7 +30,11 @@ use ureq::http::HeaderValue;
 
 use super::limits::WORKER_JOBS_MAX;
 use super::position::Position;
+use super::registry::RegistryArgs;
 use super::retry::RetryArgs;
+use super::schema::names::Parts;
+use crate::schemas::Subjects;
+use decode::{Decoding, Undecoded};
 use format::Format;
 use hutong_client::cluster::ConnectArgs;
 use hutong_client::command_line::UsageError;
@@ -37,6 +43,7 @@ use hutong_client::records::retry::Interrupted;
 use hutong_protocol::model::units::duration;
 use hutong_protocol::security::secret::Secret;
 use hutong_tls::secret_file::read_password;
+use printer::Printer;
 pub(super) use queue::guard;
 use queue::post::url::{PASSWORD_VARIABLE, Url};
 
@@ -50,6 +57,7 @@ use queue::post::url::{PASSWORD_VARIABLE, Url};
                   hutong consume orders --from beginning --until-end\n  \
                   hutong consume orders --from 15m --format '%d %k %v\\n'\n  \
                   hutong consume orders --partition 3 --from 1200 --count 1 --json\n  \
+                  hutong consume orders --decode\n  \
                   hutong consume --regex 'shop[.].*' --format '%t %v\\n'\n  \
                   hutong consume orders --group billing\n  \
                   hutong consume jobs --queue workers --exec ./resize.sh\n  \
@@ -108,7 +116,7 @@ pub struct ConsumeArgs {
     #[arg(long, value_name = "FILE", requires = "post", conflicts_with = "exec")]
     post_password_file: Option<PathBuf>,
     /// The Content-Type of the requests of --post, such as application/json [default:
-    /// application/octet-stream, and application/json with --json]
+    /// application/octet-stream, and application/json with --json or --decode]
     #[arg(long, value_name = "TYPE", requires = "post", conflicts_with = "exec")]
     #[arg(value_parser = content_type)]
     content_type: Option<HeaderValue>,
@@ -136,6 +144,14 @@ pub struct ConsumeArgs {
     /// What to print for a key or a value that is null [default: nothing]
     #[arg(long, value_name = "TEXT")]
     null: Option<String>,
+    /// Print values as JSON, decoded with the schemas that they name, and keys if they name one.
+    /// =key or =value decodes only that part. A record that can't be decoded ends the command
+    #[arg(long, value_name = "PART", num_args = 0..=1, require_equals = true)]
+    #[arg(default_missing_value = "both", hide_possible_values = true)]
+    decode: Option<Parts>,
+    /// Print a key or a value that can't be decoded as it is, with a warning, and go on
+    #[arg(long, requires = "decode")]
+    keep_undecodable: bool,
     /// Also print the records of open and aborted transactions
     #[arg(long)]
     uncommitted: bool,
@@ -143,6 +159,8 @@ pub struct ConsumeArgs {
     retry: RetryArgs,
     #[command(flatten)]
     connect: ConnectArgs,
+    #[command(flatten)]
+    registry: RegistryArgs,
 }
 
 fn content_type(text: &str) -> Result<HeaderValue, &'static str> {
@@ -196,16 +214,30 @@ pub fn run(args: &ConsumeArgs) -> Result<()> {
         bail!(UsageError("--exec and --post need --queue GROUP".into()));
     }
     let endpoint = args.endpoint().map_err(UsageError)?;
-    let cluster = args.connect.connect()?;
+    if args.decode.is_none() {
+        args.registry.refuse_without("--decode")?;
+    }
+    let mut cluster = args.connect.connect()?;
     let stop = Arc::default();
     stop_on_signal(Arc::clone(&stop))?;
     let retry_timeout = args.retry.retry_timeout(stop);
+    let decoding = args.decode.map(|parts| {
+        let remote = args.registry.open(&args.connect, Some(&mut cluster))?;
+        let of_topic = |topic: &String| Ok((topic.clone(), Subjects::of(&mut cluster, topic)?));
+        let subjects = args.topics.iter().map(of_topic).collect::<Result<_>>()?;
+        let keeps = args.keep_undecodable;
+        anyhow::Ok(Decoding::new(remote, subjects, parts, keeps, retry_timeout.clone()))
+    });
+    let decoding = decoding.transpose()?.map(Arc::new);
+    let printer = Printer::new(args, decoding.clone())?;
     let outcome = match &args.queue {
-        Some(group) => queue::run(args, group, endpoint.as_ref(), cluster, retry_timeout),
-        None => session::run(args, cluster, retry_timeout),
+        Some(group) => queue::run(args, group, endpoint.as_ref(), printer, cluster, retry_timeout),
+        None => session::run(args, printer, cluster, retry_timeout),
     };
+    decoding.inspect(|decoding| decoding.tell_total());
     match outcome {
         Err(error) if error.is::<Interrupted>() => Ok(()),
+        Err(error) if error.is::<Undecoded>() => Err(error),
         outcome => {
             outcome.with_context(|| format!("can't consume topic {}", args.topics.join(", ")))
         }

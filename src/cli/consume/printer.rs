@@ -8,11 +8,13 @@ use std::sync::Arc;
 use anyhow::Result;
 
 use super::ConsumeArgs;
+use super::decode::Decoding;
 use super::format::{Format, Style};
 use super::pipe::{Pipe, Piped};
 use crate::cli::output::write_failure;
-use crate::json;
+use crate::json::print::{DecodedField, put_decoded};
 use hutong_client::records::Record;
+use hutong_schema::wire::Part;
 
 /// How many bytes of formatted records are collected for one write to standard output.
 const WRITE_BYTES: usize = 32 << 10;
@@ -29,6 +31,7 @@ pub struct Printer {
     /// The format of `--format`. `None` if records are printed as JSON.
     format: Option<Format>,
     style: Style,
+    decoding: Option<Arc<Decoding>>,
     records_left: u64,
     /// Only set if a group needs to know what the reader of the output has read.
     pipe: Option<Arc<Pipe>>,
@@ -39,7 +42,7 @@ pub struct Printer {
 
 impl Printer {
     /// A printer with the format and the limit of records that the options give.
-    pub fn new(args: &ConsumeArgs) -> Result<Printer> {
+    pub fn new(args: &ConsumeArgs, decoding: Option<Arc<Decoding>>) -> Result<Printer> {
         let output = File::from(io::stdout().as_fd().try_clone_to_owned().map_err(write_failure)?);
         let null = args.null.clone().unwrap_or_default();
         let usual = if args.runs_jobs() { "%v" } else { r"%v\n" };
@@ -49,6 +52,7 @@ impl Printer {
         Ok(Printer {
             style: Style { null, is_terminal: output.is_terminal() && !args.runs_jobs() },
             output,
+            decoding,
             gathered: Vec::new(),
             format: (!args.json).then_some(format),
             records_left: args.count.unwrap_or(u64::MAX),
@@ -108,19 +112,31 @@ impl Printer {
     }
 
     fn gather(&mut self, topic: &str, partition: i32, record: &Record<'_>) -> Result<()> {
+        let place = (topic, partition);
+        let decoded = self.decode(place, record)?;
         match &self.format {
             Some(format) => {
-                format.put(&mut self.gathered, &self.style, (topic, partition), record)?
+                let [key, value] = decoded.each_ref().map(|field| Some(&field.as_ref()?.json[..]));
+                let (key, value) = (key.or(record.key), value.or(record.value));
+                let record = &Record { key, value, ..*record };
+                format.put(&mut self.gathered, &self.style, place, record)?
             }
-            None => json::print::put(
-                &mut self.gathered,
-                self.style.is_terminal,
-                (topic, partition),
-                record,
-            )?,
+            None => {
+                put_decoded(&mut self.gathered, self.style.is_terminal, place, record, &decoded)?
+            }
         }
         self.records_left -= 1;
         Ok(())
+    }
+
+    /// The key and the value as JSON. A part that isn't printed isn't decoded, so it can't fail.
+    fn decode(&self, place: (&str, i32), record: &Record<'_>) -> Result<[Option<DecodedField>; 2]> {
+        let Some(decoding) = &self.decoding else { return Ok([None, None]) };
+        let decode = |part| match &self.format {
+            Some(format) if !format.shows(part) => Ok(None),
+            _ => decoding.decode(part, place, record),
+        };
+        Ok([decode(Part::Key)?, decode(Part::Value)?])
     }
 
     /// Writes out all records that were added.

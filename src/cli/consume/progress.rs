@@ -11,8 +11,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Error, Result};
 
+use super::decode::Undecoded;
 use super::pipe::{Pipe, Piped, READER_GRACE};
 use super::printer::Printer;
 use crate::cli::limits::CONSOLE_DECOMPRESSED_BYTES_MAX;
@@ -160,6 +161,11 @@ impl Progress {
                 ControlFlow::Break(())
             }
         })?;
+        if let Some(undecoded) = goes_on.as_ref().err().and_then(Error::downcast_ref::<Undecoded>) {
+            // The group's next consumer then begins at this record.
+            printer.flush()?;
+            advance(&mut printer, undecoded.offset);
+        }
         if goes_on? {
             printer.flush()?;
             advance(&mut printer, next.min(stop));

@@ -45,7 +45,12 @@ struct Session<'a> {
 }
 
 /// Reads and prints the topics. A member of a group then commits and leaves, even after an error.
-pub fn run(args: &ConsumeArgs, mut cluster: Cluster, retry_timeout: RetryTimeout) -> Result<()> {
+pub fn run(
+    args: &ConsumeArgs,
+    printer: Printer,
+    mut cluster: Cluster,
+    retry_timeout: RetryTimeout,
+) -> Result<()> {
     let (topics, is_new) = Topics::wait_for(args, &mut cluster, &retry_timeout)?;
     for leaders in topics.found.values() {
         args.partitions.iter().try_for_each(|partition| leaders.check_partition(*partition))?;
@@ -53,7 +58,7 @@ pub fn run(args: &ConsumeArgs, mut cluster: Cluster, retry_timeout: RetryTimeout
     let (events, inbox) = sync_channel(0);
     let mut session = Session {
         member: args.group.as_ref().map(|group| Member::new(group, retry_timeout.clone())),
-        progress: Arc::new(Progress::new(Printer::new(args)?)),
+        progress: Arc::new(Progress::new(printer)),
         starts: Offsets::new(),
         stops: Offsets::new(),
         replaced: Vec::new(),

@@ -12,19 +12,21 @@ use super::differences::Effect;
 use super::places::AllEnds;
 use super::restore::BACKUP;
 use super::wait::{Hopeless, WaitArgs};
-use crate::cli::nearest;
 use crate::cli::output::{human_count, or_dash, plural, print, table};
+use crate::cli::{complain, nearest};
 use hutong_client::cluster::{Cluster, metadata_request};
 use hutong_client::group::coordinator::retry_while;
 use hutong_client::group::reset::topic_names;
 use hutong_client::mirror::audit::audit;
 use hutong_client::mirror::survey::{LetterTopics, Named, Pair, State, Topic, mirrored};
 use hutong_client::mirror::writer::trim;
-use hutong_client::settings::{Of, alter};
+use hutong_client::records::leaders::Leaders;
+use hutong_client::settings::{Of, alter, own};
 use hutong_client::topic::metadata::name;
 use hutong_client::topic::offsets::{by_leader, offsets};
 use hutong_protocol::kafka::mirror::source_of;
 use hutong_protocol::model::MIRROR_SOURCE;
+use hutong_protocol::model::schemas::{KEY_CHECK, REGISTRY_MARK, SCHEMAS_TOPIC, VALUE_CHECK};
 
 const MAY_BE_LOST: &str = "\
 The source's records from these ends on are lost, and new records will get their offsets.
@@ -210,7 +212,31 @@ pub fn force(mut target: Cluster, source: Result<Cluster>, args: &PromoteArgs) -
 
 fn promote(target: &mut Cluster, names: &[String], args: &PromoteArgs) -> Result<()> {
     open(target, names, &args.wait)?;
+    // The promotion is done, and a login may lack the right to read the settings.
+    if let Ok(Some(note)) = note_on_schemas(target, names) {
+        complain(&note);
+    }
     print(&format!("promoted {}: producers can start here\n", plural(names.len(), "topic")))
+}
+
+/// What the target's schema registry lacks for the topics that were just promoted.
+fn note_on_schemas(target: &mut Cluster, names: &[String]) -> Result<Option<String>> {
+    let settings = own(target, &Vec::from_iter(names.iter().map(|name| Of::Topic(name))))?;
+    if let Some(of_schemas) = settings.get(SCHEMAS_TOPIC) {
+        let is_foreign = of_schemas.get(REGISTRY_MARK).is_none_or(|mark| mark != "true");
+        let note = "Hutong's registry takes no new schemas until 'hutong schema adopt'";
+        return Ok(is_foreign.then(|| format!("topic {SCHEMAS_TOPIC} is promoted, but {note}")));
+    }
+    let checked = settings.iter().find(|(_, own)| {
+        [KEY_CHECK, VALUE_CHECK].iter().any(|check| own.get(*check).is_some_and(|how| how != "off"))
+    });
+    let Some((name, _)) = checked else { return Ok(None) };
+    Ok(Leaders::find(target, SCHEMAS_TOPIC, false)?.is_none().then(|| {
+        format!(
+            "topic {name} checks its records, but this cluster has no schemas, so it refuses all: \
+             mirror topic {SCHEMAS_TOPIC}, too"
+        )
+    }))
 }
 
 /// Opens topics to producers by removing their `hutong.mirror.source` setting. It then waits until

@@ -8,11 +8,13 @@ use anyhow::{Context, Result, ensure};
 use serde::de::IgnoredAny;
 
 use super::ProduceArgs;
+use super::encode::Encoding;
 use super::split::{Cut, Pieces};
 use crate::cli::complain;
 use crate::cli::limits::{CONSOLE_JSON_BYTES_MAX, CONSOLE_RECORD_BYTES_MAX};
 use crate::cli::output::human_bytes;
 use crate::cli::progress::{Progress, part_of};
+use crate::json::objects::Objects;
 
 /// A record with its place in the input.
 pub type Entry = hutong_client::produce::Entry<Origin>;
@@ -55,14 +57,14 @@ pub fn check_files(args: &ProduceArgs) -> Result<()> {
 }
 
 /// Hands out the records of all files, up to the first one that can't be read.
-pub fn read(args: &ProduceArgs, mut each: impl FnMut(Entry)) -> Result<()> {
+pub fn read(args: &ProduceArgs, encoding: &Encoding, mut each: impl FnMut(Entry)) -> Result<()> {
     let sizes = args.files.iter().map(|path| {
         Some(path.metadata().ok().filter(|metadata| metadata.is_file() && !is_stdin(path))?.len())
     });
     let mut meter = Meter { all: sizes.sum(), read: 0, progress: Progress::new() };
     for (file, path) in args.files.iter().enumerate() {
-        let mut pieces =
-            open(args, path, &mut meter).with_context(|| format!("can't read {}", name(path)))?;
+        let mut pieces = open(args, encoding, path, &mut meter)
+            .with_context(|| format!("can't read {}", name(path)))?;
         let mut first_line = Vec::new();
         loop {
             let entry = match args.json {
@@ -73,7 +75,7 @@ pub fn read(args: &ProduceArgs, mut each: impl FnMut(Entry)) -> Result<()> {
             let place = || origin.describe(args);
             let Some(mut entry) = entry.with_context(place)? else { break };
             entry.origin = origin;
-            complete(args, &mut entry).with_context(place)?;
+            complete(args, encoding, &mut entry).with_context(place)?;
             each(entry);
         }
     }
@@ -150,13 +152,16 @@ fn cut(args: &ProduceArgs) -> Cut<'_> {
 
 fn open<'a>(
     args: &'a ProduceArgs,
+    encoding: &Encoding,
     path: &Path,
     meter: &'a mut Meter,
 ) -> std::io::Result<Pieces<'a>> {
     let input: Box<dyn Read> =
         if is_stdin(path) { Box::new(std::io::stdin()) } else { Box::new(File::open(path)?) };
-    let bytes_max = if args.json { CONSOLE_JSON_BYTES_MAX } else { CONSOLE_RECORD_BYTES_MAX };
-    Pieces::new(Box::new(Metered { input, meter }), cut(args), bytes_max)
+    let objects = Objects::to_encode(encoding.parts());
+    let is_json = args.json || encoding.parts().contains(&true);
+    let bytes_max = if is_json { CONSOLE_JSON_BYTES_MAX } else { CONSOLE_RECORD_BYTES_MAX };
+    Pieces::new(Box::new(Metered { input, meter }), cut(args), bytes_max, objects)
 }
 
 fn is_skipped(args: &ProduceArgs, piece: &[u8]) -> bool {
@@ -165,9 +170,10 @@ fn is_skipped(args: &ProduceArgs, piece: &[u8]) -> bool {
     if has_fields { piece.trim_ascii().is_empty() } else { piece.is_empty() && !wants_empty }
 }
 
-/// Gives a record what the options say of all records, and checks its size.
-fn complete(args: &ProduceArgs, entry: &mut Entry) -> Result<()> {
+/// Gives a record what the options say of all records, encodes it, and checks its size.
+fn complete(args: &ProduceArgs, encoding: &Encoding, entry: &mut Entry) -> Result<()> {
     entry.headers.extend_from_slice(&args.headers);
+    encoding.encode(entry, cut(args) != Cut::Lines)?;
     entry.headers.extend(super::for_queues::headers(args));
     if !args.keep_partitions {
         entry.partition = args.partition;

@@ -4,11 +4,13 @@
 //! So a typed line leaves at once, and batches grow by themselves when the input is quick.
 //!
 //! - `input`, `split`, `utf16`: turn files into records
+//! - `encode`: encodes their JSON with schemas
 //! - `seconds`: warns of timestamps that look like seconds
 //! - `for_queues`: the headers of `--delay` and `--priority`
 //! - `queue`: hands the records from one thread to the other
 //! - `receipts`: prints their offsets
 
+mod encode;
 mod for_queues;
 mod input;
 mod queue;
@@ -29,6 +31,7 @@ use super::escapes::Separator;
 use super::output::plural;
 use super::retry::RetryArgs;
 use super::{complain, nearest};
+use encode::EncodeArgs;
 use hutong_client::cluster::ConnectArgs;
 use hutong_client::produce::{SendOptions, Sender};
 use hutong_client::records::leaders::Leaders;
@@ -47,6 +50,7 @@ use receipts::Printer;
                   printf 'one\\ntwo\\n' | hutong produce orders\n  \
                   echo 'ann:paid' | hutong produce orders --key-separator : --header via=shop\n  \
                   echo remind | hutong produce jobs --delay 10m --priority 2\n  \
+                  echo '{\"id\": 7}' | hutong produce orders --encode\n  \
                   hutong produce pictures --whole a.png b.png\n  \
                   hutong consume orders --until-end --json | hutong produce copy --json"
 )]
@@ -101,6 +105,8 @@ pub struct ProduceArgs {
     #[arg(long)]
     print_offsets: bool,
     #[command(flatten)]
+    encode: EncodeArgs,
+    #[command(flatten)]
     retry: RetryArgs,
     #[command(flatten)]
     connect: ConnectArgs,
@@ -132,6 +138,7 @@ pub fn run(args: ProduceArgs) -> Result<()> {
     let retry_timeout = args.retry.retry_timeout(Arc::default());
     let printer = Printer { args: &args, print_offsets: args.print_offsets };
     let mut cluster = args.connect.connect()?;
+    let encoding = args.encode.prepare(topic, &args.connect, &mut cluster)?;
     for_queues::check_priority(&args, &mut cluster).with_context(failed)?;
     let is_new = matches!(Leaders::find(&mut cluster, topic, false), Ok(None));
     let question = is_new.then(|| nearest::topic(&mut cluster, std::slice::from_ref(topic)));
@@ -148,7 +155,7 @@ pub fn run(args: ProduceArgs) -> Result<()> {
     let filled = Arc::clone(&queue);
     let options = Arc::clone(&args);
     std::thread::Builder::new()
-        .spawn(move || filled.end(input::read(&options, |entry| filled.push(entry))))
+        .spawn(move || filled.end(input::read(&options, &encoding, |entry| filled.push(entry))))
         .context("can't start a thread")?;
     let mut has_warned = false;
     let mut send_all = || -> Result<()> {

@@ -46,19 +46,12 @@ impl<'a> Pieces<'a> {
         input: Box<dyn Read + 'a>,
         cut: Cut<'a>,
         bytes_max: usize,
+        objects: Objects,
     ) -> io::Result<Pieces<'a>> {
         let is_text = cut == Cut::Lines;
         let input = if is_text { utf16::decoded_if_marked(input)? } else { input };
         let input = BufReader::with_capacity(READ_BYTES, input);
-        Ok(Pieces {
-            input,
-            cut,
-            bytes_max,
-            has_ended: false,
-            is_first: true,
-            objects: Objects::default(),
-            number: 0,
-        })
+        Ok(Pieces { input, cut, bytes_max, has_ended: false, is_first: true, objects, number: 0 })
     }
 
     /// The next part of the input that becomes a record, without its delimiter.

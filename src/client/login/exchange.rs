@@ -2,6 +2,9 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+
 use super::random;
 use super::token::Tokens;
 use hutong_protocol::security::names::Mechanism;
@@ -47,6 +50,22 @@ impl Credentials {
             Credentials::Plain { password, .. } => Some(password),
             Credentials::Bearer(_) => None,
         }
+    }
+
+    /// The same credentials as the value of HTTP's header `Authorization`.
+    pub fn http_authorization(&self) -> Result<Secret, String> {
+        let basic = |user: &str, password: &Secret| {
+            let login = [user.as_bytes(), b":", password.expose()].concat();
+            Secret::new(format!("Basic {}", BASE64_STANDARD.encode(login)))
+        };
+        Ok(match self {
+            Credentials::Scram(scram) => basic(&scram.user, &scram.password),
+            Credentials::Plain { user, password } => basic(user, password),
+            Credentials::Bearer(tokens) => {
+                let token = tokens.current().map_err(|why| format!("{why:#}"))?;
+                Secret::new([b"Bearer ", token.expose()].concat())
+            }
+        })
     }
 
     /// Begins an exchange, and returns its first message.

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Error, Result};
 
+use super::registry::{self, RegistryProperties};
 use super::settings::Settings;
 use super::{Login, properties, usage};
 use crate::command_line::UsageError;
@@ -57,6 +58,11 @@ impl PropertiesFile {
     /// Which property is wrong or missing.
     pub fn login(&self) -> Result<Login, UsageError> {
         self.settings().and_then(Settings::into_login).map_err(usage)
+    }
+
+    pub(super) fn registry(&self) -> Result<RegistryProperties> {
+        let text = self.text.clone().map_err(Error::msg)?;
+        registry::read(&text).with_context(|| self.path.display().to_string())
     }
 
     pub(super) fn settings(&self) -> Result<Settings> {

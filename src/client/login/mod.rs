@@ -8,17 +8,20 @@ mod file;
 mod jaas;
 mod options;
 mod properties;
+mod registry;
 mod settings;
 #[cfg(test)]
 mod tests;
 mod token;
 
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 pub use exchange::Exchange;
 pub use file::PropertiesFile;
 pub use options::LoginArgs;
+pub use registry::{RegistryLogin, RegistryProperties};
 
 use crate::command_line::UsageError;
 use crate::connection::{ClientError, Connection, Endpoint};
@@ -26,7 +29,7 @@ use exchange::Credentials;
 use hutong_protocol::security::names::{Mechanism, Protocol};
 use hutong_protocol::security::scram::Hash;
 use hutong_protocol::security::secret::Secret;
-use hutong_tls::client::{ClientStream, ClientTls};
+use hutong_tls::client::{ClientSettings, ClientStream, ClientTls};
 use hutong_tls::dialer::Dialer;
 use hutong_tls::secret_file::stray_space;
 use token::{Source, Tokens};
@@ -36,6 +39,8 @@ use token::{Source, Tokens};
 #[derive(Clone, Debug, Default)]
 pub struct Login {
     tls: Option<ClientTls>,
+    /// The CAs and the certificate that options or properties have named.
+    tls_settings: Arc<ClientSettings>,
     credentials: Option<Credentials>,
     /// Brokers whose host names aren't resolved by DNS, each with the IP address to use instead.
     resolved: Vec<(Endpoint, IpAddr)>,
@@ -107,6 +112,11 @@ impl Login {
         self.tls.as_ref()
     }
 
+    /// The CAs and the certificate that options or properties have named for TLS.
+    pub fn tls_settings(&self) -> &ClientSettings {
+        &self.tls_settings
+    }
+
     /// The SASL mechanism, if connections log in.
     pub fn mechanism(&self) -> Option<Mechanism> {
         self.credentials.as_ref().map(Credentials::mechanism)
@@ -128,6 +138,15 @@ impl Login {
     /// There is no mechanism, or no token.
     pub fn begin(&self) -> Result<(Exchange, Vec<u8>), String> {
         self.credentials.as_ref().ok_or("no user and no token is given")?.begin()
+    }
+
+    /// The value of the header `Authorization` with which this login would ask an HTTP server. It
+    /// may block to get a token.
+    ///
+    /// # Errors
+    /// There is no token.
+    pub fn http_authorization(&self) -> Result<Option<Secret>, String> {
+        self.credentials.as_ref().map(Credentials::http_authorization).transpose()
     }
 
     /// Connects and logs in. Returns the blocking stream, and the lifetime of its session if the

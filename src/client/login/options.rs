@@ -12,7 +12,7 @@ use clap::Args;
 use clap::builder::{PathBufValueParser, TypedValueParser};
 
 use super::settings::{self, SaslSettings, Settings};
-use super::{Login, PropertiesFile, file, usage};
+use super::{Login, PropertiesFile, RegistryProperties, file, usage};
 use crate::command_line::UsageError;
 use hutong_protocol::model::text::printable;
 use hutong_protocol::security::names::Mechanism;
@@ -68,6 +68,15 @@ impl LoginArgs {
             ask_for_password(sasl).map_err(usage)?;
         }
         settings.into_login().map_err(usage)
+    }
+
+    /// What the file of client properties says about a schema registry, if there is such a file.
+    ///
+    /// # Errors
+    /// Which property or file is wrong.
+    pub fn registry_properties(&self) -> Result<RegistryProperties, UsageError> {
+        let file = self.command_config.clone().or_else(PropertiesFile::of_variable);
+        Ok(file.map(|file| file.registry()).transpose().map_err(usage)?.unwrap_or_default())
     }
 
     /// Puts options, properties and variables together.

@@ -34,6 +34,9 @@ const CHAIN: [&str; 4] = [
 ];
 const KEY: [&str; 3] = ["ssl.keystore.key", "ssl.key.pem", "ssl.key.location"];
 
+/// The properties of a schema registry's client begin with this, and those of its login may.
+pub(super) const REGISTRY_PREFIX: &str = "schema.registry.";
+
 /// The names of the property with the cluster's addresses. The second one is librdkafka's.
 const SERVERS: [&str; 2] = ["bootstrap.servers", "metadata.broker.list"];
 /// librdkafka takes this port for an address without one.
@@ -87,10 +90,10 @@ pub fn read(text: &str) -> Result<Settings> {
 }
 
 /// Values by their names.
-struct Properties(BTreeMap<String, String>);
+pub(super) struct Properties(BTreeMap<String, String>);
 
 impl Properties {
-    fn parse(text: &str) -> Result<Properties> {
+    pub fn parse(text: &str) -> Result<Properties> {
         let lines = text.lines().map(|line| {
             // Around a name, a no-break space would hide the property or spoil its value.
             let (head, rest) = line.split_at(line.find(['=', ':']).unwrap_or(line.len()));
@@ -117,13 +120,23 @@ impl Properties {
     }
 
     /// The value of a property, unless it is empty.
-    fn get(&self, name: &str) -> Option<&str> {
+    pub fn get(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(String::as_str).filter(|value| !value.is_empty())
+    }
+
+    /// The properties whose names begin with a prefix, without it.
+    pub fn below(&self, prefix: &str) -> Properties {
+        let below = self.0.iter().filter_map(|(name, value)| {
+            Some((name.strip_prefix(prefix)?.to_owned(), value.clone()))
+        });
+        Properties(below.collect())
     }
 
     fn protocol(&self) -> Result<Protocol> {
         let all = Protocol::ALL.map(Protocol::name).join(", ");
-        let is_for_security = |name: &String| name.contains("sasl.") || name.contains("ssl.");
+        let is_for_security = |name: &String| {
+            !name.starts_with(REGISTRY_PREFIX) && (name.contains("sasl.") || name.contains("ssl."))
+        };
         match self.get("security.protocol") {
             Some(name) => Protocol::from_name(name)
                 .with_context(|| format!("security.protocol must be one of {all}, without quotes")),
@@ -136,7 +149,7 @@ impl Properties {
         }
     }
 
-    fn tls(&self) -> Result<ClientSettings> {
+    pub fn tls(&self) -> Result<ClientSettings> {
         let identity = match (self.pem(&CHAIN)?, self.pem(&KEY)?) {
             (Some(chain), key) => Some((chain.clone(), key.unwrap_or(chain))),
             (None, Some(_)) => {

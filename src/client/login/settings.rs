@@ -34,6 +34,7 @@ impl Settings {
         let tls = self.tls.as_ref().map(ClientTls::new).transpose()?;
         Ok(Login {
             tls,
+            tls_settings: Arc::new(self.tls.unwrap_or_default()),
             credentials: self.sasl.map(SaslSettings::into_credentials).transpose()?,
             ..Login::default()
         })

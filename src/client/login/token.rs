@@ -42,14 +42,19 @@ pub enum Source {
 }
 
 impl Tokens {
-    /// The client's first message, with a current token.
-    pub fn message(&self) -> Result<Vec<u8>> {
-        let token = match &self.source {
+    /// A token that is valid now.
+    pub fn current(&self) -> Result<Secret> {
+        Ok(match &self.source {
             Source::File(path) => token(&secret_file::read_small(path).map_err(Error::msg)?)
                 .with_context(|| format!("{} must hold only a token", path.display()))?,
             Source::Provider(provider) => provider.token()?,
             Source::Given(token) => token.clone(),
-        };
+        })
+    }
+
+    /// The client's first message, with a current token.
+    pub fn message(&self) -> Result<Vec<u8>> {
+        let token = self.current()?;
         let extensions: String =
             self.extensions.iter().map(|extension| format!("\x01{extension}")).collect();
         Ok([b"n,,\x01auth=Bearer ", token.expose(), extensions.as_bytes(), b"\x01\x01"].concat())

@@ -12,6 +12,7 @@ use super::command::{Command, Down, OWN_PRODUCER_IDS, PRODUCER_IDS_PER_BLOCK_MAX
 use super::layout::Layout;
 use super::move_target::Target;
 use super::placement::{PartitionPlacement, place};
+use super::schemas::{check_registry_shape, check_schemas_level};
 use super::setting::ConfigChange;
 use super::topic_config::TopicConfig;
 use super::trash::refusals::{check_level, check_unlocked};
@@ -339,6 +340,7 @@ impl Catalog {
 
     pub(super) fn checked_deletion(&self, id: &TopicId) -> Result<&Topic, CatalogError> {
         let topic = self.checked_topic(id)?;
+        topic.check_unprotected("be deleted").map_err(CatalogError::DeletionDisabled)?;
         check_unlocked(topic).map(|()| topic)
     }
 
@@ -372,8 +374,10 @@ impl Catalog {
         };
         let layout = layout.map_err(CatalogError::InvalidReplicationFactor)?;
         let candidates = self.groups_of(layout.as_ref().unwrap_or(&self.layout), copies, down);
+        check_schemas_level(config.keys(), self.level)?;
         let config = TopicConfig::from_map(config, self.for_all_topics())?;
         let count = partitions as usize;
+        check_registry_shape(name, count, &config)?;
         self.checked_room(count)?;
         Ok(NewTopic { count, copies, layout, candidates, config })
     }
@@ -466,6 +470,7 @@ impl Catalog {
     /// Returns the number of the topic's first new partition, and how many are added.
     fn checked_growth(&self, id: &TopicId, total: i32) -> Result<(i32, usize), CatalogError> {
         let topic = self.checked_topic(id)?;
+        topic.check_unprotected("get more partitions").map_err(CatalogError::InvalidPartitions)?;
         let present = topic.partitions.len() as i32;
         let refusal = if total > TOPIC_PARTITIONS_MAX {
             format!("A topic has 1 to {TOPIC_PARTITIONS_MAX} partitions, not {total}.")
@@ -505,7 +510,10 @@ impl Catalog {
     ) -> Result<TopicConfig, CatalogError> {
         let topic = self.checked_topic(id)?;
         check_level(changes, self.level)?;
+        let set = changes.iter().filter(|(_, change)| *change != ConfigChange::Delete);
+        check_schemas_level(set.map(|(name, _)| name), self.level)?;
         let next = topic.config.changed(changes, replace_all, self.for_all_topics())?;
+        topic.check_registry_settings(&next)?;
         Ok(self.keep_letter_settings(topic, next, changes, replace_all)?)
     }
 

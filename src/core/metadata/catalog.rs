@@ -83,6 +83,7 @@ pub struct Catalog {
     pub(super) moves: Moves,
     pub(super) assignments: Assignments,
     pub(super) trash: Trash,
+    pub(super) restores: u32,
     slots: Vec<Option<Topic>>,
     /// For each slot, how many partitions of its topic each group has.
     group_counts: Vec<GroupCounts>,
@@ -119,6 +120,7 @@ impl Catalog {
             moves: Moves::default(),
             assignments: Assignments::new(),
             trash: Trash::default(),
+            restores: 0,
             slots: Vec::new(),
             group_counts: Vec::new(),
             free_slots: Vec::new(),
@@ -492,6 +494,7 @@ impl PartialEq for Catalog {
             && self.moves == other.moves
             && self.assignments == other.assignments
             && self.trash == other.trash
+            && self.restores == other.restores
             && self.live_topics().eq(other.live_topics())
     }
 }

@@ -50,6 +50,11 @@ impl Mirrored {
         self.promoted.iter().map(|(name, promotion)| (name.as_str(), promotion.origin.as_str()))
     }
 
+    /// Whether a topic of this name was promoted, even if it is deleted by now.
+    pub(crate) fn was_promoted(&self, name: &str) -> bool {
+        self.promoted.contains_key(name)
+    }
+
     /// The hashes of the copied ACLs or quotas that are stored under the key `list`.
     pub(crate) fn receipts(&self, list: u64) -> impl Iterator<Item = u64> {
         self.receipts.range((list, 0)..=(list, u64::MAX)).map(|(_, receipt)| *receipt)

@@ -42,6 +42,8 @@
 //! - `group_config`: the settings of single consumer groups
 //! - `share_config`, `share_groups`: the settings of share groups, and their subscriptions
 //! - `letter_topics`: the topics for dead letters, and those that the cluster makes by itself
+//! - `schema_settings`, `schemas`: the settings by which records are checked against schemas, and
+//!   the rules that protect the registry's topic
 //! - `without_effect`: Kafka's settings that are accepted but have no effect, and that the first
 //!   release didn't know
 //! - `asked`: translates clients' changes of settings into commands
@@ -89,6 +91,8 @@ pub mod placement;
 pub(crate) mod relief;
 pub(crate) mod resets;
 pub(crate) mod retention_rules;
+pub mod schema_settings;
+mod schemas;
 pub mod setting;
 mod share_config;
 mod share_groups;

@@ -72,6 +72,12 @@
 //! nodes u32, ascending, each: id u32 | settings map
 //! ```
 //!
+//! If the cluster has ever begun anew from a backup, this comes before that:
+//!
+//! ```text
+//! 14 u8 | restores u32
+//! ```
+//!
 //! Numbers are little-endian, and strings and maps have the same form as in `command`. Equal
 //! catalogs have equal bytes. Code that stores the bytes adds a checksum.
 //!
@@ -129,6 +135,9 @@ const WITH_ORIGINS: u8 = 12;
 /// The format byte of an encoded catalog's section with the trash. The rest of the catalog follows
 /// with its own format byte.
 const WITH_TRASH: u8 = 13;
+/// The format byte of an encoded catalog's section with the count of its restores. The rest of the
+/// catalog follows with its own format byte.
+const WITH_RESTORES: u8 = 14;
 
 /// The encoded size of a partition.
 const PARTITION_BYTES: usize = 8;
@@ -136,6 +145,10 @@ const PARTITION_BYTES: usize = 8;
 impl Catalog {
     /// Appends the catalog's bytes.
     pub fn encode(&self, out: &mut Vec<u8>) {
+        if self.restores > 0 {
+            out.push(WITH_RESTORES);
+            out.extend(self.restores.to_le_bytes());
+        }
         if !self.broker_config.origins.is_empty() {
             out.push(WITH_ORIGINS);
             self.broker_config.origins.encode(out);
@@ -206,6 +219,15 @@ impl Catalog {
     ///
     /// It refuses catalogs that no sequence of commands can lead to, as far as it can detect that.
     pub fn decode(bytes: &[u8]) -> Result<Catalog, DecodeError> {
+        match bytes {
+            [WITH_RESTORES, bytes @ ..] => {
+                Catalog::decode_restores(bytes, Catalog::decode_behind_restores)
+            }
+            bytes => Catalog::decode_behind_restores(bytes),
+        }
+    }
+
+    fn decode_behind_restores(bytes: &[u8]) -> Result<Catalog, DecodeError> {
         match bytes {
             [WITH_ORIGINS, bytes @ ..] => {
                 Catalog::decode_origins(bytes, Catalog::decode_behind_origins)

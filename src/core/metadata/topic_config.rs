@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
+use super::schema_settings::{SCHEMA_SETTINGS, SchemaSettings, is_of_schemas};
 use super::setting::{
     ConfigChange, ConfigError, ConfigSource, DescribedConfig, Setting, Value, change_settings,
     find, list_items,
@@ -161,6 +162,10 @@ pub struct TopicConfig {
     pub takes_letters: bool,
     /// Whether the topic is a copy of a topic elsewhere, to which only a mirror may write.
     pub is_mirror: bool,
+    pub schemas: SchemaSettings,
+    /// Whether `is_mirror` or `schemas` may keep a producer's batch out. Other topics pay one test
+    /// for both.
+    pub is_guarded: bool,
     /// How long the topic stays in the trash after its deletion, in milliseconds.
     pub trash_ms: i64,
     /// Whether `delete.topic.enable` is off.
@@ -194,6 +199,8 @@ impl Default for TopicConfig {
             has_queue_headers: false,
             takes_letters: false,
             is_mirror: false,
+            schemas: SchemaSettings::default(),
+            is_guarded: false,
             trash_ms: TRASH_MS_DEFAULT,
             is_locked: false,
             tiering: Tiering::default(),
@@ -233,6 +240,7 @@ impl TopicConfig {
             }
         }
         config.has_queue_headers = config.delay_max_ms > 0 || config.priorities > 1;
+        config.is_guarded = config.is_mirror || config.schemas.may_refuse();
         // A record must not expire before it is due.
         let delays = config.delay_ms.saturating_add(config.delay_max_ms);
         config.retention_ms = config.retention_ms.map(|ms| ms.saturating_add(delays));
@@ -331,6 +339,7 @@ impl TopicConfig {
         let more = KEPT_WITHOUT_EFFECT.iter().chain(KEPT_LATER).filter(|setting| !known(setting));
         let of_queues = OF_QUEUES_AND_MIRRORS.iter().filter(|it| it.name != TAKES_LETTERS);
         let of_level_6 = OF_LETTER_TOPICS.iter().chain(OF_MIRRORED_DEFAULTS).chain(TRASH_SETTINGS);
+        let of_level_6 = of_level_6.chain(SCHEMA_SETTINGS);
         let of_level_6 = of_level_6.filter(|_| all.level >= FeatureLevel::SAFE_DEFAULTS);
         let more = more.chain(of_queues).chain(OF_QUEUE_RETENTION).chain(of_level_6);
         let settings = TOPIC_SETTINGS.iter().chain(more).filter(|setting| setting.name != HIDDEN);
@@ -383,6 +392,7 @@ impl TopicConfig {
             (MIRROR_SOURCE, Value::Text(source)) => self.is_mirror = !source.is_empty(),
             (TRASH_MS, Value::Number(ms)) => self.trash_ms = ms,
             (DELETE_ENABLE, Value::Boolean(allows)) => self.is_locked = !allows,
+            (name, value) if is_of_schemas(name) => self.schemas.set(name, value),
             // Any other topic setting is for tiered storage, or needs no field here: it belongs to
             // the cleanup policy, or has no effect.
             (name, value) => self.tiering.set(name, value),

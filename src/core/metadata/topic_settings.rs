@@ -4,6 +4,7 @@
 //! so that tools which set them work. Their documentation says so.
 
 use super::legacy;
+use super::schema_settings::SCHEMA_SETTINGS;
 use super::setting::{ConfigKind, DefaultValue, Rule, Setting, Tables, boolean, int, long, text};
 use super::topic_config::Compaction;
 use super::trash::settings::{DELETE_ENABLE, TRASH_MS, TRASH_SETTINGS};
@@ -66,7 +67,7 @@ pub(super) fn described(level: FeatureLevel) -> Tables<'static> {
 }
 
 /// How many of the first [`TABLES`] only a cluster from [`FeatureLevel::SAFE_DEFAULTS`] on has.
-const TABLES_OF_LEVEL_6: usize = 4;
+const TABLES_OF_LEVEL_6: usize = 5;
 
 /// The tables of topic settings. The first table that has a setting counts.
 pub(super) const TABLES: Tables<'static> = &[
@@ -74,6 +75,7 @@ pub(super) const TABLES: Tables<'static> = &[
     OF_MIRRORED_DEFAULTS,
     OF_LETTER_TOPICS,
     TRASH_SETTINGS,
+    SCHEMA_SETTINGS,
     ALL_SIZES,
     OF_COMPACTION,
     TIERING_SETTINGS,

@@ -91,6 +91,7 @@ pub struct Shard {
     transactions: Transactions,
     shares: Shares,
     moves: Moves,
+    schemas: turn::schemas::SchemaRequests,
     /// The size of this node's disk, when it was last measured.
     disk_space: Option<input::DiskSpace>,
     upkeep: Upkeep,
@@ -192,6 +193,7 @@ impl Shard {
             transactions: Transactions::default(),
             shares: Shares::new(),
             moves: Moves::default(),
+            schemas: Default::default(),
             disk_space: None,
             upkeep: Upkeep::new(now.time, config.retention_interval),
             early_purges: turn::trash::EarlyPurges::default(),

@@ -22,10 +22,12 @@ use hutong_tls::secret_file::meant;
 const LISTENER_PREFIX: &str = "listener.name.";
 
 /// Settings that may be written as an array, each with the divider of its text.
-const LISTS: [(&str, &str); 7] = [
+const LISTS: [(&str, &str); 9] = [
     ("http-hosts", ","),
     ("http-origins", ","),
     ("page-hosts", ","),
+    ("registry-hosts", ","),
+    ("registry-origins", ","),
     ("sasl-enabled-mechanisms", ","),
     ("sasl-oauthbearer-expected-audience", ","),
     ("ssl-principal-mapping-rules", ","),

@@ -14,7 +14,7 @@
 //! - `reach`: where a listener listens, and which address its clients are told
 //! - `peers`: the list of the cluster's nodes
 //! - `page`: the options of the web UI
-//! - `rest`: the options of records over HTTP
+//! - `rest`: the options of records over HTTP, and of the schema registry
 //! - `web`: what the options of these two have in common
 //! - `security/`: the options about TLS, logins and the audit log, and what they leave open
 //! - `disk_limits`: the limits of the disk that the operator has given
@@ -77,7 +77,7 @@ pub use disk_limits::DiskLimits;
 pub use fit::{Given, SHARDS_DEFAULT_MAX};
 pub use options::{Io, JournalSync, LogFormat, LogLevel, RawConfig, ServeArgs};
 pub use page::{PORT_DEFAULT as PAGE_PORT_DEFAULT, PageConfig, SchemaRegistry};
-pub use rest::RestConfig;
+pub use rest::{RestApi, RestConfig};
 pub use timings::Timings;
 
 /// The unit of the systemd service sets this variable.
@@ -164,6 +164,8 @@ pub struct Config {
     pub page: Option<PageConfig>,
     /// The settings of records over HTTP. `None` turns them off.
     pub rest: Option<RestConfig>,
+    /// The settings of the schema registry's port. `None` keeps it closed.
+    pub registry: Option<RestConfig>,
     pub timings: Timings,
     pub log_format: LogFormat,
     pub log_level: LogLevel,
@@ -205,7 +207,8 @@ impl Config {
         let disk_limits = DiskLimits::new(&raw)?;
         let given = Given::of(&raw, allowed.len().min(usize::from(SHARDS_MAX)));
         let page = PageConfig::new(&raw)?;
-        let mut rest = RestConfig::new(&raw)?;
+        let mut rest = RestConfig::new(&raw, RestApi::Records)?;
+        let mut registry = RestConfig::new(&raw, RestApi::Registry)?;
         let bucket = settling::bucket(&raw)?;
         let peers = peers::checked(raw.peers, node_id, shards)?;
         let own = peers.iter().find(|peer| peer.node == node_id);
@@ -222,6 +225,9 @@ impl Config {
             page.as_ref().map_or(Ok(None), |page| page.certificate.tls("--page", &security))?;
         security.rest =
             rest.as_mut().map_or(Ok(None), |rest| rest.secure(&listeners, &security))?;
+        security.registry = registry
+            .as_mut()
+            .map_or(Ok(None), |registry| registry.secure(&listeners, &security))?;
         Ok(Config {
             node_id,
             cluster_id: peers::cluster_id(raw.cluster_id, &peers)?,
@@ -264,6 +270,7 @@ impl Config {
             metrics: raw.metrics.map(|text| http_address("--metrics", &text, 9644)).transpose()?,
             page,
             rest,
+            registry,
             timings: Timings::DEFAULT,
             log_format: raw.log_format.unwrap_or_default(),
             log_level: raw.log_level.unwrap_or_default(),

@@ -39,8 +39,8 @@ pub struct ServeArgs {
 #[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
 pub struct RawConfig {
     /// Take defaults for tests and development: one shard that isn't pinned, little memory,
-    /// consumer groups that begin at once, a web UI that can change things, and records over HTTP
-    /// at 127.0.0.1:8082. Other options beat them
+    /// consumer groups that begin at once, a web UI that can change things, records over HTTP at
+    /// 127.0.0.1:8082, and the schema registry at 127.0.0.1:8081. Other options beat them
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
           value_name = "BOOL", hide_possible_values = true)]
     pub dev: Option<bool>,
@@ -279,7 +279,7 @@ pub struct RawConfig {
     #[arg(long, value_name = "FILE")]
     pub page_key: Option<PathBuf>,
 
-    /// The schema registry with which the web UI decodes records in Avro and JSON Schema:
+    /// A schema registry that the web UI uses instead of the built-in one:
     /// http(s)://USER:PASSWORD@HOST:PORT, where the user and the password are optional
     #[arg(long, value_name = "URL")]
     pub page_schema_registry: Option<String>,
@@ -317,6 +317,40 @@ pub struct RawConfig {
     /// Private key of that certificate, as PEM
     #[arg(long, value_name = "FILE")]
     pub http_key: Option<PathBuf>,
+
+    /// Serve the schema registry at this address, such as 127.0.0.1:8081. Beyond loopback that
+    /// needs TLS and a listener with a login, or --insecure [default: only with --dev]
+    #[arg(long, value_name = "HOST:PORT", conflicts_with = "no_registry")]
+    pub registry: Option<String>,
+
+    /// Don't open the schema registry's port, even with --dev
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
+          value_name = "BOOL", hide_possible_values = true)]
+    pub no_registry: Option<bool>,
+
+    /// Further host names under which the registry answers while it needs no login, without ports:
+    /// hutong,schemas.example.org
+    #[arg(long, value_name = "LIST")]
+    pub registry_hosts: Option<String>,
+
+    /// The web sites whose scripts may call the registry from a browser:
+    /// http(s)://HOST:PORT,... [default: none]
+    #[arg(long, value_name = "LIST")]
+    pub registry_origins: Option<String>,
+
+    /// Serve the registry with TLS, by the certificate of the first listener that has one
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
+          value_name = "BOOL", hide_possible_values = true)]
+    pub registry_tls: Option<bool>,
+
+    /// Serve the registry with TLS, by this certificate with its chain, as PEM. It is read again
+    /// when it changes
+    #[arg(long, value_name = "FILE")]
+    pub registry_certificate: Option<PathBuf>,
+
+    /// Private key of that certificate, as PEM
+    #[arg(long, value_name = "FILE")]
+    pub registry_key: Option<PathBuf>,
 
     /// Log lines as text or as json, on standard error [default: text]
     #[arg(long, value_name = "FORMAT", hide_possible_values = true)]
@@ -416,6 +450,7 @@ impl RawConfig {
         let advertises = self.decides_advertised(&below);
         let decides_page = self.page.is_some() || self.no_page.is_some();
         let decides_http = self.http.is_some() || self.no_http.is_some();
+        let decides_registry = self.registry.is_some() || self.no_registry.is_some();
         RawConfig {
             dev: self.dev.or(below.dev),
             ephemeral: self.ephemeral.or(below.ephemeral),
@@ -478,6 +513,13 @@ impl RawConfig {
             http_tls: self.http_tls.or(below.http_tls),
             http_certificate: self.http_certificate.or(below.http_certificate),
             http_key: self.http_key.or(below.http_key),
+            registry: self.registry.or(below.registry),
+            no_registry: if decides_registry { self.no_registry } else { below.no_registry },
+            registry_hosts: self.registry_hosts.or(below.registry_hosts),
+            registry_origins: self.registry_origins.or(below.registry_origins),
+            registry_tls: self.registry_tls.or(below.registry_tls),
+            registry_certificate: self.registry_certificate.or(below.registry_certificate),
+            registry_key: self.registry_key.or(below.registry_key),
             log_format: self.log_format.or(below.log_format),
             log_level: self.log_level.or(below.log_level),
             security: self.security.over(below.security),

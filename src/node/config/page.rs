@@ -39,7 +39,7 @@ pub struct SchemaRegistry {
 impl SchemaRegistry {
     /// Parses the URL of a schema registry. Its password isn't percent-decoded, and may contain
     /// slashes, as those of hosted registries do.
-    fn new(typed: &str) -> Option<SchemaRegistry> {
+    pub fn new(typed: &str) -> Option<SchemaRegistry> {
         let (scheme, rest) = typed.trim().split_once("://")?;
         let (login, place) =
             rest.rsplit_once('@').map_or((None, rest), |(login, place)| (Some(login), place));

@@ -1,4 +1,4 @@
-//! The settings of the port for records over HTTP.
+//! The settings of the ports for records over HTTP and for the schema registry.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -10,12 +10,43 @@ use super::options::RawConfig;
 use super::security::{ListenerSecurity, ListenerTls, Security};
 use super::web::{self, Certificate};
 
-/// The port that `--dev` opens. Other REST proxies for Kafka have it, too.
-const PORT_DEFAULT: u16 = 8082;
+/// A REST API of a node. Each has a port of its own, with the same options.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RestApi {
+    Records,
+    Registry,
+}
 
-/// Where records are served over HTTP, and to whom.
+impl RestApi {
+    /// The word with which its options begin, and its name in the audit log.
+    pub fn name(self) -> &'static str {
+        match self {
+            RestApi::Records => "http",
+            RestApi::Registry => "registry",
+        }
+    }
+
+    /// What it is called in a message.
+    pub fn words(self) -> &'static str {
+        match self {
+            RestApi::Records => "records over HTTP",
+            RestApi::Registry => "the schema registry",
+        }
+    }
+
+    /// The port that `--dev` opens. Other programs with such an API have it, too.
+    fn usual_port(self) -> u16 {
+        match self {
+            RestApi::Records => 8082,
+            RestApi::Registry => 8081,
+        }
+    }
+}
+
+/// Where a REST API is served, and to whom.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RestConfig {
+    pub api: RestApi,
     /// With port 0 the system chooses the port.
     pub address: SocketAddr,
     /// Whether only `--dev` has asked for the port. The node then runs without it if it is taken.
@@ -29,26 +60,45 @@ pub struct RestConfig {
 
 impl RestConfig {
     /// Validates the options. Returns `None` if the port is off.
-    pub(super) fn new(raw: &RawConfig) -> Result<Option<RestConfig>, ConfigError> {
-        let mut hosts = web::hosts("--http-hosts", raw.http_hosts.as_deref())?;
-        let address = match &raw.http {
-            _ if raw.no_http == Some(true) => return Ok(None),
-            Some(text) => web::address("--http", text, PORT_DEFAULT, &mut hosts)?,
+    pub(super) fn new(raw: &RawConfig, api: RestApi) -> Result<Option<RestConfig>, ConfigError> {
+        let (typed, is_off, hosts, origins, tls, files) = match api {
+            RestApi::Records => (
+                &raw.http,
+                raw.no_http,
+                &raw.http_hosts,
+                &raw.http_origins,
+                raw.http_tls,
+                (raw.http_certificate.clone(), raw.http_key.clone()),
+            ),
+            RestApi::Registry => (
+                &raw.registry,
+                raw.no_registry,
+                &raw.registry_hosts,
+                &raw.registry_origins,
+                raw.registry_tls,
+                (raw.registry_certificate.clone(), raw.registry_key.clone()),
+            ),
+        };
+        let (flag, usual_port) = (format!("--{}", api.name()), api.usual_port());
+        let mut hosts = web::hosts(&format!("{flag}-hosts"), hosts.as_deref())?;
+        let address = match typed {
+            _ if is_off == Some(true) => return Ok(None),
+            Some(text) => web::address(&flag, text, usual_port, &mut hosts)?,
             None if raw.dev != Some(true) => return Ok(None),
             // A mapped port doesn't reach a container's loopback address.
             None if raw.opens_container && raw.security.insecure == Some(true) => {
-                SocketAddr::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED), PORT_DEFAULT)
+                SocketAddr::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED), usual_port)
             }
-            None => SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), PORT_DEFAULT),
+            None => SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), usual_port),
         };
-        let origins = items(raw.http_origins.as_deref().unwrap_or_default(), ',').map(origin);
-        let files = (raw.http_certificate.clone(), raw.http_key.clone());
+        let origins = items(origins.as_deref().unwrap_or_default(), ',');
         Ok(Some(RestConfig {
+            api,
             address,
-            is_implied: raw.http.is_none(),
+            is_implied: typed.is_none(),
             hosts,
-            origins: origins.collect::<Result<_, _>>()?,
-            certificate: Certificate::new("--http", files, raw.http_tls)?,
+            origins: origins.map(|typed| origin(&flag, typed)).collect::<Result<_, _>>()?,
+            certificate: Certificate::new(&flag, files, tls)?,
         }))
     }
 
@@ -67,7 +117,12 @@ impl RestConfig {
         self.hosts.extend(
             listeners.iter().map(|listener| listener.reach.advertise_host.to_ascii_lowercase()),
         );
-        let tls = self.certificate.tls("--http", security)?;
+        let flag = format!("--{}", self.api.name());
+        let tls = self.certificate.tls(&flag, security)?;
+        let what = match self.api {
+            RestApi::Records => "records",
+            RestApi::Registry => "schemas",
+        };
         let (address, all) = (self.address, &security.listeners);
         let takes_login = |listener: &ListenerSecurity| {
             listener.protocol.has_sasl() && !listener.needs_certificate()
@@ -77,25 +132,30 @@ impl RestConfig {
         let why = if !has_login && all.iter().any(ListenerSecurity::needs_certificate) {
             "has no client's certificate to show, and every listener with a login asks for one: \
              add a SASL_SSL listener that doesn't"
+                .to_owned()
         } else if !has_login && !is_closed {
-            "would let other machines read and write records without a login: add a SASL_SSL \
-             listener and --http-tls, or say with --insecure that this is meant"
+            format!(
+                "would let other machines read and write {what} without a login: add a SASL_SSL \
+                 listener and {flag}-tls, or say with --insecure that this is meant"
+            )
         } else if tls.is_none() && !is_closed {
-            "would take passwords from other machines in plain text: add --http-tls or \
-             --http-certificate, or say with --insecure that this is meant"
+            format!(
+                "would take passwords from other machines in plain text: add {flag}-tls or \
+                 {flag}-certificate, or say with --insecure that this is meant"
+            )
         } else {
             return Ok(tls);
         };
         match self.is_implied {
             // Each request is then refused with the reason.
             true => Ok(tls),
-            false => Err(ConfigError(format!("--http {address} {why}."))),
+            false => Err(ConfigError(format!("{flag} {address} {why}."))),
         }
     }
 }
 
 /// Reads an origin, and writes it as a browser does.
-fn origin(typed: &str) -> Result<String, ConfigError> {
+fn origin(flag: &str, typed: &str) -> Result<String, ConfigError> {
     let origin = typed.trim_end_matches('/').to_ascii_lowercase();
     let parts = origin.parse::<Uri>().ok().map(Uri::into_parts);
     let named = parts.and_then(|parts| Some((parts.scheme?, parts.authority?)));
@@ -107,7 +167,7 @@ fn origin(typed: &str) -> Result<String, ConfigError> {
             Ok(origin.strip_suffix(usual_port).unwrap_or(&origin).to_owned())
         }
         _ => Err(ConfigError(format!(
-            "--http-origins can't be read at {typed:?}: write each site with its scheme, and \
+            "{flag}-origins can't be read at {typed:?}: write each site with its scheme, and \
              without path or wildcard, such as https://shop.example,http://localhost:3000."
         ))),
     }
@@ -143,11 +203,26 @@ mod tests {
     }
 
     #[test]
+    fn the_registry_has_options_of_its_own() {
+        let address =
+            |raw| Config::new(raw, &[0]).map(|config| Some(config.registry?.address.to_string()));
+        assert_eq!(address(raw("http = '127.0.0.1:1'")).unwrap(), None);
+        assert_eq!(address(raw("dev = true\nno-http = true")).unwrap().unwrap(), "127.0.0.1:8081");
+        assert_eq!(address(raw("dev = true\nno-registry = true")).unwrap(), None);
+        let given = raw("registry = '[::1]:1'").over(raw("no-registry = true"));
+        assert_eq!(address(given).unwrap().unwrap(), "[::1]:1");
+        let refused = address(raw("registry = '0.0.0.0:1'")).unwrap_err().0;
+        assert!(
+            refused.contains("write schemas without a login") && refused.contains("--registry-tls")
+        );
+    }
+
+    #[test]
     fn origins_are_written_as_browsers_do() {
-        assert_eq!(origin("HTTPS://Shop.example:443/").unwrap(), "https://shop.example");
-        assert_eq!(origin("http://localhost:3000").unwrap(), "http://localhost:3000");
+        assert_eq!(origin("--http", "HTTPS://Shop.example:443/").unwrap(), "https://shop.example");
+        assert_eq!(origin("--http", "http://localhost:3000").unwrap(), "http://localhost:3000");
         for wrong in ["*", "null", "shop.example", "https://*.example", "https://a.example/b"] {
-            assert!(origin(wrong).is_err(), "{wrong}");
+            assert!(origin("--http", wrong).is_err(), "{wrong}");
         }
     }
 }

@@ -77,6 +77,11 @@ pub(crate) async fn receive_mail(io: Rc<ShardIo>, mut mail: channel::Receiver<Sh
             }
             ShardMail::JobDone(report) => Input::JobDone(report),
             ShardMail::Bucket(event) => Input::Bucket(event),
+            ShardMail::Schemas(mail) => {
+                let input = io.schemas.borrow_mut().as_mut().and_then(|own| own.receive(*mail));
+                let Some(input) = input else { continue };
+                input
+            }
             ShardMail::Cache(grant) => Input::CacheLimit(io.cache.borrow_mut().accept(*grant)),
             ShardMail::Shutdown => {
                 io.stop_accepting();

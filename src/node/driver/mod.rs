@@ -214,6 +214,11 @@ fn perform(io: &Rc<ShardIo>, now: Time, output: Output) {
         Output::Bucket(request) => {
             requests::send(io.bucket.borrow().as_ref(), *request, io.mailbox())
         }
+        Output::Schemas(output) => {
+            if let Some(schemas) = io.schemas.borrow_mut().as_mut() {
+                schemas.perform(*output, io.mailbox());
+            }
+        }
         Output::HurryJob { group, lane } => io.helper.dense.hurry(group, lane),
         Output::WriteVote { group, at, page } => write_vote(io, group, at, page),
         Output::CreateSegment { group, segment, header } => {

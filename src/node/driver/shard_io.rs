@@ -31,6 +31,7 @@ use crate::os::disk_memory::release_idle_memory;
 use crate::os::executor::sleep;
 use crate::os::host;
 use crate::os::logging::WarningLimiter;
+use crate::schemas::ShardSchemas;
 use hutong_core::shard::Shard;
 use hutong_protocol::limits::{HANDSHAKE_STEPS_MAX, MemorySizes};
 use hutong_protocol::model::ids::{ConnectionId, ShardId};
@@ -89,6 +90,8 @@ pub struct ShardIo {
     pub helper: FileHelper,
     pub post: Post,
     pub bucket: RefCell<Option<crate::bucket::link::NodeBucket>>,
+    /// Only the shard of a node has it.
+    pub(crate) schemas: RefCell<Option<ShardSchemas>>,
     /// When the last turn had finished all its outputs.
     turn_end: Cell<Time>,
     /// Questions of the metrics that wait for an answer.
@@ -136,6 +139,7 @@ impl ShardIo {
             helper,
             post: Post::new(shard, mailboxes),
             bucket: RefCell::default(),
+            schemas: RefCell::default(),
             turn_end: Cell::new(Time(0)),
             questions: RefCell::default(),
             connections_made: Cell::new(0),

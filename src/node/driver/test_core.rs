@@ -252,6 +252,7 @@ impl Core for EchoCore {
             | Input::DiskMeasured { .. }
             | Input::CacheLimit(_)
             | Input::Bucket(_)
+            | Input::Schemas(_)
             | Input::FilesRead { .. } => {}
         }
     }

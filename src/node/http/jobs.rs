@@ -8,6 +8,9 @@ use super::call::{Call, Refusal};
 use super::message::Response;
 use crate::os::host;
 
+/// Jobs may parse deeply nested schemas. A stack only takes memory as far as it is used.
+const STACK_BYTES: usize = 16 << 20;
+
 /// The priority of the threads of jobs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Priority {
@@ -58,7 +61,8 @@ impl Jobs {
             call.begin_work();
         }
         let (priority, (tell, told)) = (self.priority, oneshot::channel());
-        let started = std::thread::Builder::new().name("http-job".to_owned()).spawn(move || {
+        let thread = std::thread::Builder::new().name("http-job".to_owned());
+        let started = thread.stack_size(STACK_BYTES).spawn(move || {
             if priority == Priority::Low {
                 host::lower_thread_priority();
             }

@@ -1,5 +1,5 @@
-//! The HTTP/1.1 server of the metrics, the web UI and records over HTTP. hyper speaks the protocol,
-//! and this module keeps the limits on connections, sizes and time.
+//! The HTTP/1.1 server of the metrics, the web UI and the REST APIs. hyper speaks the protocol, and
+//! this module keeps the limits on connections, sizes and time.
 //!
 //! Each [`Site`] has a port and a thread of its own, so that load on one never delays another. No
 //! client can block that thread.

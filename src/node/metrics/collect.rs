@@ -129,6 +129,7 @@ pub fn page(
     let mut page = Page::default();
     node(&mut page, facts);
     security::of_node(&mut page, &facts.security);
+    super::schemas::of_node(&mut page, &facts.schemas);
     if let Some(link) = &facts.bucket {
         bucket(&mut page, link);
     }

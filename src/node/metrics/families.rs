@@ -395,6 +395,16 @@ families! {
         "Partitions of consumer groups that aren't told one by one, as there are too many."
     CONSUMER_UNKNOWN "hutong_consumer_lag_unknown_partitions" Gauge []
         "Partitions of consumer groups whose end is not known now: no lag has them in it."
+    SCHEMAS_END "hutong_schemas_offset" Gauge []
+        "How far this node has read the topic _schemas. Only a node that uses schemas has it."
+    SCHEMAS_CURRENT "hutong_schemas_current" Gauge []
+        "1 if this node's last attempt to read the topic _schemas to its end has worked."
+    SCHEMA_CHECKS "hutong_schema_checks_total" Counter ["result"]
+        "Batches checked against schemas: passed, refused, or undecided and sent again."
+    SCHEMA_CHECKED_BYTES "hutong_schema_checked_bytes_total" Counter []
+        "Bytes of the batches that were checked against schemas, as producers sent them."
+    SCHEMA_CHECKS_WAITING "hutong_schema_checks_waiting" Gauge []
+        "Produce requests that wait for the check of their schemas."
 }
 
 #[cfg(test)]

@@ -21,6 +21,7 @@ use crate::disk::budget::DiskBudget;
 use crate::http::{Call, Jobs, Priority, Request, Response, Server, Site};
 use crate::mail::{Mailbox, Question, ShardMail};
 use crate::net::wildcard;
+use crate::schemas::Schemas;
 use collect::Page;
 use hutong_protocol::limits::HTTP_JOBS_MAX;
 use lag::LastSeen;
@@ -35,6 +36,7 @@ pub mod pulses;
 mod queues;
 mod ready;
 mod rules;
+mod schemas;
 mod security;
 pub mod text;
 mod topics;
@@ -62,6 +64,7 @@ pub struct NodeFacts {
     pub security: NodeSecurity,
     pub disk: Arc<DiskBudget>,
     pub bucket: Option<NodeBucket>,
+    pub schemas: Schemas,
 }
 
 /// Binds the address that `--metrics` names. Returns the socket and the address.

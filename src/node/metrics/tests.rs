@@ -10,8 +10,8 @@ use hutong_protocol::model::ids::RaftGroupId;
 
 fn asked(shards: Vec<Mailbox>) -> Arc<Asked> {
     let (data_dir, security) = (std::env::temp_dir(), NodeSecurity::default());
-    let facts =
-        NodeFacts { node: 7, data_dir, shards, security, disk: Arc::default(), bucket: None };
+    let (disk, schemas) = (Arc::default(), Schemas::new(shards.clone()));
+    let facts = NodeFacts { node: 7, data_dir, shards, security, disk, bucket: None, schemas };
     let scraped = Scraped {
         consumers: LastSeen::default(),
         topics: Topics::default(),

@@ -61,6 +61,14 @@ pub fn pin_thread(cpu: usize) -> io::Result<()> {
     Ok(sched_setaffinity(Pid::from_raw(0), &set)?)
 }
 
+/// Lets the calling thread run on all CPUs of the process, even if a shard has started it.
+pub(crate) fn unpin_thread() {
+    // The main thread is never pinned. A sandbox that refuses this has pinned no shard either.
+    if let Ok(all) = nix::sched::sched_getaffinity(Pid::this()) {
+        let _ = sched_setaffinity(Pid::from_raw(0), &all);
+    }
+}
+
 /// Like [`pin_thread`], but only warns in a sandbox that forbids all pinning.
 ///
 /// # Errors

@@ -45,6 +45,7 @@ use crate::os::clock::Clock;
 use crate::os::executor::{RUNTIME, choose_io, spawn_local, start_executor};
 use crate::os::systemd::tell_started;
 use crate::os::{channel, host, logging, program};
+use crate::schemas::{Schemas, ShardSchemas};
 use hutong_core::journal::source::GroupFiles;
 use hutong_core::metadata::placement::REPLICAS_DEFAULT;
 use hutong_core::shard::boundary::access::AccessConfig;
@@ -88,6 +89,7 @@ struct ShardStart {
     helper: FileHelper,
     cache: ShardCache,
     bucket: Option<NodeBucket>,
+    schemas: Schemas,
     security: NodeSecurity,
     news: flume::Sender<News>,
     /// This channel is disconnected when the node must stop. It ends the repairs of a shard that
@@ -103,6 +105,8 @@ pub struct Started {
     pub bound: Vec<Vec<SocketAddr>>,
     /// The port for records over HTTP, if the node has one.
     pub rest: Option<TcpListener>,
+    /// The port of the schema registry, if the node has one.
+    pub registry: Option<TcpListener>,
 }
 
 /// Runs a node until it is told to stop. `beside` may start threads that run beside it.
@@ -168,6 +172,7 @@ pub fn run(asked: &Config, beside: impl FnOnce(Started)) -> Result<()> {
     let bound = bound_sockets.iter().map(|bound| bound.addresses.clone()).collect();
     let metrics = config.metrics.map(metrics::bind).transpose()?;
     let rest = config.rest.as_ref().map_or(Ok(None), bind_rest)?;
+    let registry = config.registry.as_ref().map_or(Ok(None), bind_rest)?;
     let (durability, how) = sync_probe::choose(config.journal_sync, dir.path());
     tracing::info!("journal: {how}");
     tell_of_peers(config, dir);
@@ -181,7 +186,7 @@ pub fn run(asked: &Config, beside: impl FnOnce(Started)) -> Result<()> {
         metrics::start(listener, facts.clone())?;
         tracing::info!("metrics at http://{address}/metrics");
     }
-    beside(Started { facts, bound, rest });
+    beside(Started { facts, bound, rest, registry });
     let ended = wait(config, &inbox, &mailboxes, first, running);
     security.helpers.flush();
     ended
@@ -271,18 +276,20 @@ fn bind_listeners(config: &Config) -> Result<Vec<BoundSockets>> {
     Ok(all)
 }
 
-/// Binds the port for records over HTTP. Tests run many nodes with `--dev`, so that port may fail.
+/// Binds the port of a REST API. Tests run many nodes with `--dev`, so that port may fail.
 fn bind_rest(rest: &RestConfig) -> Result<Option<TcpListener>> {
-    let (address, cure) = (rest.address, "Choose another address with --http");
+    let (address, name, what) = (rest.address, rest.api.name(), rest.api.words());
+    let cure = format!("Choose another address with --{name}");
     // The standard library lets only 128 connections wait, and a burst of callers has more.
     let widen = |port: TcpListener| Ok(listen(&port, Backlog::MAXCONN).map(|()| port)?);
     match wildcard::listen(address).and_then(widen) {
         Ok(listener) => Ok(Some(listener)),
         Err(error) if rest.is_implied => {
-            tracing::warn!("no records over HTTP at {address}: {error}. {cure}, or give --no-http");
+            let what = what.trim_start_matches("the ");
+            tracing::warn!("no {what} at {address}: {error}. {cure}, or give --no-{name}");
             Ok(None)
         }
-        Err(error) => bail!("can't serve records over HTTP at {address}: {error}. {cure}"),
+        Err(error) => bail!("can't serve {what} at {address}: {error}. {cure}"),
     }
 }
 
@@ -342,6 +349,7 @@ fn start_shards(
     let clock = Clock::start();
     let (mailboxes, mails): (Vec<_>, Vec<_>) =
         (0..config.shards).map(|_| channel::unbounded()).unzip();
+    let schemas = Schemas::new(mailboxes.clone());
     let bounds = CacheBounds::of(config);
     if let Some(line) = bounds.describe(config) {
         tracing::info!("{line}");
@@ -371,6 +379,7 @@ fn start_shards(
             helper: helper.clone(),
             cache: caches.next().unwrap_or_default(),
             bucket: bucket.clone(),
+            schemas: schemas.clone(),
             security: security.clone(),
             news: news.clone(),
             running: running.clone(),
@@ -384,6 +393,7 @@ fn start_shards(
         security: security.clone(),
         disk: helper.budget,
         bucket,
+        schemas,
     })
 }
 
@@ -422,6 +432,7 @@ async fn run_shard(mut start: ShardStart) {
     );
     io.timings.set(start.timings);
     io.bucket.replace(start.bucket);
+    io.schemas.replace(Some(ShardSchemas::new(start.schemas)));
     io.cache.replace(start.cache);
     io.secure(start.security.tls, start.security.helpers);
     spawn_local(receive_mail(io.clone(), start.mail)).detach();

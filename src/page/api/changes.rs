@@ -11,6 +11,7 @@ use std::time::Duration;
 use anyhow::Context;
 use serde_json::{Value, json};
 
+use super::schemas::encode;
 use super::{Form, Handler, Problem, Result, Visitor, table, trash, unknown};
 use hutong_client::cluster::{Cluster, Key, topic};
 use hutong_client::group::consumer_group;
@@ -44,7 +45,7 @@ pub fn find(path: &str) -> Result<(Handler, &'static [&'static str])> {
         "resend-letters" => (super::jobs::resend, &["letters"]),
         "delete-topic" => (delete_topic, &[]),
         "undelete-topic" => (trash::undelete, &[]),
-        "send-record" => (send_record, &["partition"]),
+        "send-record" => (send_record, &["partition", "keySchema", "valueSchema"]),
         "reset-offsets" => (reset_offsets, &["offsets"]),
         "abort-transaction" => (abort_transaction, &["began"]),
         _ => return Err(unknown()),
@@ -255,6 +256,7 @@ fn send_record(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         let last = count - 1;
         return Err(Problem::Bad(format!("there is no partition {partition}: the last is {last}")));
     }
+    encode::entry(visitor, form, &mut entry)?;
     // Only the partition that has got a record recognizes its repetition.
     if let (None, None, Some(producer)) = (entry.partition, &entry.key, producer) {
         entry.partition = Some((producer.id % i64::from(count)) as i32);

@@ -8,7 +8,6 @@ use super::records::{ALL, read, topic_of};
 use super::seen::opened;
 use super::{Form, Problem, Result, Visitor};
 use crate::page::limits::{PAGE_FETCH_BYTES_MAX, PAGE_RECORDS_MAX, PAGE_WORK_TIME};
-use crate::page::schemas::Decoder;
 
 /// Records that are at most this many offsets apart are read in one go.
 const GAP_MAX: i64 = 100;
@@ -24,7 +23,7 @@ pub fn records(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
             Problem::Bad(format!("a step takes up to {PAGE_RECORDS_MAX} ascending offsets"))
         })?;
     let (partition, topic) = (form.number("partition")?, topic_of(visitor, form)?);
-    let (until, decoder) = (Instant::now() + PAGE_WORK_TIME, Decoder::new(None));
+    let until = Instant::now() + PAGE_WORK_TIME;
     let (mut told, mut room) = (Vec::new(), PAGE_FETCH_BYTES_MAX as usize);
     let skip_to = |told: &mut Vec<Value>, offset: i64| {
         told.resize(offsets.partition_point(|wanted| *wanted < offset), Value::Null);
@@ -35,7 +34,7 @@ pub fn records(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
         let next = read(&mut visitor.cluster, &topic, partition, range, ALL, until, |record| {
             skip_to(&mut told, record.offset);
             if offsets.get(told.len()) == Some(&record.offset) {
-                let whole = opened(record, &decoder, true)
+                let whole = opened(record, None, true)
                     .unwrap_or_else(|problem| json!({ "problem": problem.told().1 }));
                 room = room.saturating_sub(whole.to_string().len());
                 told.push(whole);

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use serde_json::{Value, json};
 
+use super::schemas::of_topic::subjects;
 use super::seen::Seen;
 use super::{Form, Problem, Result, Visitor};
 use crate::page::limits::{PAGE_PREVIEW_BYTES, PAGE_WORK_TIME};
-use crate::page::schemas::Decoder;
 use hutong_client::cluster::topic;
 use hutong_client::group::reset::topic_names;
 use hutong_client::queue::describe::{Queues, queues_and_letters};
@@ -51,7 +51,8 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let topics = visitor.topics(Some(&topic_names(queues.keys())))?;
     let (group, until) = (form.text("group"), Instant::now() + PAGE_WORK_TIME);
     let choice = Choice { group, from: form.optional("from")?, count: ROWS_MAX, until };
-    let decoder = Decoder::new(visitor.schemas);
+    let subjects = subjects(visitor, &topic_names(queues.keys()))?;
+    let decoder = visitor.schemas.decoder(subjects);
     let jobs = jobs(&mut visitor.cluster, choice, &queues, &topics, |record| {
         Seen::new(record, &decoder).shown(PAGE_PREVIEW_BYTES)
     })?;
@@ -102,16 +103,19 @@ pub fn settings(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
 /// The dead letters of a `group` that weren't sent back, from the offset `from` of a `topic` and
 /// `partition` on. Each of the `topics` says where its letters end now.
 pub fn letters(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
-    let (_, told) = described(visitor, form)?;
+    let (queues, told) = described(visitor, form)?;
     let names = Vec::from_iter(told.topics.iter().map(|topic| topic.name.clone()));
     let topics = visitor.topics(Some(&names))?;
+    // A letter has the key and the value of its job.
+    let sources = topic_names(queues.keys());
+    let subjects = subjects(visitor, if sources.is_empty() { &names } else { &sources })?;
     let from = match form.optional("partition")? {
         Some(partition) => Some(((topic(form.text("topic")), partition), form.number("from")?)),
         None => None,
     };
     let (group, until) = (form.text("group"), Instant::now() + PAGE_WORK_TIME);
     let (page, decoder) =
-        (Page { group, from, count: ROWS_MAX, until }, Decoder::new(visitor.schemas));
+        (Page { group, from, count: ROWS_MAX, until }, visitor.schemas.decoder(subjects));
     let unsent = unsent(&mut visitor.cluster, &page, &told, &topics, |record| {
         Seen::new(record, &decoder).shown(PAGE_PREVIEW_BYTES)
     })?;

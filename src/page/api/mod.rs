@@ -11,6 +11,7 @@ mod lagging;
 mod moves;
 mod nodes;
 mod records;
+mod schemas;
 mod seen;
 mod topics;
 mod transactions;
@@ -52,6 +53,11 @@ pub fn handler(path: &str) -> Result<Handler> {
         "/api/records" => records::search,
         "/api/record" => records::one,
         "/api/download" => download::records,
+        "/api/subjects" => schemas::subjects::list,
+        "/api/subject" => schemas::subjects::one,
+        "/api/schema" => schemas::subjects::schema,
+        "/api/schema-changes" => schemas::differences::between,
+        "/api/topic-schemas" => schemas::of_topic::schemas,
         "/api/groups" => groups::list,
         "/api/group" => groups::one,
         "/api/jobs" => jobs::list,
@@ -92,7 +98,7 @@ pub struct Visitor<'a> {
     described: DescribeClusterResponse,
     facts: &'a NodeFacts,
     pulses: AskPulses<'a>,
-    schemas: Option<&'a Schemas>,
+    schemas: &'a Schemas<'a>,
     /// The instant from which the times in the web UI's JSON answers are counted. The browser
     /// computes rates from those times.
     epoch: Instant,
@@ -104,7 +110,7 @@ impl<'a> Visitor<'a> {
         mut cluster: Cluster,
         facts: &'a NodeFacts,
         pulses: AskPulses<'a>,
-        schemas: Option<&'a Schemas>,
+        schemas: &'a Schemas<'a>,
         epoch: Instant,
     ) -> Result<Self> {
         let request = DescribeClusterRequest::default()

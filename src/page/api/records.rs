@@ -9,6 +9,7 @@ use anyhow::{Context, anyhow};
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use serde_json::{Value, json};
 
+use super::schemas::of_topic::subjects;
 use super::seen::{Seen, opened};
 use super::wanted::Wanted;
 use super::{Form, Problem, Result, Visitor, lacks};
@@ -16,7 +17,6 @@ use crate::page::limits::{
     PAGE_DECOMPRESSED_BYTES_MAX, PAGE_FETCH_BYTES_FIRST, PAGE_FETCH_BYTES_MAX, PAGE_LATE_OFFSETS,
     PAGE_PREVIEW_BYTES, PAGE_RANGES_MAX, PAGE_RECORDS_MAX, PAGE_WORK_TIME,
 };
-use crate::page::schemas::Decoder;
 use hutong_client::cluster::Cluster;
 use hutong_client::connection::explained;
 use hutong_client::records::{FetchOptions, Record, fetch, now_ms};
@@ -130,7 +130,8 @@ pub fn search(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let (wanted, keeps_last) = (Wanted::new(form)?, form.text("keep") == "last");
     let topic = topic_of(visitor, form)?;
     let (until, mut parts) = (Instant::now() + PAGE_WORK_TIME, Vec::new());
-    let (cluster, decoder) = (&mut visitor.cluster, Decoder::new(visitor.schemas));
+    let subjects = subjects(visitor, &[form.text("topic")])?;
+    let (cluster, decoder) = (&mut visitor.cluster, visitor.schemas.decoder(subjects));
     let options = FetchOptions { committed_only: committed_only(form), ..ALL };
     for (partition, from, to) in ranges {
         let (mut found, mut undecoded, mut reached) = (VecDeque::new(), false, from);
@@ -177,8 +178,10 @@ pub fn one(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let is_whole = !form.text("whole").is_empty();
     let why = "there is no record at this offset: it may have expired, or been compacted";
     let mut found = Err(Problem::Missing(why.into()));
+    let subjects = subjects(visitor, &[form.text("topic")])?;
+    let decoder = visitor.schemas.decoder(subjects);
     read(&mut visitor.cluster, &topic, partition, range, ALL, Instant::now(), |record| {
-        found = opened(record, &Decoder::new(visitor.schemas), is_whole);
+        found = opened(record, Some(&decoder), is_whole);
         false
     })?;
     let mut found = found?;

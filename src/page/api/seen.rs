@@ -11,8 +11,10 @@ use super::{Problem, Result};
 use crate::page::limits::{
     PAGE_FIELD_BYTES_MAX, PAGE_HEADERS_MAX, PAGE_PREVIEW_BYTES, PAGE_RECORD_BYTES_MAX,
 };
-use crate::page::schemas::{Decoded, Decoder, Json, Part};
+use crate::page::schemas::Decoder;
+use crate::schemas::{Decoded, Json, field_of, name_in_words};
 use hutong_client::records::Record;
+use hutong_schema::wire::Part;
 
 /// The beginning of a key, a value or a header.
 #[derive(Serialize)]
@@ -32,11 +34,12 @@ impl Field {
     }
 
     fn decoded(bytes: &[u8], decoded: Option<&Decoded>, max: usize) -> Field {
-        let schema = decoded.map(|Decoded { id, json }| match json {
+        let schema = decoded.map(|Decoded { name, json }| match json {
             Ok(Json { format, text }) => {
+                let (id, format) = (name_in_words(*name), format.words());
                 json!({ "id": id, "format": format, "json": Field::new(text, max) })
             }
-            Err(why) => json!({ "id": id, "problem": why }),
+            Err(why) => json!({ "id": name_in_words(*name), "problem": why.to_string() }),
         });
         Field { schema, ..Field::new(bytes, max) }
     }
@@ -45,19 +48,19 @@ impl Field {
 /// A record whose key and value are decoded when they are needed.
 pub struct Seen<'a> {
     pub record: &'a Record<'a>,
-    decoder: &'a Decoder<'a>,
+    decoder: Option<&'a Decoder<'a>>,
     decoded: [OnceCell<Option<Decoded>>; 2],
 }
 
 impl<'a> Seen<'a> {
     /// Wraps a record. Its key and value are only decoded when they are first needed.
     pub fn new(record: &'a Record<'a>, decoder: &'a Decoder<'a>) -> Seen<'a> {
-        Seen { record, decoder, decoded: Default::default() }
+        Seen { record, decoder: Some(decoder), decoded: Default::default() }
     }
 
     /// The key or the value as the record has it.
     pub fn bytes(&self, part: Part) -> Option<&[u8]> {
-        [self.record.key, self.record.value][part as usize]
+        field_of(self.record, part)
     }
 
     /// The key or the value as JSON, if a schema decodes it.
@@ -66,11 +69,11 @@ impl<'a> Seen<'a> {
     }
 
     fn decoded(&self, part: Part) -> Option<&Decoded> {
-        let decode = || self.decoder.decode(part, self.bytes(part)?);
+        let decode = || self.decoder?.decode(part, self.record);
         self.decoded[part as usize].get_or_init(decode).as_ref()
     }
 
-    /// Whether the key or the value has been examined, and begins with the id of a schema.
+    /// Whether the key or the value has been examined, and names a schema.
     pub fn names_schema(&self) -> bool {
         self.decoded.iter().any(|decoded| matches!(decoded.get(), Some(Some(_))))
     }
@@ -93,7 +96,7 @@ impl<'a> Seen<'a> {
 }
 
 /// Converts a record with its headers to JSON. Long fields are cut, unless `is_whole` is set.
-pub fn opened(record: &Record<'_>, decoder: &Decoder<'_>, is_whole: bool) -> Result<Value> {
+pub fn opened(record: &Record<'_>, decoder: Option<&Decoder<'_>>, is_whole: bool) -> Result<Value> {
     let fields = record.headers.flat_map(|(name, value)| [Some(name), value]);
     let bytes: usize = fields.chain([record.key, record.value]).flatten().map(<[u8]>::len).sum();
     let count = record.headers.count();
@@ -105,7 +108,8 @@ pub fn opened(record: &Record<'_>, decoder: &Decoder<'_>, is_whole: bool) -> Res
     let most = |usual| if is_whole { usize::MAX } else { usual };
     let field = |bytes| Field::new(bytes, most(PAGE_PREVIEW_BYTES));
     let headers = record.headers.map(|(name, value)| json!([field(name), value.map(field)]));
-    let mut shown = Seen::new(record, decoder).shown(most(PAGE_FIELD_BYTES_MAX));
+    let seen = Seen { record, decoder, decoded: Default::default() };
+    let mut shown = seen.shown(most(PAGE_FIELD_BYTES_MAX));
     shown["headers"] = headers.take(PAGE_HEADERS_MAX).collect();
     shown["headerCount"] = count.into();
     Ok(shown)

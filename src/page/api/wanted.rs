@@ -10,7 +10,7 @@ use super::as_shown::{as_json, as_text, unchanged_words};
 use super::seen::Seen;
 use super::{Form, Problem, Result};
 use crate::page::limits::PAGE_PATTERN_BYTES_MAX;
-use crate::page::schemas::Part;
+use hutong_schema::wire::Part;
 
 /// How many layers of JSON escapes a search removes. JSON is often a string within other JSON,
 /// which escapes its escapes.

@@ -13,6 +13,8 @@ import { group, groups } from "./views/groups.js";
 import { login } from "./views/login.js";
 import { nodes } from "./views/nodes.js";
 import { overview } from "./views/overview.js";
+import { schema } from "./views/schema.js";
+import { subject, subjects } from "./views/subjects.js";
 import { topic } from "./views/topic.js";
 import { topics } from "./views/topics.js";
 import { transactions } from "./views/transactions.js";
@@ -21,6 +23,7 @@ import { trouble } from "./views/trouble.js";
 const SECTIONS = [
   ["Overview", { overview }],
   ["Topics", { topics, topic }],
+  ["Schemas", { subjects, subject, schema }],
   ["Consumers", { groups, group }],
   ["Transactions", { transactions }],
   ["Clients", { clients }],

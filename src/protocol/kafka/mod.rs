@@ -28,6 +28,7 @@
 //! - `bucket_fields`: the tagged fields in which DescribeLogDirs tells of the bucket
 //! - `node_health`: the tagged field that tells of a hung disk, a failed link or an old catalog
 //! - `admin_fields`: the tagged fields by which commands get current data, and prepare ACLs
+//! - `rights_fields`: the tagged field by which a client asks for its rights on any names
 //! - `records_end`: the tagged field in which ListOffsets says where the last record is
 //! - `varint`: reads and writes numbers of variable length
 //! - `compact`: rebuilds a batch without some of its records
@@ -75,6 +76,7 @@ pub mod replica_fields;
 pub mod replica_lag;
 mod request_schemas;
 pub mod response_errors;
+pub mod rights_fields;
 pub mod share;
 pub mod share_offsets;
 pub mod slice;

@@ -107,6 +107,11 @@ impl BadRecords {
     /// No single record is to blame.
     pub const NONE: BadRecords = BadRecords { first: 0, count: 0, named: 0 };
 
+    /// Only the record with this index is to blame.
+    pub fn only(index: i32) -> BadRecords {
+        BadRecords { first: index, count: 1, named: 1 }
+    }
+
     /// The indexes of those that are named, in ascending order.
     pub fn indexes(self) -> impl Iterator<Item = i32> {
         let bits = 0..(u64::BITS - self.named.leading_zeros()) as i32;

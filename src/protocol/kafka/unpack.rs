@@ -83,6 +83,12 @@ impl<'a> Unpacked<'a> {
     pub fn records(&self) -> impl Iterator<Item = Result<Record<'_>, UnpackError>> {
         records_in(&self.records, &self.header)
     }
+
+    /// Whether the bytes end with the last record that the header counts.
+    pub fn has_only_its_records(&self) -> bool {
+        let mut rest = &self.records[..];
+        (0..self.header.record_count).all(|_| take_field(&mut rest).is_some()) && rest.is_empty()
+    }
 }
 
 /// The records in the decompressed bytes behind a batch's header.

@@ -9,6 +9,7 @@
 //! - `moves`: why a partition moves, why its move waits, and why it was cancelled
 //! - `letters`: the names of the settings of topics for dead letters
 //! - `restore`: which topic leaves the trash, and which one it replaces
+//! - `schemas`: the names of the schema registry's topic, and of the settings about schemas
 //! - `time`: times as values
 //! - `text`: decodes text files, and makes text from outside safe to print
 //! - `json`: reads JSON from outside without overflowing the stack
@@ -28,6 +29,7 @@ pub mod moves;
 pub mod position;
 pub mod release;
 pub mod restore;
+pub mod schemas;
 pub mod text;
 pub mod time;
 pub mod units;

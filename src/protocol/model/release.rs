@@ -38,6 +38,8 @@ impl FeatureLevel {
     pub const SAFE_DEFAULTS: FeatureLevel = FeatureLevel(6);
     /// The first level at which a deleted topic stays in a trash.
     pub const TRASH: FeatureLevel = FeatureLevel(6);
+    /// The first level at which the schema registry writes, and topics check their records.
+    pub const SCHEMAS: FeatureLevel = FeatureLevel(6);
 
     /// The lowest level at which a node serves clients: the newest one of the previous release. A
     /// cluster that is below it rises by itself.

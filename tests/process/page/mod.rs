@@ -4,6 +4,7 @@ mod access;
 pub mod browser;
 mod changes;
 mod clients;
+mod external_registry;
 mod jobs;
 pub mod lag;
 mod schemas;

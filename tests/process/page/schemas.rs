@@ -1,169 +1,337 @@
-//! Tests records whose schemas are in a registry.
+//! Tests the page with the built-in registry: decoded records, subjects, and *Send record*.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::fs;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
 
-use super::browser::column;
+use super::access::with_page;
+use super::browser::{Browser, column, hutong};
+use super::external_registry::told;
 use super::start;
-use crate::raw::{batch_of, now_ms};
-use crate::web_server::WebServer;
-use hutong_protocol::kafka::record_batch::{Producer, build_batch};
+use crate::broker::{Broker, Scratch, free_ports};
+use crate::raw::batch_of;
+use crate::schemas::caller::Caller;
+use crate::waiting::{PATIENCE, wait_until};
 
-fn registry(head: &[String]) -> Result<String, u16> {
-    if !head.iter().any(|line| line.ends_with(": Basic a2V5OmEvYg==")) {
-        return Err(401);
-    }
-    let record = |name: &str, field: &str, of: &str| {
-        let fields = json!([{ "name": field, "type": of }]);
-        json!({ "type": "record", "name": name, "fields": fields }).to_string()
-    };
-    let to = |subject: &str| json!([{ "name": "it", "subject": subject, "version": 2 }]);
-    let document = match head[0].split([' ', '?']).nth(1).unwrap() {
-        "/schemas/ids/1" => json!({ "schema": r#"["null", "Order"]"#, "references": to("a b/c") }),
-        "/subjects/a%20b%2Fc/versions/2" => {
-            json!({ "schema": record("Order", "price", "Money"), "references": to("money") })
-        }
-        "/subjects/money/versions/2" => {
-            json!({ "schema": record("Money", "cents", "long"), "references": to("a b/c") })
-        }
-        "/schemas/ids/2" => json!({ "schema": "{}", "schemaType": "JSON" }),
-        "/schemas/ids/3" => json!({ "schema": "syntax", "schemaType": "PROTOBUF" }),
-        "/schemas/ids/4" => json!(["something", "else"]),
-        _ => return Err(404),
-    };
-    Ok(document.to_string())
+const NOTES: &str =
+    "syntax = \"proto3\"; message First { string note = 1; } message Second { int32 size = 1; }";
+
+/// Returns the schema's id.
+fn register(registry: &Caller, subject: &str, document: Value) -> u32 {
+    registry.post(subject, document).ok()["id"].as_u64().unwrap() as u32
 }
 
-/// The JSON of a field, or why it has none.
-fn told(field: &Value) -> String {
-    let json = field["schema"]["json"]["base64"].as_str();
-    let json = json.map(|it| String::from_utf8(BASE64_STANDARD.decode(it).unwrap()).unwrap());
-    json.unwrap_or_else(|| field["schema"]["problem"].as_str().unwrap_or("plain").into())
+/// An Avro record with these names and types of fields.
+fn avro(name: &str, fields: &[(&str, &str)]) -> Value {
+    let fields = fields.iter().map(|(name, of)| json!({ "name": name, "type": of }));
+    let record = json!({ "type": "record", "name": name, "fields": Value::from_iter(fields) });
+    json!({ "schema": record.to_string() })
+}
+
+fn protobuf() -> Value {
+    json!({ "schemaType": "PROTOBUF", "schema": NOTES })
+}
+
+fn json_schema() -> Value {
+    let schema = json!({ "type": "object", "properties": { "note": { "type": "string" } } });
+    json!({ "schemaType": "JSON", "schema": schema.to_string() })
+}
+
+fn framed(id: u32, content: &[u8]) -> Vec<u8> {
+    [&[0], &id.to_be_bytes()[..], content].concat()
+}
+
+fn with_registry() -> (Broker, Browser, Caller) {
+    let (broker, browser, _) = start(&["--page-changes", "--registry", "127.0.0.1:0"]);
+    let registry = Caller::at(&broker);
+    (broker, browser, registry)
+}
+
+fn record(browser: &Browser, topic: &str, offset: usize) -> Value {
+    browser.get(&format!("record?topic={topic}&partition=0&offset={offset}"))
+}
+
+/// Sends a record. Returns the record as it is stored, or the status and the text of the refusal.
+fn send(browser: &Browser, topic: &str, fields: &[(&str, &str)]) -> Result<Value, (u16, String)> {
+    let mut form = form_urlencoded::Serializer::new(String::new());
+    let form = form.append_pair("topic", topic).extend_pairs(fields).finish();
+    let (status, body) = browser.insist("POST", "change/send-record", &form);
+    let Ok(answer) = serde_json::from_str::<Value>(&body) else { return Err((status, body)) };
+    Ok(record(browser, topic, answer["offset"].as_u64().unwrap() as usize))
+}
+
+fn bytes(field: &Value) -> Vec<u8> {
+    BASE64_STANDARD.decode(field["base64"].as_str().unwrap()).unwrap()
 }
 
 #[test]
-fn records_are_decoded_and_searched_and_the_others_say_why_not() {
-    let requests = Arc::new(AtomicUsize::new(0));
-    let counted = requests.clone();
-    let server = WebServer::start(move |head| {
-        counted.fetch_add(usize::from(head[0].contains("/ids/1 ")), Ordering::Relaxed);
-        registry(head)
-    });
-    let url = format!("http://key:a/b@{}/", server.address);
-    let (_broker, browser, mut client) = start(&["--page-schema-registry", &url]);
-    client.create_topic("t", 1, &[]);
-    let cases: [(&[u8], &str); 9] = [
-        (b"\0\0\0\0\x01\x02\xa4\x13", r#"{"price":{"cents":1234}}"#),
-        (b"\0\0\0\0\x01\x02", "doesn't fit the schema"),
-        (b"\0\0\0\0\x02{\"a\": 1}", r#"{"a": 1}"#),
-        (b"\0\0\0\0\x02{", "isn't JSON"),
-        (b"\0\0\0\0\x03\0", "doesn't decode PROTOBUF"),
-        (b"\0\0\0\0\x04", "not as a registry"),
-        (b"\0\0\0\0\x05", "answers 404"),
-        (b"\0\0\0\0\0\0\0\x07", "plain"),
-        (b"text", "plain"),
+fn all_formats_are_decoded_and_searched_with_ids_in_fields_or_headers() {
+    let (mut broker, browser, registry) = with_registry();
+    let mut client = broker.with_topic("t", 1, &[]);
+    assert_eq!(client.produce("t", 0, batch_of(&framed(999, b"?"))).0, 0);
+    assert_eq!(told(&record(&browser, "t", 0)["value"]), "plain", "there is no registry yet");
+    assert_eq!(browser.get("subjects")["rows"], json!([]));
+
+    // A subject, its schema, the indexes of a Protobuf message, and a content.
+    let cases: [(&str, Value, &[u8], &[u8]); 3] = [
+        ("Avro", avro("Note", &[("note", "string")]), b"", b"\x04hi"),
+        ("Protobuf", protobuf(), b"\0", b"\x0a\x02hi"),
+        ("JSON", json_schema(), b"", br#"{"note":"hi"}"#),
     ];
-    for (offset, (field, expected)) in cases.into_iter().enumerate() {
-        let batch = build_batch(&[(Some(field), field)], now_ms(), Producer::NONE);
-        assert_eq!(client.produce("t", 0, batch).0, 0);
-        let record = browser.get(&format!("record?topic=t&partition=0&offset={offset}"));
-        for name in ["key", "value"] {
-            assert!(told(&record[name]).contains(expected), "{expected}: {record}");
-            assert_eq!(record[name]["base64"], BASE64_STANDARD.encode(field));
-        }
-        assert!(!record.to_string().contains("a/b"), "{record}");
+    let (mut lines, mut names) = (String::new(), Vec::new());
+    for (subject, document, indexes, content) in cases {
+        let id = register(&registry, subject, document);
+        let latest = registry.get(&format!("/subjects/{subject}/versions/1")).ok();
+        let guid: uuid::Uuid = latest["guid"].as_str().unwrap().parse().unwrap();
+        let header = [&[1], &guid.as_bytes()[..], indexes].concat();
+        let [field, header, content] =
+            [framed(id, &[indexes, content].concat()), header, content.to_vec()]
+                .map(|bytes| BASE64_STANDARD.encode(bytes));
+        let headers = json!([{ "key": "__value_schema_id", "value_base64": header }]);
+        lines += &format!("{}\n", json!({ "key_base64": field, "value_base64": field }));
+        lines += &format!("{}\n", json!({ "value_base64": content, "headers": headers }));
+        names.extend([(subject, id.to_string()), (subject, guid.to_string())]);
     }
-    // The digits 1234, and the bytes that stand for them.
-    for query in ["value=31323334", "key=31323334", "value=a413"] {
-        let found = browser.get(&format!("records?topic=t&limit=9&ranges=[[0,0,9]]&{query}"));
-        assert_eq!(column(&found[0]["records"], "offset"), json!([0]), "{query}");
+    crate::console::produce(&broker.address(), "t --json", lines);
+
+    // The page needs no port of the registry.
+    broker.stop_cleanly();
+    broker.restart_with_flags(&with_page(""));
+    let browser = Browser::at(&broker);
+    for (offset, (subject, name)) in (1..).zip(names) {
+        let value = &record(&browser, "t", offset)["value"];
+        assert_eq!(
+            (told(value), &value["schema"]["id"]),
+            (r#"{"note":"hi"}"#.into(), &json!(name))
+        );
+        let schema = browser.get(&format!("schema?id={name}"));
+        assert_eq!(schema["format"], value["schema"]["format"]);
+        assert_eq!(column(&schema["subjects"]["rows"], "subject"), json!([subject]));
     }
-    assert_eq!(requests.load(Ordering::Relaxed), 1);
-
-    drop(server);
-    let batch = build_batch(&[(None, b"\0\0\0\0\x06")], now_ms(), Producer::NONE);
-    assert_eq!(client.produce("t", 0, batch).0, 0);
-    let value =
-        |at| told(&browser.get(&format!("record?topic=t&partition=0&offset={at}"))["value"]);
-    assert_eq!(value(0), cases[0].1);
-    assert!(value(9).contains("doesn't give the schema"));
-}
-
-/// Schemas, records, and their JSON.
-fn valid_avro() -> Vec<(Value, Vec<u8>, &'static str)> {
-    let decimal = |precision: Value, scale| {
-        json!([{
-            "type": "bytes", "logicalType": "decimal", "precision": precision, "scale": scale,
-        }])
-    };
-    let fixed = |size, means| {
-        json!({
-            "type": "fixed", "name": "F", "size": size, "logicalType": means, "precision": 38,
-        })
-    };
-    let list = json!({ "type": "array", "name": "list", "size": "any", "items": "int" });
-    let fields = json!([{ "name": "a", "type": list }, { "name": "b", "type": list }]);
-    let enums = json!([
-        { "type": "enum", "name": "E", "symbols": ["OUTER"] },
-        { "type": "record", "name": "n.R", "fields": [{ "name": "e", "type": { "type": "E" } }] },
-    ]);
-    let large = (1 - 10i128.pow(38)).to_be_bytes();
-    vec![
-        (fixed(16, "decimal"), large.into(), r#""-99999999999999999999999999999999999999""#),
-        (decimal(json!(38), 30), vec![0, 2, 0xf9], r#""-0.000000000000000000000000000007""#),
-        (decimal(json!("9"), 2), vec![0, 2, 7], r#""07""#),
-        (
-            json!([{ "type": "bytes", "logicalType": "big-decimal" }]),
-            vec![0, 6, 2, 7, 3],
-            r#""7E2""#,
-        ),
-        (fixed(16, "uuid"), (0..16).collect(), r#""00010203-0405-0607-0809-0a0b0c0d0e0f""#),
-        (
-            fixed(12, "duration"),
-            [1, 0, 0, 0].repeat(3),
-            r#"{"months":1,"days":1,"milliseconds":1}"#,
-        ),
-        (
-            json!({ "type": "error", "name": "R", "fields": fields }),
-            vec![1, 2, 2, 2, 4, 0, 0],
-            r#"{"a":[1,2],"b":[]}"#,
-        ),
-        (enums, vec![2, 0], r#"{"e":"OUTER"}"#),
-        (json!("float"), f32::NAN.to_le_bytes().into(), r#""NaN""#),
-        (json!("bytes"), b"hello".into(), r#""68656c6c6f""#),
-    ]
+    assert!(told(&record(&browser, "t", 0)["value"]).contains("40403"));
+    // The text `note":"hi`, which only the JSON has.
+    for (part, offsets) in [("value", json!([1, 2, 3, 4, 5, 6])), ("key", json!([1, 3, 5]))] {
+        let query = format!("records?topic=t&limit=9&ranges=[[0,0,7]]&{part}=6e6f7465223a226869");
+        assert_eq!(column(&browser.get(&query)[0]["records"], "offset"), offsets);
+    }
 }
 
 #[test]
-fn valid_avro_is_decoded_and_numbers_cost_few_requests() {
-    let requests = Arc::new(AtomicUsize::new(0));
-    let counted = requests.clone();
-    let server = WebServer::start(move |head| {
-        counted.fetch_add(1, Ordering::Relaxed);
-        let id: usize = head[0].split(['/', ' ']).nth(4).unwrap().parse().unwrap();
-        let schema = valid_avro().get(id - 1).ok_or(404u16)?.0.to_string();
-        Ok(json!({ "schema": schema }).to_string())
-    });
-    let url = format!("http://{}", server.address);
-    let (_broker, browser, mut client) = start(&["--page-schema-registry", &url]);
-    client.create_topic("t", 2, &[]);
-    for (offset, (schema, content, json)) in (0u8..).zip(valid_avro()) {
-        let value = [&[0, 0, 0, 0, offset + 1], &content[..]].concat();
-        assert_eq!(client.produce("t", 0, batch_of(&value)).0, 0);
-        let record = browser.get(&format!("record?topic=t&partition=0&offset={offset}"));
-        assert_eq!(told(&record["value"]), json, "{schema}");
+fn a_subject_has_its_versions_their_references_and_their_differences() {
+    let (broker, browser, registry) = with_registry();
+    broker.with_topic("orders", 1, &[]);
+    let money = register(&registry, "a%20b%2Fc", avro("Money", &[("cents", "long")]));
+    registry.send("PUT /config/orders-value", json!({ "compatibility": "NONE" })).ok();
+    register(&registry, "orders-value", avro("Order", &[("id", "long")]));
+    let mut second = avro("Order", &[("id", "long"), ("price", "Money")]);
+    second["references"] = json!([{ "name": "Money", "subject": "a b/c", "version": 1 }]);
+    let id = register(&registry, "orders-value", second.clone());
+
+    let listed = json!([
+        { "name": "a b/c", "format": "Avro", "version": 1, "id": money },
+        { "name": "orders-value", "format": "Avro", "version": 2, "id": id },
+    ]);
+    assert_eq!(browser.get("subjects")["rows"], listed);
+    assert_eq!(browser.get("subjects?filter=ORD")["rows"], json!([listed[1]]));
+    let own = json!({ "versions": [1, 2], "level": "NONE", "topic": "orders" });
+    assert_eq!(browser.get("subject?subject=orders-value"), own);
+    let other = json!({ "versions": [1], "level": "BACKWARD", "topic": null });
+    assert_eq!(browser.get("subject?subject=a+b%2Fc"), other);
+    let schema = browser.get("schema?subject=orders-value&version=2");
+    assert_eq!((&schema["id"], &schema["references"]["rows"]), (&json!(id), &second["references"]));
+    assert!(schema["text"].as_str().unwrap().lines().count() > 3, "it is indented: {schema}");
+
+    let changes = browser.get("schema-changes?subject=orders-value&from=1&version=2");
+    let lines = changes["lines"]["rows"].as_array().unwrap();
+    let added = lines.iter().filter(|line| line["sign"] == "+");
+    let added = String::from_iter(added.map(|line| line["text"].as_str().unwrap()));
+    assert!(added.contains("price") && added.contains("a b/c, version 1"), "{changes}");
+    let rules = |direction: &str| column(&changes[direction]["rows"], "rule");
+    assert_eq!(rules("backward"), json!(["READER_FIELD_MISSING_DEFAULT_VALUE"]));
+    assert_eq!(rules("forward"), json!([]));
+
+    registry.delete("/subjects/orders-value/versions/2").ok();
+    assert_eq!(browser.get("subject?subject=orders-value")["versions"], json!([1]));
+    for (path, status) in [
+        (&format!("schema?id={id}")[..], 200),
+        ("schema?subject=orders-value&version=2", 404),
+        ("schema?subject=orders-value&version=x", 400),
+        ("schema?id=999999", 404),
+        ("schema?id=../config", 400),
+        ("subject?subject=none", 404),
+        ("subject?subject=", 400),
+        ("schema-changes?subject=orders-value&from=1&version=7", 404),
+        ("topic-schemas?topic=none", 404),
+    ] {
+        assert_eq!(browser.status(path), status, "{path}");
+    }
+}
+
+#[test]
+fn a_sent_record_is_encoded_with_the_schemas_of_its_topic() {
+    let (broker, browser, registry) = with_registry();
+    let mut client = broker.with_topic("orders", 1, &[]);
+    client.create_topic("notes", 1, &[]);
+    client.create_topic("set", 1, &[("hutong.schema.value.subject", "documents")]);
+    let key = register(&registry, "orders-key", json!({ "schema": r#""string""# }));
+    let value = register(&registry, "orders-value", avro("Order", &[("amount", "long")]));
+    let notes = register(&registry, "notes-value", protobuf());
+    let documents = register(&registry, "documents", json_schema());
+    let schema = json!({ "subject": "notes-value", "version": 1, "format": "Protobuf" });
+    assert_eq!(browser.get("topic-schemas?topic=notes"), json!({ "key": null, "value": schema }));
+
+    let order = ("value", r#"{"amount": 3}"#);
+    let sent = send(&browser, "orders", &[("key", r#""k""#), order]).unwrap();
+    assert_eq!(bytes(&sent["key"]), framed(key, b"\x02k"));
+    assert_eq!(bytes(&sent["value"]), framed(value, b"\x06"));
+    let sent = send(&browser, "orders", &[("key", r#""k""#), ("tombstone", "true")]).unwrap();
+    assert!(sent["value"].is_null() && bytes(&sent["key"]) == framed(key, b"\x02k"), "{sent}");
+    let size = [("value", r#"{"size":5}"#), ("valueMessage", "Second")];
+    for (topic, fields, stored) in [
+        ("orders", &[order, ("valueSchema", "1:orders-value")][..], framed(value, b"\x06")),
+        ("orders", &[order, ("valueSchema", "none")], order.1.into()),
+        ("notes", &[("value", r#"{"note":"hi"}"#)], framed(notes, b"\0\x0a\x02hi")),
+        ("notes", &size, framed(notes, b"\x02\x02\x08\x05")),
+        ("set", &[("value", "{}")], framed(documents, b"{}")),
+    ] {
+        let sent = send(&browser, topic, fields).unwrap();
+        assert!(sent["key"].is_null() && bytes(&sent["value"]) == stored, "{fields:?}: {sent}");
     }
 
-    let keys = Vec::from_iter((1..=200i64).map(|it| (it << 32).to_be_bytes()));
-    let records = Vec::from_iter(keys.iter().map(|key| (Some(&key[..]), &b"hay"[..])));
-    assert_eq!(client.produce("t", 1, build_batch(&records, now_ms(), Producer::NONE)).0, 0);
-    for (query, most) in [("value=6e", 0), ("key=6e6e", 3), ("", 3)] {
-        requests.store(0, Ordering::Relaxed);
-        browser.get(&format!("records?topic=t&limit=200&ranges=[[1,0,200]]&{query}"));
-        assert!(requests.load(Ordering::Relaxed) <= most, "{query}: {requests:?}");
+    let ends = || column(&browser.get("topics")["rows"], "latest");
+    let before = ends();
+    for (topic, fields, status, words) in [
+        ("orders", &[("value", r#"{"amount":"3"}"#)][..], 400, "orders-value: field amount"),
+        ("orders", &[("value", "text"), ("accepted", "true")], 400, "the value doesn't fit"),
+        ("orders", &[("key", "k"), order], 400, "the key doesn't fit"),
+        ("orders", &[order, ("headers", "__value_schema_id=1")], 400, "remove it"),
+        ("orders", &[order, ("valueSchema", "2:orders-value")], 404, "40402"),
+        ("orders", &[order, ("valueSchema", "7")], 400, "reload"),
+        ("notes", &[("value", r#"{"size":5}"#)], 400, "size"),
+        ("set", &[("value", r#"{"note":5}"#)], 400, "note"),
+    ] {
+        let refusal = send(&browser, topic, fields).unwrap_err();
+        assert!(refusal.0 == status && refusal.1.contains(words), "{fields:?}: {refusal:?}");
+    }
+    assert_eq!(ends(), before);
+}
+
+#[test]
+fn the_newest_records_show_a_schema_that_the_topics_name_does_not() {
+    let (mut broker, browser, registry) = with_registry();
+    let mut client = broker.with_topic("t", 1, &[]);
+    client.create_topic("numbers", 1, &[]);
+    let (order, accepted) = (("value", r#"{"amount":3}"#), ("accepted", "true"));
+    assert_eq!(client.produce("numbers", 0, batch_of(&(1i64 << 40).to_be_bytes())).0, 0);
+    assert!(send(&browser, "numbers", &[order]).is_ok());
+
+    assert_eq!(client.produce("t", 0, batch_of(&framed(999, b"\x06"))).0, 0);
+    let (status, why) = send(&browser, "t", &[order]).unwrap_err();
+    assert!(status == 409 && why.contains("schema 999"), "{status} {why}");
+    assert_eq!(told(&send(&browser, "t", &[order, accepted]).unwrap()["value"]), "plain");
+
+    let id = register(&registry, "shop.Order", avro("Order", &[("amount", "long")]));
+    assert_eq!(client.produce("t", 0, batch_of(&framed(id, b"\x02"))).0, 0);
+    let found = browser.get("topic-schemas?topic=t&thorough=true");
+    assert_eq!(found["value"]["subject"], "shop.Order");
+    assert_eq!(bytes(&send(&browser, "t", &[order]).unwrap()["value"]), framed(id, b"\x06"));
+
+    let nowhere = format!("--page-changes --page-schema-registry http://{}", registry.address);
+    broker.stop_cleanly();
+    broker.restart_with_flags(&with_page(&nowhere));
+    let browser = Browser::at(&broker);
+    let (status, why) = send(&browser, "numbers", &[order]).unwrap_err();
+    assert!(status == 409 && why.contains("no answer from the registry"), "{status} {why}");
+    assert!(send(&browser, "numbers", &[order, accepted]).is_ok());
+    assert_eq!(browser.send("GET", "subjects", "").0, 503);
+}
+
+#[test]
+fn a_visitor_only_sees_the_subjects_of_topics_that_they_may_describe() {
+    let (dir, port) = (Scratch::new(), free_ports(1));
+    let file = format!("{}/pw", dir.path.display());
+    fs::write(&file, "pw").unwrap();
+    let flags = format!(
+        "--listeners SASL_PLAINTEXT://127.0.0.1:{{port}} --bootstrap-user admin \
+         --bootstrap-password-file {file} --registry 127.0.0.1:{port}"
+    );
+    let mut broker = Broker::start(1, &with_page(&flags));
+    let run = |broker: &Broker, line: &str| {
+        hutong(broker, &format!("{line} --user admin --password-file {file}"));
+    };
+    let registry = Caller::at(&broker).as_user("admin:pw");
+    run(&broker, "acl enable");
+    run(&broker, &format!("user create bob --new-password-file {file}"));
+    run(&broker, "acl allow bob read --topic open");
+    run(&broker, "topic create open --partitions 1");
+    let open = register(&registry, "open-value", avro("Open", &[("plain", "long")]));
+    register(&registry, "secret-value", avro("Open", &[("plain", "long")]));
+    registry.send("PUT /config/secret-value", json!({ "compatibility": "NONE" })).ok();
+    let secret = register(&registry, "secret-value", avro("Secret", &[("hidden", "long")]));
+    for id in [open, secret] {
+        let record = dir.path.join("record");
+        fs::write(&record, framed(id, b"\x02")).unwrap();
+        run(&broker, &format!("produce open --whole {}", record.display()));
+    }
+
+    let check = |broker: &Broker| {
+        let (mut admin, mut bob) = (Browser::at(broker), Browser::at(broker));
+        assert_eq!([admin.log_in("admin", "pw"), bob.log_in("bob", "pw")], [200; 2]);
+        let names = |browser: &Browser| column(&browser.get("subjects")["rows"], "name");
+        assert_eq!(names(&admin), json!(["open-value", "secret-value"]));
+        assert_eq!(told(&record(&admin, "open", 1)["value"]), r#"{"hidden":1}"#);
+        assert_eq!(names(&bob), json!(["open-value"]));
+        assert_eq!(told(&record(&bob, "open", 0)["value"]), r#"{"plain":1}"#);
+        assert_eq!(bob.get("topic-schemas?topic=open")["value"]["subject"], "open-value");
+        for path in [format!("schema?id={open}"), "schema?subject=open-value&version=1".into()] {
+            assert!(admin.get(&path).to_string().contains("secret"), "{path}");
+            assert!(!bob.get(&path).to_string().contains("secret"), "{path}");
+        }
+        for path in [
+            "subject?subject=secret-value",
+            "subject?subject=absent-value",
+            "schema?subject=secret-value&version=2",
+            "schema-changes?subject=secret-value&from=1&version=2",
+            "topic-schemas?topic=secret",
+        ] {
+            assert_eq!(bob.status(path), 403, "{path}");
+        }
+        let (status, why) = bob.insist("GET", &format!("schema?id={secret}"), "");
+        assert!([403, 404].contains(&status) && !why.contains("secret"), "{status} {why}");
+        let fields = [("value", "{}"), ("valueSchema", "2:secret-value")];
+        let (status, why) = send(&bob, "open", &fields).unwrap_err();
+        assert!(status == 403 && !why.contains("hidden"), "{status} {why}");
+        bob
+    };
+    let bob = check(&broker);
+    let refused = told(&record(&bob, "open", 1)["value"]);
+    assert!(!refused.contains("hidden") && !refused.contains("secret"), "{refused}");
+
+    // At an external registry, the page has the rights of `admin`.
+    let external = format!("{flags} --page-schema-registry http://admin:pw@{}", registry.address);
+    broker.stop_cleanly();
+    broker.restart_with_flags(&with_page(&external));
+    registry.get("/subjects").ok();
+    let bob = check(&broker);
+    run(&broker, "acl deny bob describe --topic open");
+    wait_until("the right is gone", PATIENCE, || bob.get("subjects")["rows"] == json!([]));
+}
+
+#[test]
+fn a_topic_whose_subject_is_in_a_context_has_the_ids_of_that_context() {
+    let (broker, browser, registry) = with_registry();
+    assert_eq!(register(&registry, "orders-value", avro("Order", &[("id", "long")])), 1);
+    register(&registry, ":.team:money", avro("Money", &[("cents", "long")]));
+    let mut pay = avro("Pay", &[("sum", "Money")]);
+    pay["references"] = json!([{ "name": "Money", "subject": "money", "version": 1 }]);
+    let id = register(&registry, ":.team:pay", pay);
+    let mut client = broker.with_topic("t", 1, &[("hutong.schema.value.subject", ":.team:pay")]);
+    for (offset, (id, json)) in
+        [(1, r#"{"cents":5}"#), (id, r#"{"sum":{"cents":5}}"#)].into_iter().enumerate()
+    {
+        assert_eq!(client.produce("t", 0, batch_of(&framed(id, b"\x0a"))).0, 0);
+        assert_eq!(told(&record(&browser, "t", offset)["value"]), json);
     }
 }

@@ -22,7 +22,7 @@ use hutong_tls::pem::Pem;
 
 /// The flags of a listener with SASL_SSL, the options of its admin, and its CA. The file `pw` has
 /// the password `pw`.
-fn secured(dir: &Scratch) -> (String, String, Ca) {
+pub fn secured(dir: &Scratch) -> (String, String, Ca) {
     let (ca, path) = (Ca::new(&dir.path, "clients"), dir.path.display());
     let own = ca.issue("broker");
     fs::write(dir.path.join("pw"), "pw").unwrap();
@@ -34,7 +34,7 @@ fn secured(dir: &Scratch) -> (String, String, Ca) {
     (flags, format!("--ssl-ca {} --user admin --password-file {path}/pw", ca.path()), ca)
 }
 
-fn audit_lines(dir: &Scratch) -> Vec<Value> {
+pub fn audit_lines(dir: &Scratch) -> Vec<Value> {
     let log = fs::read_to_string(dir.path.join("audit")).unwrap();
     log.lines().filter_map(|line| serde_json::from_str(line).ok()).collect()
 }

@@ -6,8 +6,8 @@
 //! - `server`: connections, limits, options, and the OpenAPI file's routes
 //! - `faults`: the statuses while nodes are down
 
-mod access;
-mod caller;
+pub mod access;
+pub mod caller;
 mod faults;
 mod reading;
 mod server;

@@ -12,7 +12,7 @@ use hutong_sim::{Lasting, Options, Report, run};
 const USAGE: &str = "\
 usage: hutong-sim (--seed S | --seeds A..B) [--nodes N] [--jobs N] [--minutes N] [--keep-going]
                   [--trace] [--large-journals] [--transactions] [--queues] [--racks] [--mirror]
-                  [--small-steps] [--bucket] [--moves] [--trash] [--lasting KINDS]
+                  [--small-steps] [--bucket] [--moves] [--trash] [--schemas] [--lasting KINDS]
 
   --seed S      run the seed S: the same each time
   --seeds A..B  run the seeds from A up to, but without, B
@@ -32,6 +32,7 @@ usage: hutong-sim (--seed S | --seeds A..B) [--nodes N] [--jobs N] [--minutes N]
   --bucket      move the old records of uncompacted topics to a bucket that has faults
   --moves       move partitions between Raft groups, beside whatever else the run does
   --trash       delete, restore, replace and purge topics, beside whatever else the run does
+  --schemas     let schema registries race, and check the records of most topics
   --lasting KINDS
                 add faults that last, and change the settings of topics meanwhile. KINDS is
                 any part of the list links,one-link,clocks,sectors,writes,removals
@@ -151,6 +152,9 @@ fn run_all(arguments: Arguments) -> ExitCode {
     if first.trash {
         println!("{}", total.trash);
     }
+    if first.schemas {
+        println!("{}", total.schemas);
+    }
     if first.bucket {
         println!("{}", total.bucket);
     }
@@ -219,7 +223,7 @@ fn parse(arguments: &[String]) -> Result<Arguments, String> {
     let mut settles = true;
     let mut bucket = false;
     let [mut transactions, mut queues, mut racks, mut small_steps, mut mirror] = [false; 5];
-    let [mut moves, mut trash] = [false; 2];
+    let [mut moves, mut trash, mut schemas] = [false; 3];
     let mut lasting = Lasting::default();
     let mut rest = arguments.iter();
     while let Some(argument) = rest.next() {
@@ -234,6 +238,7 @@ fn parse(arguments: &[String]) -> Result<Arguments, String> {
             "--mirror" => mirror = true,
             "--moves" => moves = true,
             "--trash" => trash = true,
+            "--schemas" => schemas = true,
             "--bucket" => bucket = true,
             "--lasting" => lasting = value()?.parse()?,
             "--keep-going" => keep_going = true,
@@ -273,6 +278,7 @@ fn parse(arguments: &[String]) -> Result<Arguments, String> {
         mirror,
         moves,
         trash,
+        schemas,
         bucket,
         lasting,
         print: trace,

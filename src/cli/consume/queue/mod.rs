@@ -82,6 +82,7 @@ pub fn run(
     args: &ConsumeArgs,
     group: &str,
     endpoint: Option<&Url>,
+    printer: Printer,
     mut cluster: Cluster,
     retry_timeout: RetryTimeout,
 ) -> Result<()> {
@@ -103,8 +104,10 @@ pub fn run(
         }
         board.lock().policy = policy;
     }
-    let runner = args.runs_jobs().then(|| Runner::new(args, endpoint, board)).transpose()?;
-    let printer = runner.is_none().then(|| Printer::new(args)).transpose()?;
+    let (runner, printer) = match args.runs_jobs() {
+        true => (Some(Runner::new(args, endpoint, printer, board)?), None),
+        false => (None, Some(printer)),
+    };
     let pipe = printer.as_ref().and_then(Printer::pipe);
     let post = runner.as_ref().and_then(|runner| runner.post.as_ref());
     if let Some(post) = post {

@@ -9,6 +9,7 @@ use std::time::Instant;
 use anyhow::Result;
 
 use super::board::{Board, Work};
+use crate::cli::consume::decode::Undecoded;
 use crate::cli::consume::pipe::{Pipe, Piped, READER_GRACE, pause_since};
 use crate::cli::consume::printer::Printer;
 use crate::cli::limits::CONSOLE_DECOMPRESSED_BYTES_MAX;
@@ -83,8 +84,15 @@ impl<'a> Printing<'a> {
             if has_given_up || printer.has_enough() || lease.is_lost() {
                 return Ok(Verdict::Release);
             }
-            if printer.print(self.topic, records.partition, record)? {
-                has_given_up = !printer.wait_for_reader(|| self.gives_up())?;
+            match printer.print(self.topic, records.partition, record) {
+                Ok(true) => has_given_up = !printer.wait_for_reader(|| self.gives_up())?,
+                // The records before this one are printed, and so are accepted.
+                Err(error) if error.is::<Undecoded>() => {
+                    self.board.lock().fail(error);
+                    has_given_up = true;
+                    return Ok(Verdict::Release);
+                }
+                printed => _ = printed?,
             }
             Ok(Verdict::Accept)
         });

@@ -52,6 +52,7 @@ impl<'a> Runner<'a> {
     pub fn new(
         args: &'a ConsumeArgs,
         endpoint: Option<&'a Url>,
+        printer: Printer,
         board: &'a Board,
     ) -> Result<Runner<'a>> {
         let timeout = args.job_timeout.unwrap_or(Duration::MAX);
@@ -60,7 +61,7 @@ impl<'a> Runner<'a> {
             board,
             args,
             topic: &args.topics[0],
-            printer: Mutex::new(Printer::new(args)?),
+            printer: Mutex::new(printer),
             exec: args.exec.as_deref().map(exec).transpose()?,
             post: endpoint.map(|url| Post::new(board, url, args)).transpose()?,
             logged: Mutex::default(),

@@ -6,6 +6,7 @@ use anyhow::{Context, Result, bail, ensure};
 
 use super::super::places::{AllEnds, bounds};
 use super::RestoreArgs;
+use crate::cli::complain;
 use crate::cli::output::human_count;
 use hutong_client::access::are_acls_on;
 use hutong_client::cluster::Cluster;
@@ -13,10 +14,12 @@ use hutong_client::mirror::expiry::{Queued, holds_retention, kept_from};
 use hutong_client::mirror::groups::{self, Groups};
 use hutong_client::mirror::survey::{Descent, Pair};
 use hutong_client::queue::describe::SHARE;
+use hutong_client::records::leaders::Leaders;
 use hutong_client::rights::on_topics;
 use hutong_node::backup::extract::Chosen;
 use hutong_node::backup::restore::Expired;
 use hutong_node::backup::stored::Stored;
+use hutong_protocol::model::schemas::{REGISTRY_MARK, SCHEMAS_TOPIC};
 use hutong_protocol::model::text::printable;
 use hutong_protocol::security::acl::Operation;
 
@@ -25,6 +28,12 @@ pub const LEAVE_OUT: &str = "or leave it out with --exclude-groups";
 
 /// The error for a name that another topic has in the cluster.
 pub fn taken(name: &str) -> anyhow::Error {
+    if name == SCHEMAS_TOPIC {
+        return anyhow::anyhow!(
+            "the cluster has a topic {name}, and the ids of two registries can't be merged: set \
+             {REGISTRY_MARK}=false on it and delete it, if you can give up its schemas"
+        );
+    }
     anyhow::anyhow!(
         "the cluster has a topic {name}: restore under another name with --as NAME, or stop its \
          producers and delete it"
@@ -143,6 +152,22 @@ pub fn retention(
             human_count(count as u64),
             human_count(stored.records)
         );
+    }
+    Ok(())
+}
+
+/// Warns if the records may name schemas by ids that mean others in this cluster.
+pub fn registry(stored: &Stored, target: &mut Cluster, topics: &[Chosen]) -> Result<()> {
+    let all = stored.topics()?;
+    let Some(theirs) = all.iter().find(|topic| topic.name == SCHEMAS_TOPIC) else { return Ok(()) };
+    // A login that may not see the topic can't compare, and is warned too.
+    let ours = Leaders::find(target, SCHEMAS_TOPIC, false).ok().flatten().and_then(|own| own.id);
+    let is_same = ours.is_some_and(|id| id.0 == theirs.id.into_bytes());
+    if !is_same && topics.iter().all(|topic| topic.name != SCHEMAS_TOPIC) {
+        complain(&format!(
+            "the backup has another topic {SCHEMAS_TOPIC} than the cluster: records with a schema \
+             id are only decoded rightly with the backup's registry, or a copy of it"
+        ));
     }
     Ok(())
 }

@@ -153,6 +153,7 @@ pub fn run(connect: &ConnectArgs, args: &RestoreArgs) -> Result<()> {
     let topics = &extract.topics;
     checks::names(topics, &present, &source_name)?;
     checks::acls(&stored, &mut target, args)?;
+    checks::registry(&stored, &mut target, topics)?;
     let is_open = |topic: &&Chosen| matches!(present.get(&topic.name), Some(Descent::Promoted(_)));
     checks::groups(&mut target, topics.iter().filter(|topic| !is_open(topic)), args)?;
     let bucket = args.bucket_for(topics)?;

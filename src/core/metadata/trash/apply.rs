@@ -91,6 +91,7 @@ impl Catalog {
         let Some((owner, replaced)) = owner.filter(|(owner, asked)| owner.id == asked.id) else {
             return self.checked_name(name).map(|()| (trashed.since, None));
         };
+        owner.check_unprotected("be replaced").map_err(CatalogError::DeletionDisabled)?;
         self.checked_name(&replaced.new_name)?;
         self.check_other_name(owner, &replaced.new_name)?;
         // A lock on the whole cluster is often the first answer to a mass deletion, and must not

@@ -9,6 +9,7 @@ use crate::shard::boundary::bucket::BucketEvent;
 use crate::shard::boundary::cache::CacheLimit;
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::request_ids::ReplyTo;
+use crate::shard::boundary::schemas::SchemaInput;
 pub use hutong_protocol::model::failure::IoFailure;
 use hutong_protocol::model::ids::{
     ConnectionId, ListenerId, RaftGroupId, ReadId, SegmentId, ShardId, WriteId,
@@ -57,6 +58,8 @@ pub enum Input {
     JobDone(Box<Report>),
     /// `Output::Bucket` is done, or there is news of the bucket.
     Bucket(Box<BucketEvent>),
+    /// The schema registry asks about its topic, or `Output::Schemas` is done.
+    Schemas(Box<SchemaInput>),
     /// `Output::WriteVote` is done. The page is on disk, or the write has failed.
     VoteWritten { group: RaftGroupId, result: Result<(), IoFailure> },
     /// `Output::CreateSegment` is done. The file is on disk with its header, zeros and name, or it

@@ -13,6 +13,7 @@
 //! - `endpoints`: where clients reach a node, by listener
 //! - `ends`: where partitions begin and end, for other nodes and the metrics
 //! - `files`: a backup's questions about the files of a group
+//! - `schemas`: the requests of the schema registry, and the batches that are checked against it
 //! - `disk_user`: the kinds of work that share the disk
 //! - `log_limiter`: keeps a fault that lasts from filling the log
 
@@ -31,3 +32,4 @@ pub mod message;
 pub mod news;
 pub mod output;
 pub mod request_ids;
+pub mod schemas;

@@ -13,6 +13,7 @@ use crate::shard::boundary::disk_user::DiskUser;
 use crate::shard::boundary::files::FileQuestion;
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::request_ids::ReplyTo;
+use crate::shard::boundary::schemas::SchemaOutput;
 use hutong_protocol::model::ids::{
     ConnectionId, DenseId, RaftGroupId, ReadId, SegmentId, ShardId, WriteId,
 };
@@ -73,6 +74,8 @@ pub enum Output {
     RunJob(Box<Job>),
     /// Send a request to the bucket, away from the shard's thread.
     Bucket(Box<BucketRequest>),
+    /// Check batches against their schemas, or answer the schema registry.
+    Schemas(Box<SchemaOutput>),
     /// Make a job urgent, unless it is over. This must not overtake its `RunJob`.
     HurryJob { group: RaftGroupId, lane: Lane },
     /// Write the page at byte `at` of the group's vote file, and flush it to disk. There is one

@@ -20,6 +20,12 @@ pub enum ProduceOutcome {
     /// Another shard leads the partition.
     Elsewhere,
     BadBatch(BatchError),
+    /// The batch must first be checked against schemas. No producer is told this.
+    Unchecked,
+    /// The record with this index doesn't fit its schema. The batch's request has the reason.
+    Mismatch {
+        index: i32,
+    },
     Refused(ErrorCode, &'static str),
 }
 
@@ -28,7 +34,8 @@ impl ProduceOutcome {
     pub(crate) fn code(&self) -> ErrorCode {
         match self {
             ProduceOutcome::Appended(_) => ErrorCode::NONE,
-            ProduceOutcome::TimedOut => ErrorCode::REQUEST_TIMED_OUT,
+            ProduceOutcome::Mismatch { .. } => ErrorCode::INVALID_RECORD,
+            ProduceOutcome::TimedOut | ProduceOutcome::Unchecked => ErrorCode::REQUEST_TIMED_OUT,
             ProduceOutcome::NoSpace => ErrorCode::KAFKA_STORAGE_ERROR,
             ProduceOutcome::UnknownPartition => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
             ProduceOutcome::OutOfOrder => ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,

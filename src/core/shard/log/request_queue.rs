@@ -64,6 +64,8 @@ pub enum ProduceAnswer {
     Single(SingleProduce),
     /// A request with several batches. `part` is the number of this one.
     Multi { request: usize, part: usize },
+    /// The schema registry's request with this number.
+    Registry(u64),
 }
 
 /// The data for the response to a request with one batch.

@@ -9,7 +9,8 @@
 //! 1. The leaders tell their committed entries. Progress counts up to there.
 //! 2. They tell their last entries, and are asked until they have committed these.
 //! 3. The shards stop clients from ending transactions.
-//! 4. The leaders tell their committed entries again. The journals end there.
+//! 4. The leaders tell their committed entries again. The journals end there. The group with the
+//!    topic `_schemas` is asked once more, after all others.
 //! 5. Transactions may end again. A majority of each group confirms that its term is the same.
 //!
 //! Progress that counts was committed before round 1 ended. A result that was acknowledged before
@@ -19,6 +20,10 @@
 //!
 //! A transaction that a journal of round 4 knows as committed was ended before round 3 was over.
 //! Its records and offsets were committed before that, so round 4 finds them all.
+//!
+//! A schema was committed before a producer got its id. So if a record is in the backup, its schema
+//! is too. That group may then have records of a topic that is newer than the backup's catalog, and
+//! the backup drops those.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -43,6 +48,9 @@ pub trait Shards {
 
     /// The answer to [`Visit::Cut`](super::visit::Visit::Cut), if one comes.
     fn ask(&mut self, shard: usize, hold_ms: u32) -> Option<Vec<GroupCut>>;
+
+    /// The answer to [`Visit::SchemasCut`](super::visit::Visit::SchemasCut), if one comes.
+    fn ask_for_schemas(&mut self, shard: usize) -> Option<Vec<GroupCut>>;
 
     /// The last entry of each leader, committed or not.
     fn appended(&mut self) -> Result<Indexes, String>;
@@ -89,12 +97,17 @@ impl Cut {
         let began = shards.time_after(Duration::ZERO);
         let held = drained.again(shards, CUT_HOLD_MS_MAX);
         let last = held.again(shards, CUT_HOLD_MS_MAX);
+        let of_schemas = last.again_by(|shard| shards.ask_for_schemas(shard));
         let took = shards.time_after(Duration::ZERO) - began;
         let after = held.again(shards, 0);
         if took.as_millis() >= CUT_HOLD_MS_MAX.into() {
             return Err(format!("the nodes took {took:.0?} to answer"));
         }
-        let ends = last.leaders(groups)?;
+        let mut ends = last.leaders(groups)?;
+        let has_schemas = |group: &&RaftGroupId| of_schemas.replicas(**group).next().is_some();
+        ends.extend(
+            of_schemas.leaders(&Vec::from_iter(groups.iter().filter(has_schemas).copied()))?,
+        );
         for (group, led) in &ends {
             let loyal = after.replicas(*group).filter(|cut| cut.counts && cut.term == led.term);
             if progress[group].term != led.term || 2 * loyal.count() <= led.voters.into() {
@@ -112,10 +125,11 @@ impl Round {
     /// Repeats a backup's question about the state of the groups. Only the shards that answered
     /// last time are asked, in the same order.
     fn again(&self, shards: &mut dyn Shards, hold_ms: u32) -> Round {
-        let told = self
-            .answers
-            .iter()
-            .filter_map(|(shard, _)| Some((*shard, shards.ask(*shard, hold_ms)?)));
+        self.again_by(|shard| shards.ask(shard, hold_ms))
+    }
+
+    fn again_by(&self, mut ask: impl FnMut(usize) -> Option<Vec<GroupCut>>) -> Round {
+        let told = self.answers.iter().filter_map(|(shard, _)| Some((*shard, ask(*shard)?)));
         Round { answers: told.collect() }
     }
 

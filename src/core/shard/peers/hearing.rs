@@ -7,6 +7,7 @@ use crate::shard::boundary::ages::Spared;
 use crate::shard::boundary::endpoints::Endpoints;
 use crate::shard::boundary::news::{CatalogMark, MembersTold};
 use crate::shard::boundary::request_ids::ReplyTo;
+use crate::shard::boundary::schemas::LogAnswer;
 use crate::shard::peers::hello::{Hello, VISITOR};
 use crate::shard::peers::kinds::{Answer, RequestKind, Senders};
 use crate::shard::peers::link::Asked;
@@ -72,6 +73,10 @@ pub enum PeerEvent {
     AsksLosses { question: Bytes, reply: ReplyTo },
     /// A leader's answer to that question. It is empty if the leader can't answer.
     Losses { number: u64, answer: Bytes },
+    /// Another node's schema registry asks the leader of a group about its topic.
+    AsksSchemas { group: RaftGroupId, request: Bytes, reply: ReplyTo },
+    /// A leader's answer to this node's schema registry.
+    Schemas { number: u64, answer: Box<LogAnswer> },
     /// Another node asks for the layout that this node follows.
     AsksLayout { reply: ReplyTo },
     /// A newer layout, from a node that follows it.
@@ -276,6 +281,9 @@ impl Peers {
             Request::Starts { group, message } => {
                 PeerEvent::Starts { group, message: bytes.slice_ref(message) }
             }
+            Request::Schemas { group, request } => {
+                PeerEvent::AsksSchemas { group, request: bytes.slice_ref(request), reply }
+            }
             Request::Damaged { group } => PeerEvent::AsksDamaged { group, reply },
             Request::Give { node, place, entry } => {
                 PeerEvent::Given { from: node, place, entry: bytes.slice_ref(entry) }
@@ -310,6 +318,10 @@ impl Peers {
             }
             Asked::Losses { number } => {
                 self.events.push(PeerEvent::Losses { number, answer: Bytes::new() });
+            }
+            Asked::Schemas { number } => {
+                let answer = Box::new(LogAnswer::Retry(format!("node {from} hasn't answered")));
+                self.events.push(PeerEvent::Schemas { number, answer });
             }
             Asked::Detoured { to, asked } => self.on_unanswered(to, *asked),
             Asked::Relayed { reply, .. } => self.answer(reply, |_| {}),
@@ -366,6 +378,11 @@ impl Peers {
             (Asked::Losses { number }, _) => {
                 let answer = Bytes::copy_from_slice(payload);
                 self.events.push(PeerEvent::Losses { number, answer });
+            }
+            (Asked::Schemas { number }, _) => {
+                let answer = LogAnswer::decode(payload);
+                let answer = answer.unwrap_or_else(|why| LogAnswer::Retry(why.to_string()));
+                self.events.push(PeerEvent::Schemas { number, answer: Box::new(answer) });
             }
             (Asked::Layout, _) => {
                 let layout = wire::layout(payload)?;

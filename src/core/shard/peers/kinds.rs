@@ -121,4 +121,5 @@ requests! {
     Losses   = 49, since 12, from Nodes, answer Full;
     Quorum   = 50, since 12, from Nodes, answer Full;
     Starts   = 51, since 12, from Nodes, answer Empty;
+    Schemas  = 60, since 12, from Nodes, answer Full;
 }

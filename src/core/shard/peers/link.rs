@@ -49,6 +49,9 @@ pub enum Asked {
     Losses {
         number: u64,
     },
+    Schemas {
+        number: u64,
+    },
     Members {
         group: RaftGroupId,
     },

@@ -17,6 +17,7 @@
 //! - `fields`: the fields that many messages have
 //! - `snapshot_wire`, `repair_wire`, `settled_wire`: the bytes of messages about snapshots, and of
 //!   questions about journals and settled records
+//! - `schema_wire`: the bytes of the requests about the schema registry's topic
 //! - `news_wire`: a node's news about itself, and its bytes
 //! - `visit`, `visit_answers`: the bytes of requests from tools and from nodes that want to join
 //! - `loads_wire`: the bytes of the groups' loads, for tools
@@ -71,6 +72,7 @@ pub mod pulse;
 pub mod refusal;
 mod relay;
 pub mod repair_wire;
+mod schema_wire;
 pub mod settled_wire;
 pub mod snapshot_wire;
 mod speaking;

@@ -4,6 +4,7 @@ use crate::shard::boundary::ages::Spared;
 use crate::shard::boundary::news::CatalogMark;
 use crate::shard::boundary::output::ResponseSlice;
 use crate::shard::boundary::request_ids::ReplyTo;
+use crate::shard::boundary::schemas::LogRequest;
 use crate::shard::peers::Peers;
 use crate::shard::peers::link::{Asked, RemoteShard};
 use crate::shard::peers::news_wire::News;
@@ -174,6 +175,21 @@ impl Peers {
     /// such messages, so the nodes on a detour know them, too.
     pub(crate) fn tell_starts(&mut self, to: NodeId, group: RaftGroupId, message: &[u8]) {
         self.ask_member(to, group, Asked::Nothing, &Request::Starts { group, message });
+    }
+
+    /// Sends a request of the schema registry to the leader of a group. The answer comes with
+    /// `number`. Returns whether the request was sent.
+    pub(crate) fn ask_schemas(
+        &mut self,
+        to: NodeId,
+        group: RaftGroupId,
+        number: u64,
+        request: &LogRequest,
+        may_detour: bool,
+    ) -> bool {
+        let (asked, head) = (Asked::Schemas { number }, Request::Schemas { group, request: &[] });
+        (may_detour || !self.detours.leads_to(to))
+            && self.ask_member_with(to, group, asked, &head, |out| request.encode(out), Vec::new())
     }
 
     /// Sends a message about queues to the leader of a group.

@@ -51,6 +51,10 @@ const LOADS: u8 = 17;
 const BALANCE_LOADS: u8 = 18;
 const CANCEL_REMOVAL: u8 = 19;
 const LOST_TOPICS: u8 = 20;
+const SCHEMAS_CUT: u8 = 30;
+
+/// The first version of the protocol with [`Visit::SchemasCut`].
+pub const SCHEMAS_FROM: u16 = 12;
 
 /// The first version of the protocol with [`Change::CancelRemoval`] and [`Visit::LostTopics`], and
 /// with pins and disks in loads. Its nodes refuse to forget a node that a group still has.
@@ -88,6 +92,8 @@ pub enum Visit {
     /// Asks for the shard's [`GroupCut`](super::backup_wire::GroupCut)s. For so many milliseconds
     /// from now, the shard lets no client end a transaction.
     Cut { hold_ms: u32 },
+    /// Asks for the same only about the group that has the topic `_schemas`.
+    SchemasCut,
     /// Asks for the [`GroupPacks`](super::backup_wire::GroupPacks) of the groups that the shard
     /// leads.
     Packs,
@@ -220,6 +226,7 @@ impl Visit {
     fn version(&self) -> u16 {
         match self {
             Visit::Foreign { version } => *version,
+            Visit::SchemasCut => SCHEMAS_FROM,
             Visit::LostTopics { .. } | Visit::Change(Change::CancelRemoval { .. }) => REMOVALS_FROM,
             Visit::Change(Change::BalanceLoads { loads, .. })
                 if !loads.pinned.is_empty() || !loads.disks.is_empty() =>
@@ -238,6 +245,7 @@ impl Visit {
             Visit::Foreign { .. } => {}
             Visit::Pulse => out.push(PULSE),
             Visit::Packs => out.push(PACKS),
+            Visit::SchemasCut => out.push(SCHEMAS_CUT),
             Visit::Loads => out.push(LOADS),
             Visit::LostTopics { node } => put_node(LOST_TOPICS, *node, &mut out),
             Visit::Pin { backup, ms } => {
@@ -330,6 +338,7 @@ impl Visit {
             },
             CUT => Visit::Cut { hold_ms: reader.u32()? },
             PACKS => Visit::Packs,
+            SCHEMAS_CUT if version >= SCHEMAS_FROM => Visit::SchemasCut,
             PIN => Visit::Pin { backup: reader.u64()?, ms: reader.u32()? },
             LOST => Visit::Lost { group: reader.group()?, number: reader.u32()? },
             ENDS => Visit::Ends { group: RaftGroupId(reader.u32()?), from: reader.u32()? },
@@ -424,6 +433,7 @@ mod tests {
             Visit::Pin { backup: 7, ms: 9 },
             Visit::Lost { group: RaftGroupId(2), number: 3 },
             Visit::Cut { hold_ms: 7 },
+            Visit::SchemasCut,
             Visit::Files { group: RaftGroupId(3), question: FileQuestion::List },
             Visit::Files {
                 group: RaftGroupId(3),

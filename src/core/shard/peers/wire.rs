@@ -142,6 +142,11 @@ pub enum Request<'a> {
         group: RaftGroupId,
         message: &'a [u8],
     },
+    /// A request of the schema registry for the leader of a group, in the format of `schema_wire`.
+    Schemas {
+        group: RaftGroupId,
+        request: &'a [u8],
+    },
     /// A message for the leader of a group, in the format of `moves/message`.
     Move {
         group: RaftGroupId,
@@ -222,6 +227,7 @@ impl Request<'_> {
             Request::Transact { .. } => RequestKind::Transact,
             Request::Queues { .. } => RequestKind::Queues,
             Request::Starts { .. } => RequestKind::Starts,
+            Request::Schemas { .. } => RequestKind::Schemas,
             Request::Move { .. } => RequestKind::Move,
             Request::Damaged { .. } => RequestKind::Damaged,
             Request::Give { .. } => RequestKind::Give,
@@ -267,6 +273,7 @@ impl Request<'_> {
             Request::Transact { group, messages }
             | Request::Queues { group, message: messages }
             | Request::Starts { group, message: messages }
+            | Request::Schemas { group, request: messages }
             | Request::Move { group, message: messages } => {
                 out.extend(group.0.to_le_bytes());
                 out.extend(*messages);
@@ -389,6 +396,9 @@ impl Request<'_> {
             }
             RequestKind::Starts => Request::Starts { group: reader.group()?, message: reader.rest },
             RequestKind::Queues => Request::Queues { group: reader.group()?, message: reader.rest },
+            RequestKind::Schemas => {
+                Request::Schemas { group: reader.group()?, request: reader.rest }
+            }
             RequestKind::Move => Request::Move { group: reader.group()?, message: reader.rest },
             RequestKind::Give => {
                 let node = NodeId(reader.u32()?);

@@ -29,6 +29,7 @@ pub(super) fn fence(
 ) -> Result<(), String> {
     let producer_id = groups.values().flat_map(producer_ids).filter(|id| *id < MADE_UP_FROM).max();
     catalog.pass(producer_id, groups.values().flat_map(partition_keys).max());
+    catalog.count_restore();
     groups.values_mut().for_each(|group| group.stores.queues.go_back_to(catalog.version));
     // The original cluster may still write objects with the same numbers to the bucket, so the copy
     // needs an owner of its own there.

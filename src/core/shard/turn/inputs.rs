@@ -38,6 +38,7 @@ impl Shard {
             },
             Input::DenseRead { read, result } => self.on_dense_read(read, result, now),
             Input::Bucket(event) => self.on_bucket(*event, now),
+            Input::Schemas(input) => self.on_schema_input(*input, now),
             Input::JobDone(report) => {
                 self.settle(report.group, now, |scheduler, context| {
                     scheduler.on_report(context, *report)

@@ -18,6 +18,7 @@
 //! - `repairs`, `snapshots`, `settling`, `shares`, `transactions`, `moves`: the parts of these that
 //!   need the whole shard
 //! - `bucket`: the results of requests to the bucket, and news of it
+//! - `schemas`: the requests by which the schema registry reads its topic, and appends to it
 //! - `upkeep`: time-outs, retention, checkpoints and new segments
 //! - `trash`: purges deleted topics that have had their time, or whose space is needed
 //! - `evidence`: gets the confirmations that deletions need
@@ -69,6 +70,7 @@ mod node_facts;
 pub mod nodes;
 mod repairs;
 pub mod requests;
+pub mod schemas;
 pub mod serving;
 mod settling;
 mod shares;

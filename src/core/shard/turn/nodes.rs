@@ -212,6 +212,10 @@ impl Shard {
             PeerEvent::Members { group, told } => self.holding().on_members(group, &told),
             PeerEvent::AsksQuorum { group, reply } => self.admin(now).tell_led_quorum(group, reply),
             PeerEvent::Quorum { request, told } => self.admin(now).on_led_quorum(request, told),
+            PeerEvent::AsksSchemas { group, request, reply } => {
+                self.on_schema_request(group, &request, reply, now);
+            }
+            PeerEvent::Schemas { number, answer } => self.on_schema_answer(number, *answer),
             PeerEvent::AsksLayout { reply } => self.holding().tell_layout(reply),
             PeerEvent::Layout(layout) => self.holding().on_layout(*layout),
             PeerEvent::Visit { visit, reply } => self.on_visit(visit, reply, now),

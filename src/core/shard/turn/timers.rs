@@ -28,7 +28,14 @@ impl Shard {
             // Clients
             self.connections.next_deadline(),
             self.access.deadline,
-            self.produce.next_deadline(),
+            match self.produce.has_waiters {
+                true => Some(earliest([
+                    self.produce.next_deadline(),
+                    self.produce.held.next_deadline(),
+                    self.schemas.next_deadline(),
+                ])),
+                false => None,
+            },
             self.fetches.next_deadline(),
             self.admin_requests.next_deadline(),
             self.producer_ids.next_deadline(),

@@ -23,8 +23,9 @@ impl Shard {
             self.admin(now).expire_questions();
         }
         self.producer_ids.expire(now.time, &mut self.connections);
-        if self.produce.has_mirror_trims() {
+        if self.produce.has_waiters {
             self.tend_mirror_trims(now);
+            self.produce.has_waiters = self.tend_schemas(now) || self.produce.has_mirror_trims();
         }
         if self.level.next_deadline().is_some() {
             self.upgrade().expire_rise(now.time);

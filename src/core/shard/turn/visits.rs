@@ -55,6 +55,7 @@ impl Shard {
                 Some(part.map_err(|_| format!("no group {group} here")))
             }
             Visit::Pulse => Some(Ok(self.pulse().encode())),
+            Visit::SchemasCut => Some(Ok(self.tell_backup(&visit))),
             Visit::Cut { .. } | Visit::Packs | Visit::Pin { .. } | Visit::Lost { .. } => {
                 self.obey_backup(&visit, reply.connection, now);
                 Some(Ok(self.tell_backup(&visit)))
@@ -167,6 +168,9 @@ impl Shard {
         let mut out = Vec::new();
         match visit {
             Visit::Cut { .. } => self.group_cuts().for_each(|cut| cut.encode(&mut out)),
+            Visit::SchemasCut => {
+                self.schemas_cut().into_iter().for_each(|cut| cut.encode(&mut out))
+            }
             Visit::Packs => self.group_packs().for_each(|packs| packs.encode(&mut out)),
             _ => {}
         }

@@ -325,6 +325,12 @@ impl Shards for Asking<'_> {
         self.found.answers[shard].shard.cut(hold_ms).ok()
     }
 
+    fn ask_for_schemas(&mut self, shard: usize) -> Option<Vec<GroupCut>> {
+        // A node of an earlier release refuses the question. Its cluster has no registry yet.
+        let answer = self.found.answers[shard].shard.visit(&Visit::SchemasCut).ok()?;
+        GroupCut::decode_all(&answer).ok()
+    }
+
     fn appended(&mut self) -> Result<Indexes, String> {
         (self.appended)().map_err(|why| format!("{why:#}"))
     }

@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use super::checks::{ConfigError, within};
 use crate::config::checks::{items, one_of};
 use crate::config::listeners::Listener;
+use crate::config::rest::RestApi;
 use hutong_protocol::limits::USER_NAME_BYTES_MAX;
 use hutong_protocol::model::ids::ListenerId;
 use hutong_protocol::security::names::{
@@ -38,6 +39,8 @@ pub struct Security {
     pub page: Option<ListenerTls>,
     /// The TLS of the port for records over HTTP, if it has any.
     pub rest: Option<ListenerTls>,
+    /// The TLS of the schema registry's port, if it has any.
+    pub registry: Option<ListenerTls>,
     pub peers: PeerSecurity,
     /// `None` if `peers` is off.
     pub peer_files: Option<PeerFiles>,
@@ -73,9 +76,17 @@ impl Security {
         ListenerId(self.listeners.len() as u8)
     }
 
-    /// The id under which [`Security::tls`] has the certificate of records over HTTP.
-    pub fn rest_id(&self) -> ListenerId {
-        ListenerId(self.page_id().0 + u8::from(self.page.is_some()))
+    /// The id under which [`Security::tls`] has the certificate of an API, if it has one.
+    pub fn rest_id(&self, api: RestApi) -> Option<ListenerId> {
+        let at = self.web_ports().position(|(name, _)| name == api.name())?;
+        Some(ListenerId(self.page_id().0 + at as u8))
+    }
+
+    /// The names of the ports with HTTP that have TLS, in the order of their ids.
+    fn web_ports(&self) -> impl Iterator<Item = (&'static str, &Option<ListenerTls>)> {
+        let (rest, registry) = (RestApi::Records.name(), RestApi::Registry.name());
+        let all = [("page", &self.page), (rest, &self.rest), (registry, &self.registry)];
+        all.into_iter().filter(|(_, tls)| tls.is_some())
     }
 
     /// Whether all listeners need a login.
@@ -96,8 +107,7 @@ impl Security {
             protocol: listener.protocol,
             tls: listener.tls.clone(),
         });
-        let web = [("page", &self.page), ("http", &self.rest)].into_iter();
-        let web = web.filter(|(_, tls)| tls.is_some()).map(|(name, tls)| settings::Listener {
+        let web = self.web_ports().map(|(name, tls)| settings::Listener {
             name: name.into(),
             protocol: Protocol::Ssl,
             tls: tls.clone(),
@@ -132,6 +142,7 @@ impl Security {
             listeners: secured,
             page: None,
             rest: None,
+            registry: None,
             peers,
             peer_files,
             oauth: Oauth::new(options, takes_tokens)?,

@@ -5,6 +5,7 @@ import { changeButton, input, lines } from "../dialog.js";
 import { field, h, href, select } from "../dom.js";
 import { count, plural, time, visible } from "../format.js";
 import { numbers, Table } from "../table.js";
+import { encodings } from "./encodings.js";
 
 const number = (name, min, placeholder) => input(name, { type: "number", min, placeholder });
 
@@ -96,17 +97,20 @@ export const undeleteTopic = ({ id, name }) =>
     "Undelete",
   );
 
-function recordFields() {
+function recordFields(topic) {
+  const encoding = encodings(topic);
   const kinds = { "": "Record", true: "Tombstone, no value" };
   const [value, kind] = [lines("value"), select({ name: "tombstone", change: adapt }, kinds)];
 
   function adapt() {
-    value.disabled = value.parentNode.hidden = kind.value !== "";
+    value.disabled = value.parentNode.hidden = encoding.value.hidden = kind.value !== "";
   }
 
   return [
     field("Key", input("key", { placeholder: "none" })),
+    encoding.key,
     field("Value", value),
+    encoding.value,
     field("Headers, one in each line", lines("headers", "source=shop")),
     field("Partition", number("partition", 0, "by the key")),
     field("Kind", kind),
@@ -117,7 +121,8 @@ export const sendRecord = (topic) =>
   changeButton("Send record", () => ({
     name: "send-record",
     given: { topic },
-    fields: recordFields(),
+    fields: recordFields(topic),
+    accept: "Send it all the same",
     // The brokers drop a record that the same producer sends again.
     pin: () => get("producer"),
     done({ partition, offset }) {

@@ -15,7 +15,8 @@ import {
 import { openDialog } from "../dialog.js";
 import { alertBox, badge, button, h, href, muted, say } from "../dom.js";
 import { askRecord, asLine, copy, downloadField, wholeRecord } from "../export.js";
-import { count, sentence, size, time } from "../format.js";
+import { count, sentence, size, time, visible } from "../format.js";
+import { schemaLink } from "./schema.js";
 
 /** The time zone in which times are shown. */
 export const ZONE = new Intl.DateTimeFormat().resolvedOptions().timeZone;
@@ -25,8 +26,8 @@ const FITS = { JSON: isJson, Number: isNumber };
 
 /** A key, a value or a header in one line. */
 export function preview(field) {
+  if (field?.schema?.json) return [badge(field.schema.format), " ", preview(field.schema.json)];
   if (!field?.size) return [badge(field ? "empty" : "null")];
-  if (field.schema?.json) return [badge(field.schema.format), " ", preview(field.schema.json)];
   const bytes = decode(field);
   const rest = bytes.length < field.size ? "…" : "";
   return isText(field) ? [asText(field), rest] : [badge("hex"), " ", hex(bytes).join(" "), rest];
@@ -42,7 +43,7 @@ export const previewKey = (key) =>
 function part(title, field, tools) {
   const section = (...children) => h("section", { "aria-label": title }, ...children);
   const bar = (...children) => h("div", { class: "bar" }, h("h3", {}, title), ...children);
-  if (!field?.size) return section(bar(preview(field)));
+  if (!field?.size && !field?.schema) return section(bar(preview(field)));
   const text = h("pre", { tabindex: 0 });
   const { id, format, json, problem } = field.schema ?? {};
   const names = Object.keys(FORMATS).filter((name) => FITS[name]?.(field) ?? true);
@@ -64,13 +65,14 @@ function part(title, field, tools) {
   choose(format ?? (isJson(field) ? "JSON" : isText(field) ? "Text" : binary));
   return section(
     bar(
-      muted(size(field.size), json ? `, schema ${id}` : ""),
+      muted(size(field.size), json ? [", ", schemaLink(id)] : ""),
       buttons,
       tools(() => text.className),
     ),
     text,
     note,
-    problem && h("p", { class: "note" }, sentence(`it isn't decoded by schema ${id}: ${problem}`)),
+    problem &&
+      h("p", { class: "note" }, sentence(`it isn't decoded by schema ${id}: ${visible(problem)}`)),
   );
 }
 

@@ -10,6 +10,7 @@ import { producers } from "./clients.js";
 import { GROUPS } from "./groups.js";
 import { moves } from "./moves.js";
 import { records } from "./records.js";
+import { topicSchemas } from "./schema.js";
 import { GROWTH } from "./topics.js";
 
 function leader(row) {
@@ -87,6 +88,7 @@ export function topic({ topic = "", tab, ...query }, signal) {
   const [open, bar] = tabs("Topic", TABS, tab, "topic", { topic });
   return [
     heading(visible(topic), sendRecord(topic), alterTopic(topic), deleteTopic(topic)),
+    topicSchemas(topic, signal),
     moves(topic, open === "Partitions", signal),
     bar,
     ...TABS[open]({ topic, ...query }, signal),

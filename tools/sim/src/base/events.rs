@@ -67,6 +67,8 @@ pub enum ShardEvent {
     Stray { number: usize },
     /// A job takes a step, or another work on dense files is done.
     Work { number: u64 },
+    /// A check of batches against their schemas is done.
+    Checked { number: u64 },
     /// It learns that a client has disconnected.
     HangUp { connection: u64 },
 }

@@ -230,6 +230,10 @@ pub enum Lie {
     EncodesNoTrash,
     /// A restored topic keeps its old leader epochs.
     RestoresOldEpochs,
+    /// The schema registry's batch is appended wherever the log ends by then.
+    AppendsAnywhere,
+    /// A batch that has failed the check of its schemas is appended.
+    IgnoresVerdict,
 }
 
 impl Lie {

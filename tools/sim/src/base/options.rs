@@ -27,6 +27,9 @@ pub struct Options {
     pub moves: bool,
     /// Whether topics go into the trash and come back. It goes with all other options.
     pub trash: bool,
+    /// Whether schema registries append, and topics check their records. It doesn't go with
+    /// `trash`.
+    pub schemas: bool,
     /// Whether tiered storage moves old records to a simulated bucket. It requires `settles`.
     pub bucket: bool,
     /// The kinds of lasting faults to inject, such as links that stay down.
@@ -51,6 +54,7 @@ impl Options {
             mirror,
             moves,
             trash: false,
+            schemas: false,
             bucket: false,
             lasting: Lasting::default(),
             print,
@@ -70,6 +74,7 @@ impl Options {
             (self.mirror, " --mirror"),
             (self.moves, " --moves"),
             (self.trash, " --trash"),
+            (self.schemas, " --schemas"),
             (self.bucket, " --bucket"),
             (self.lasting.is_on(), lasting.as_str()),
         ];

@@ -18,6 +18,7 @@ pub struct Report {
     pub mirror: MirrorCounts,
     pub moves: MoveCounts,
     pub trash: TrashCounts,
+    pub schemas: SchemaCounts,
     pub bucket: BucketCounts,
     pub lasting: LastingCounts,
 }
@@ -36,6 +37,7 @@ impl Report {
         self.mirror.add(other.mirror);
         self.moves.add(other.moves);
         self.trash.add(other.trash);
+        self.schemas.add(other.schemas);
         self.bucket.add(other.bucket);
         self.lasting.add(other.lasting);
     }
@@ -263,6 +265,17 @@ counts! {
         purged: "purged",
         expired: "expired",
         gave_way: "purged for a full disk",
+    }
+}
+
+counts! {
+    /// The appends of schema registries, and the checks of batches.
+    SchemaCounts {
+        appended: "appends of registries",
+        overtaken: "overtaken",
+        passed: "batches passed",
+        refused: "refused",
+        undecided: "undecided",
     }
 }
 

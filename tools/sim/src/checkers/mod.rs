@@ -13,6 +13,7 @@
 //! that is used again. `moves` compares the copy of a moving partition with its source, and
 //! `balancer` checks why it moves. `replicas` compares the replicas that clients are told with the
 //! voters of their groups. `trash` checks that a deleted topic is either purged or whole.
+//! `schemas` checks the registry's appends, and that no record passes unchecked.
 
 pub mod access;
 pub mod balancer;
@@ -41,6 +42,7 @@ pub mod repairs;
 pub mod replicas;
 pub mod responses;
 pub mod retention;
+pub mod schemas;
 pub mod service;
 pub mod shares;
 pub mod transactions;
@@ -73,6 +75,7 @@ pub struct Checks {
     pub majority: majority::Majority,
     pub mirror: mirror::Source,
     pub replicas: replicas::Replicas,
+    pub schemas: schemas::Schemas,
     pub shares: shares::Shares,
     /// When each node began to serve each Raft group after its last election.
     pub serves_since: BTreeMap<(usize, u32), u64>,

@@ -14,6 +14,7 @@ use crate::clients::requests::{BROKER, GROUP, alter, create_topic, topic_of};
 use crate::kafka::{Policies, Policy, What, text};
 use crate::world::World;
 use hutong_protocol::kafka::trash_fields::Deletion;
+use hutong_protocol::model::schemas::VALUE_CHECK;
 
 /// The default of `retention.ms`, one week. It applies to the topics for which only
 /// `retention.bytes` is set.
@@ -79,10 +80,17 @@ impl Admin {
             settings.push((bound, world.random.pick(&[0, 1, 1000, 1000, -2]).to_string()));
             settings.push(("remote.storage.enable", "true".into()));
         }
+        // The settings need the same level as the trash.
+        let is_checked =
+            world.checks.schemas.is_on && world.has_trash(id) && world.random.chance(70);
+        if is_checked {
+            settings.push((VALUE_CHECK, "id".into()));
+        }
         let timeout_ms = world.random.pick(&[1, 50, 5000]);
         let topic = create_topic(world, id, &name, partitions, &settings, timeout_ms);
         topic.retained = retained;
         topic.is_tiered = is_tiered;
+        topic.is_checked = is_checked;
         let retention_ms = retention_ms.or(retention_bytes.map(|_| DEFAULT_RETENTION_MS));
         topic.policies = Policies::new(Policy { retention_ms, retention_bytes, compacts: false });
     }

@@ -19,6 +19,7 @@ mod offset_auditor;
 pub mod operator;
 mod prober;
 mod producer;
+mod registrar;
 mod requests;
 mod shares;
 mod steward;
@@ -46,6 +47,7 @@ use crate::clients::offset_auditor::OffsetAuditor;
 use crate::clients::operator::Operator;
 use crate::clients::prober::Prober;
 use crate::clients::producer::Producer;
+use crate::clients::registrar::Registrar;
 use crate::clients::shares::{Subscriber, Worker};
 use crate::clients::steward::Steward;
 use crate::clients::swapper::Swapper;
@@ -187,6 +189,14 @@ impl Clients {
         world.checks.trash.is_on = true;
         self.add(Undoer::default(), world);
         self.add(Swapper::default(), world);
+    }
+
+    /// Adds the schema registries, and lets the administrator ask for checks.
+    pub fn begin_schemas(&mut self, world: &mut World) {
+        world.checks.schemas.is_on = true;
+        for _ in 0..3 {
+            self.add(Registrar::default(), world);
+        }
     }
 
     /// The faults have stopped. Each transactional id must be able to commit again.

@@ -66,8 +66,7 @@ impl Subscriber {
             {
                 return None;
             }
-            let mut topics =
-                world.topics.by_name.values().filter(|topic| topic.id.is_some() && !topic.doomed);
+            let mut topics = world.topics.by_name.values().filter(|topic| topic.is_usable());
             let topic = topics.find(|topic| !self.subscribed.contains(&topic.name))?;
             // A longest delay would add to the retention, which another check knows.
             self.stage = match topic.keyed.is_some() && !topic.retained {

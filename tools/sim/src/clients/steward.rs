@@ -43,7 +43,7 @@ fn deleting(has_keys: bool, random: &mut Random) -> Policy {
 impl Steward {
     fn choose(&mut self, world: &mut World) {
         let topics = world.topics.by_name.values();
-        let topics = Vec::from_iter(topics.filter(|topic| topic.id.is_some() && !topic.doomed));
+        let topics = Vec::from_iter(topics.filter(|topic| topic.is_usable()));
         if topics.is_empty() || world.now < self.rests_until {
             return;
         }

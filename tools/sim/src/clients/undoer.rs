@@ -28,7 +28,7 @@ fn topics(world: &World) -> (Vec<[u8; 16]>, Vec<[u8; 16]>) {
     let Some(catalog) = world.checks.consensus.placement.catalog() else {
         return Default::default();
     };
-    let is_used = |topic: &&Topic| !topic.doomed;
+    let is_used = |topic: &&Topic| topic.is_usable();
     let used = world.topics.by_name.values().filter(is_used).filter_map(|topic| topic.id);
     used.partition(|id| catalog.trash().get(&TopicId(*id)).is_none())
 }

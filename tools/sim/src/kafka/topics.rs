@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use hutong_protocol::model::schemas::SCHEMAS_TOPIC;
+
 use crate::base::{PartitionId, ShardAddress};
 use crate::kafka::policies::Policies;
 
@@ -20,6 +22,8 @@ pub struct Topic {
     pub policies: Policies,
     /// Whether tiered storage moves the topic's records to the bucket.
     pub is_tiered: bool,
+    /// Whether its records are checked against schemas.
+    pub is_checked: bool,
     /// Set if it belongs to `clients/keyed`.
     pub keyed: Option<Keyed>,
     /// When its creation was acknowledged.
@@ -47,6 +51,11 @@ pub struct Keyed {
 }
 
 impl Topic {
+    /// Whether clients may write to it and change it. Only registries write the topic of schemas.
+    pub fn is_usable(&self) -> bool {
+        self.id.is_some() && !self.doomed && self.name != SCHEMAS_TOPIC
+    }
+
     /// Its partitions. It has none before its id is known.
     pub fn partition_ids(&self) -> impl Iterator<Item = PartitionId> {
         self.id.into_iter().flat_map(|id| (0..self.partitions).map(move |number| (id, number)))

@@ -255,6 +255,12 @@ impl Shards for Cutting<'_> {
         (self.result.is_ok() && world.is_loaded()).then(|| running.shard.group_cuts().collect())
     }
 
+    fn ask_for_schemas(&mut self, shard: usize) -> Option<Vec<GroupCut>> {
+        let (node, shard) = self.shards[shard];
+        let running = self.run.world.hosts[node].running().nth(shard)?;
+        Some(Vec::from_iter(running.shard.schemas_cut()))
+    }
+
     fn appended(&mut self) -> Result<Indexes, String> {
         let mut logs =
             Vec::from_iter(leaders(&self.run.world.hosts).map(|(_, replica)| &replica.log));

@@ -84,6 +84,9 @@ impl Run {
         if options.trash {
             clients.begin_trash(&mut world);
         }
+        if options.schemas {
+            clients.begin_schemas(&mut world);
+        }
         if let Some(tiers) = plan.bucket {
             world.events.push(0, Event::Bucket(BucketStep::Tick));
             world.after(tiers.outage_every, Event::Bucket(BucketStep::Outage));
@@ -168,6 +171,7 @@ impl Run {
                 ShardEvent::Mesh { from } => world.deliver_message(place, from),
                 ShardEvent::Stray { number } => world.deliver_stray(place, number),
                 ShardEvent::Work { number } => world.work(place, number)?,
+                ShardEvent::Checked { number } => world.deliver_verdicts(place, number),
                 ShardEvent::HangUp { connection: id } => {
                     world.input(place, Input::ConnectionClosed { connection: ConnectionId(id) });
                 }

@@ -65,6 +65,7 @@ impl Run {
         world.checker().check_retention()?;
         world.checker().check_packs()?;
         world.checker().check_mirror()?;
+        world.checker().check_schemas()?;
         world.watch_queues(place, now.wallclock);
         world.checker().check_letters()?;
         if world.plan.transactions.is_some() || world.plan.share_groups > 0 {
@@ -144,6 +145,7 @@ impl Run {
                 consensus::alarm(node, &line, has_lost)?;
             }
             Output::Bucket(request) => world.ask_bucket(place, *request)?,
+            Output::Schemas(output) => world.on_schema_output(place, *output),
             Output::Admit { .. } | Output::Audit(_) => {}
             Output::Ready => {
                 world.check_floor(place)?;

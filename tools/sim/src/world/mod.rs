@@ -7,7 +7,7 @@
 //! level. `bucket` answers the requests to the bucket, and `shelf` shows it to the collector.
 //! `lost_bucket` replaces it, and `succession` tries restores and adoptions in it.
 //! `circumstances` notes how things stand when a read arrives. `trash` follows the topics that
-//! are purged.
+//! are purged. `schemas` stands in for the threads that check records.
 
 mod bucket;
 mod circumstances;
@@ -21,6 +21,7 @@ mod racks;
 mod releases;
 mod repair;
 mod replies;
+mod schemas;
 mod shelf;
 mod storage;
 mod succession;
@@ -100,6 +101,7 @@ pub struct World {
     /// The replica that has lost files, and isn't filled again yet.
     pub lost: Option<(usize, RaftGroupId)>,
     bucket: Bucket,
+    pub schemas: schemas::SchemaThreads,
 }
 
 impl World {
@@ -138,6 +140,7 @@ impl World {
             releases: Releases::new(options.seed, &plan),
             lost: None,
             bucket: Bucket::default(),
+            schemas: Default::default(),
             plan,
         };
         let nodes = node_ids(&world.plan);

@@ -1,6 +1,7 @@
 //! Tests by whole runs of the simulator: `seeds` must pass, and `lies` must be found.
 
 mod lies;
+mod schemas;
 mod seeds;
 mod trash;
 

@@ -7,8 +7,8 @@
 //! A "node" here is one shard with its disks. Usually that is a whole node of the cluster. After
 //! [`Cluster::boot_shards`], they are the shards of a lone node.
 //!
-//! `nodes` starts and kills them. `network`, `disks`, `bucket` and `logins` carry out their
-//! outputs. `clients` and `upkeep` send requests, `journals` and `mending` damage and repair
+//! `nodes` starts and kills them. `network`, `disks`, `bucket`, `logins` and `schemas` carry out
+//! their outputs. `clients` and `upkeep` send requests, `journals` and `mending` damage and repair
 //! files.
 
 mod bucket;
@@ -19,6 +19,7 @@ mod logins;
 pub(crate) mod mending;
 pub(crate) mod network;
 mod nodes;
+mod schemas;
 mod upkeep;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -117,6 +118,7 @@ pub struct Cluster {
     pub audit: Vec<AuditEvent>,
     /// While this is a list, checks of logins wait in it.
     pub held_checks: Option<Vec<(ConnectionId, LoginCheck)>>,
+    schemas: schemas::SchemaThreads,
 }
 
 impl Node {
@@ -229,6 +231,7 @@ impl Cluster {
                 self.sockets.entry(connection).and_modify(|socket| socket.admitted = true);
             }
             Output::CheckLogin { connection, check } => self.check_login(connection, *check),
+            Output::Schemas(output) => self.on_schema_output(node, *output),
             Output::Bucket(request) => self.ask_bucket(node, *request),
             Output::Audit(event) => self.audit.push(*event),
             Output::Ready => self.ready += 1,

@@ -30,6 +30,7 @@ use answer::Answer;
 use connection::{CONNECT_TIMEOUT, Connection};
 use hutong_client::connection::dial;
 use hutong_client::records::retry::{RetryTimeout, TICK};
+use hutong_schema::wire::Part;
 use hutong_tls::client::{ClientSettings, ClientTls};
 use hutong_tls::mistakes::is_mistake;
 use pool::Pool;
@@ -62,7 +63,8 @@ impl<'a> Post<'a> {
         let tls = url.has_tls().then(|| ClientTls::new(&settings)).transpose().map_err(|_| {
             anyhow!("this system trusts no CA: name the endpoint's CA with SSL_CERT_FILE")
         })?;
-        let usual = if args.json { "application/json" } else { "application/octet-stream" };
+        let is_json = args.json || args.decode.is_some_and(|parts| parts.has(Part::Value));
+        let usual = if is_json { "application/json" } else { "application/octet-stream" };
         let content_type = args.content_type.clone().unwrap_or(HeaderValue::from_static(usual));
         let timeout = args.job_timeout.unwrap_or(Duration::MAX);
         Ok(Post { board, url, content_type, timeout, tls, pool: Mutex::default() })

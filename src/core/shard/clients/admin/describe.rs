@@ -38,6 +38,7 @@ use hutong_protocol::kafka::mirror::SOURCE_TAG;
 use hutong_protocol::kafka::mirror_fields::{MIRROR_TAG, Memory};
 use hutong_protocol::kafka::partition_group::with_group;
 use hutong_protocol::kafka::replica_fields::{REASSIGNMENT_TAG, rack_of_node, reassignment_fields};
+use hutong_protocol::kafka::rights_fields::{Granted, asked_names};
 use hutong_protocol::kafka::trash_fields::Trash;
 use hutong_protocol::model::ids::{
     CATALOG_GROUP, ConnectionId, ListenerId, TopicId, node_and_shard_of,
@@ -176,6 +177,9 @@ impl Admin<'_> {
                 self.cluster_operations(request.include_cluster_authorized_operations),
             );
         self.tell_if_up_to_date(&request, &mut response);
+        if let Some(names) = asked_names(&request) {
+            self.granted_on(&names).tag(&mut response);
+        }
         if Trash::is_asked(&request) {
             self.list_trash().tag(&mut response);
         }
@@ -232,6 +236,16 @@ impl Admin<'_> {
     /// The topics that the client may know of.
     fn visible_topics(&self) -> impl Iterator<Item = &Topic> {
         self.control.catalog.live_topics().filter(|topic| self.rights().sees_topic(&topic.name))
+    }
+
+    /// The client's rights on the cluster, and on topics of these names.
+    fn granted_on(&self, names: &[&str]) -> Granted {
+        let rights = self.rights();
+        Granted {
+            is_unlimited: !rights.is_restricted(),
+            cluster: rights.operations(ResourceKind::Cluster, CLUSTER_NAME),
+            names: names.iter().map(|name| rights.operations(ResourceKind::Topic, name)).collect(),
+        }
     }
 
     fn topic_operations(&self, name: &str) -> i32 {

@@ -32,6 +32,8 @@ pub(crate) enum ReadFor {
     Survey,
     /// The next excerpt for the copy with this key.
     Move(PartitionKey),
+    /// The schema registry's request with this number.
+    Schemas(u64),
 }
 
 /// A client that takes records from a queue.
@@ -53,7 +55,7 @@ impl ReadFor {
     pub(super) fn connection(self) -> Option<ConnectionId> {
         match self {
             ReadFor::Call(_, worker) => Some(worker.connection),
-            ReadFor::Letters(..) | ReadFor::Survey | ReadFor::Move(_) => None,
+            ReadFor::Letters(..) | ReadFor::Survey | ReadFor::Move(_) | ReadFor::Schemas(_) => None,
         }
     }
 }
@@ -143,16 +145,37 @@ impl Fetches {
 
     /// The results of the reads for queues that had to wait.
     pub(crate) fn take_found(&mut self) -> Vec<(ReadFor, Result<Found, ErrorCode>)> {
-        self.found.extract_if(.., |(reader, _)| !matches!(reader, ReadFor::Move(_))).collect()
+        let is_of_queues =
+            |reader: &ReadFor| !matches!(reader, ReadFor::Move(_) | ReadFor::Schemas(_));
+        self.found.extract_if(.., |(reader, _)| is_of_queues(reader)).collect()
+    }
+
+    /// The results of the schema registry's reads that had to wait, by their numbers.
+    pub(crate) fn take_found_for_schemas(&mut self) -> Vec<(u64, Result<Found, ErrorCode>)> {
+        self.take_found_of(|reader| match reader {
+            ReadFor::Schemas(number) => Some(number),
+            _ => None,
+        })
     }
 
     /// The results of the reads for moves that had to wait, by the keys of their copies.
     pub(crate) fn take_found_for_moves(&mut self) -> Vec<(PartitionKey, Result<Found, ErrorCode>)> {
+        self.take_found_of(|reader| match reader {
+            ReadFor::Move(copy) => Some(copy),
+            _ => None,
+        })
+    }
+
+    /// Takes the results of the readers for which `key_of` has a key.
+    fn take_found_of<K>(
+        &mut self,
+        key_of: impl Fn(ReadFor) -> Option<K>,
+    ) -> Vec<(K, Result<Found, ErrorCode>)> {
         let mut all = Vec::new();
         for (reader, found) in std::mem::take(&mut self.found) {
-            match reader {
-                ReadFor::Move(copy) => all.push((copy, found)),
-                _ => self.found.push((reader, found)),
+            match key_of(reader) {
+                Some(key) => all.push((key, found)),
+                None => self.found.push((reader, found)),
             }
         }
         all

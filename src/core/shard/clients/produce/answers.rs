@@ -164,7 +164,8 @@ pub(crate) fn encode_multi(
                 encoder.partition(partition.partition, &success(*appended));
                 continue;
             }
-            let message = message(outcome);
+            let part = multi.outcomes.len() - outcomes.len() - 1;
+            let message = message(outcome).or_else(|| mismatch_of(multi, part));
             let leader = || leaders.of(version, partition.topic, partition.partition);
             let wire = wire_outcome(*outcome, message.as_deref(), leader);
             hints.extend(leaders.cluster.hint(wire.current_leader, listener));
@@ -176,9 +177,15 @@ pub(crate) fn encode_multi(
     encoder.finish(&hints);
 }
 
+/// Why the batch with this number doesn't fit its schemas, if that is so.
+fn mismatch_of(multi: &MultiProduce, part: usize) -> Option<Cow<'_, str>> {
+    multi.mismatches.as_ref()?.get(&part).map(|why| Cow::Borrowed(why.as_str()))
+}
+
 fn bad_records(outcome: &ProduceOutcome) -> BadRecords {
     match outcome {
         ProduceOutcome::BadBatch(BatchError::NoKey(records)) => *records,
+        ProduceOutcome::Mismatch { index } => BadRecords::only(*index),
         _ => BadRecords::NONE,
     }
 }

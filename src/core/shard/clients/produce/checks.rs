@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use super::{Produce, mirror, transactional};
+use super::{Produce, held, mirror, transactional};
 use crate::metadata::{Catalog, PartitionPlacement, Topic, TopicConfig};
 use crate::partition::Partition;
 use crate::shard::log::outcome::ProduceOutcome;
@@ -64,9 +64,15 @@ const UNKNOWN_ID: ProduceOutcome =
     ProduceOutcome::Refused(ErrorCode::UNKNOWN_TOPIC_ID, "no topic has this id");
 
 impl<'a> Produce<'a> {
-    /// Checks one batch of a request. Decompressing it counts against `bytes_left`.
+    /// Checks one batch of a request. Decompressing it counts against `bytes_left`. A batch that
+    /// was `HELD` has passed the checks of its client's right and of its schemas.
     #[inline(always)]
-    pub(super) fn check<const TRANSACTIONAL: bool, const BY_ID: bool, const MIRROR: bool>(
+    pub(super) fn check<
+        const TRANSACTIONAL: bool,
+        const BY_ID: bool,
+        const MIRROR: bool,
+        const HELD: bool,
+    >(
         &mut self,
         clock: Wallclock,
         header: &RequestHeader,
@@ -78,7 +84,7 @@ impl<'a> Produce<'a> {
         let catalog = self.catalog;
         let refused = |code, why| ProduceOutcome::Refused(code, why);
         let topic = find_topic(catalog, BY_ID, partition, &mut self.state.last_topic);
-        if self.sessions.checks_writes {
+        if !HELD && self.sessions.checks_writes {
             let allowed = self.may_write::<TRANSACTIONAL, BY_ID>(request, partition, topic);
             allowed.map_err(|code| refused(code, "no ACL allows this client to write here"))?;
         }
@@ -98,8 +104,11 @@ impl<'a> Produce<'a> {
             return Err(ProduceOutcome::Elsewhere);
         };
         let config = &topic.config;
-        if config.is_mirror != MIRROR {
-            return Err(if MIRROR { mirror::IS_OPEN } else { mirror::IS_MIRROR });
+        if MIRROR && !config.is_mirror {
+            return Err(mirror::IS_OPEN);
+        }
+        if !MIRROR && !HELD && config.is_guarded {
+            return Err(held::guard_of(topic));
         }
         if MIRROR {
             let excerpt = &frame[partition.records.clone().unwrap_or_default()];

@@ -49,6 +49,7 @@ impl Produce<'_> {
             return self.answer(trim.answer, ProduceOutcome::TimedOut);
         }
         self.state.mirror_trims.push(trim);
+        self.state.has_waiters = true;
     }
 
     /// Queues or refuses the deletions that had arrived when the catalog was `confirmed`, which is

@@ -6,9 +6,12 @@
 //! - `checks`: whether a batch may be queued, and where
 //! - `transactional`, `mirror`: the requests of transactions and of mirrors
 //! - `mirror_trims`: a mirror's deletions, which wait for evidence
+//! - `held`: batches that wait while their records are checked against schemas
+//! - `registry`: the batches of the schema registry
 //! - `deleted_topics`: producers that go on in a topic that has replaced a deleted one
 //! - `answers`: encodes the responses
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Rc;
 
@@ -24,6 +27,7 @@ use crate::shard::clients::produce::answers::{
 };
 use crate::shard::clients::produce::checks::Checked;
 use crate::shard::clients::produce::deleted_topics::DeletedTopics;
+use crate::shard::clients::produce::held::{HeldRequests, Origin};
 use crate::shard::clients::produce::mirror_trims::MirrorTrim;
 use crate::shard::clients::transactions::Refusals;
 use crate::shard::cluster::Cluster;
@@ -47,8 +51,10 @@ use hutong_protocol::model::time::{Now, Time};
 pub mod answers;
 pub(crate) mod checks;
 pub mod deleted_topics;
+mod held;
 mod mirror;
 mod mirror_trims;
+mod registry;
 mod transactional;
 
 /// The parts of the shard that a Produce request needs.
@@ -74,6 +80,12 @@ pub struct ProduceState {
     pub(crate) refused: RefusedBatches,
     /// The deletions of mirrors that wait for evidence.
     mirror_trims: Vec<MirrorTrim>,
+    pub(crate) held: HeldRequests,
+    /// The outcomes of the schema registry's batches, by the numbers of its requests.
+    pub(crate) registry_outcomes: Vec<(u64, ProduceOutcome)>,
+    /// Whether a turn has work for `mirror_trims`, for `held` or for the schema registry. Other
+    /// turns pay one test for all three.
+    pub(crate) has_waiters: bool,
     /// How many bytes were decompressed in this turn to count records.
     pub(crate) decompressed_bytes: u64,
     /// How much waits in the queues of all groups. It is only used while requests are accepted.
@@ -97,6 +109,8 @@ pub struct MultiProduce {
     /// The request's frame, which still has the topics' names or ids.
     pub(crate) frame: Bytes,
     pub(crate) outcomes: Vec<ProduceOutcome>,
+    /// Why batches don't fit their schemas, by their numbers.
+    pub(crate) mismatches: Option<BTreeMap<usize, String>>,
     missing: usize,
     silent: bool,
 }
@@ -193,7 +207,7 @@ impl<'a> Produce<'a> {
         let wanted = Wanted { acks: request.acks, wait_ms: request.wait_ms() };
         let mut bytes_left = PRODUCE_DECOMPRESSED_BYTES_MAX;
         let clock = now.wallclock;
-        let checked = self.check::<TRANSACTIONAL, BY_ID, false>(
+        let checked = self.check::<TRANSACTIONAL, BY_ID, false, false>(
             clock,
             &header,
             request,
@@ -219,6 +233,12 @@ impl<'a> Produce<'a> {
                 );
                 let records = frame_at.start + records.start..frame_at.start + records.end;
                 self.enqueue(now.time, wanted, read, records, checked, answer);
+            }
+            // Only a request with several batches can wait for a part.
+            Err(ProduceOutcome::Unchecked) => {
+                let frame = &read.slice(frame_at);
+                return self
+                    .multi::<TRANSACTIONAL, BY_ID, false>(now, request_id, header, request, frame);
             }
             Err(outcome) if wanted.acks == 0 => {
                 self.count_failure(&outcome);
@@ -278,6 +298,7 @@ impl<'a> Produce<'a> {
             header,
             frame: frame.clone(),
             outcomes: vec![pending; count],
+            mismatches: None,
             // `missing` counts the batches whose outcome is still unknown. It begins one too high,
             // so that the request can't finish while its batches are still being queued.
             missing: count + 1,
@@ -291,7 +312,7 @@ impl<'a> Produce<'a> {
         for part in 0..count {
             let Some(Ok(partition)) = partitions.next() else { unreachable!("it was checked") };
             let clock = now.wallclock;
-            match self.check::<TRANSACTIONAL, BY_ID, MIRROR>(
+            match self.check::<TRANSACTIONAL, BY_ID, MIRROR, false>(
                 clock,
                 &header,
                 request,
@@ -329,6 +350,13 @@ impl<'a> Produce<'a> {
                     } else {
                         self.enqueue(now.time, wanted, frame, records, checked, answer);
                     }
+                }
+                Err(ProduceOutcome::Unchecked) => {
+                    let (ticket, slot) =
+                        (Ticket { id: request_id, header }, (!silent).then_some(slot));
+                    let deadline = slot.map_or(Time::NEVER, |_| now.time.after_ms(wanted.wait_ms));
+                    let origin = Origin { ticket, frame: frame.clone(), deadline, slot };
+                    self.hold(&origin, request, part, &partition);
                 }
                 Err(outcome) => {
                     failed = true;
@@ -458,6 +486,7 @@ impl<'a> Produce<'a> {
                 });
             }
             ProduceAnswer::Multi { request, part } => self.complete_part(request, part, outcome),
+            ProduceAnswer::Registry(number) => self.state.registry_outcomes.push((number, outcome)),
         }
     }
 

@@ -11,6 +11,7 @@ use crate::metadata::Catalog;
 use crate::shard::log::Log;
 use crate::shard::log::entry::ControlItem;
 use crate::shard::log::outcome::ProduceOutcome;
+use crate::shard::log::request_queue::ProduceAnswer;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::mirror::{FROM_BYTES, split};
 use hutong_protocol::kafka::record_batch::{BatchHeader, set_base_offset_and_epoch};
@@ -56,8 +57,10 @@ pub(super) fn place(
         Some(run) => run.first == NONE && run.line.last_offset.0 + 1 == from.0,
     };
     // A partition that has had producers takes no mirrored batches. The mirror may have been
-    // promoted, while the catalog of a new leader doesn't say so yet.
-    if !fits || !partition.producers.is_empty() {
+    // promoted, while the catalog of a new leader doesn't say so yet. The schema registry may
+    // follow the producers of the registry that had its topic before.
+    let is_of_registry = matches!(queued.answer, ProduceAnswer::Registry(_));
+    if !fits || !(is_of_registry || partition.producers.is_empty()) {
         return MISFIT;
     }
     let index = own::run_of(key, slot, &log.partitions, workspace);

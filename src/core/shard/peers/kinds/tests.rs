@@ -83,6 +83,7 @@ fn about_groups() -> Vec<Example> {
         (Request::Queues { group: GROUP, message: b"ab" }, "1d 06000000 6162"),
         (Request::Move { group: GROUP, message: b"ab" }, "2c 06000000 6162"),
         (Request::Starts { group: GROUP, message: b"ab" }, "33 06000000 6162"),
+        (Request::Schemas { group: GROUP, request: b"ab" }, "3c 06000000 6162"),
         (Request::Leaves, "1c"),
         (Request::Clock(Wallclock(7)), "1e 0700000000000000"),
         (

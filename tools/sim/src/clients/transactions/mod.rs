@@ -148,7 +148,7 @@ impl Transactor {
 
     /// `read` has the offset from which the transaction consumes.
     fn plan_transaction(&mut self, world: &mut World, read: Option<(Source, i64)>) {
-        let usable = world.topics.by_name.values().filter(|topic| !topic.doomed);
+        let usable = world.topics.by_name.values().filter(|topic| topic.is_usable());
         let topics: Vec<_> =
             usable.filter_map(|topic| Some((topic.id?, topic.partitions))).collect();
         if topics.is_empty() {

@@ -10,6 +10,7 @@ use crate::disk::Disk;
 use crate::kafka::wire;
 use crate::machine::{config, joined};
 use hutong_core::shard::Shard;
+use hutong_core::shard::boundary::schemas::{SchemaInput, SchemaOutput, Verdict};
 use hutong_core::shard::input::Input;
 use hutong_core::shard::output::Output;
 use hutong_core::shard::start::last_node::LastNode;
@@ -94,6 +95,13 @@ impl Restored {
         Err(format!("{what} doesn't come"))
     }
 
+    /// The one client sends no bad record.
+    fn pass_checks(&mut self, output: SchemaOutput) {
+        let SchemaOutput::Check { number, batches } = output else { return };
+        let verdicts = batches.iter().map(|_| Verdict::Passed).collect();
+        self.inputs.push_back(Input::Schemas(Box::new(SchemaInput::Checked { number, verdicts })));
+    }
+
     fn turn(&mut self) -> Result<(), String> {
         let wallclock = Wallclock(self.now.wallclock.0 + i64::from(TURN_MS));
         self.now = Now { time: self.now.time.after_ms(TURN_MS), wallclock };
@@ -118,6 +126,7 @@ impl Restored {
                 Output::Fatal { reason } => return Err(reason),
                 Output::Ready => self.is_ready = true,
                 Output::Respond { parts, .. } => self.response.extend(joined(&parts)),
+                Output::Schemas(output) => self.pass_checks(*output),
                 // Jobs on dense files may take any time, and nothing here waits for them.
                 _ => {}
             }

@@ -245,11 +245,13 @@ impl World {
                 self.stored(asked, batch, level.unwrap_or(AckLevel::Durable), response)?;
             let lacks_keys =
                 self.checks.compaction.keyless.contains(&(batch.partition, batch.first));
+            let is_checked = self.topics.by_id(&batch.partition.0).is_some_and(|to| to.is_checked);
             match code {
                 ErrorCode::NONE | ErrorCode::REQUEST_TIMED_OUT => {}
                 // Only a producer that got no response for an earlier batch gets this error.
                 ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER => {}
                 ErrorCode::INVALID_RECORD if lacks_keys => {}
+                ErrorCode::INVALID_RECORD | ErrorCode::NOT_ENOUGH_REPLICAS if is_checked => {}
                 ErrorCode::INVALID_TIMESTAMP if is_clock_behind => {}
                 ErrorCode::KAFKA_STORAGE_ERROR if self.lacks_space(asked.place.node) => {}
                 _ => self.allowed(asked, &batch.partition.0, code)?,

@@ -1,0 +1,164 @@
+//! The catalog's part in the schema registry: the rules that protect the registry's topic, and the
+//! count of the cluster's restores.
+
+use std::collections::BTreeMap;
+
+use super::catalog::{Catalog, Topic};
+use super::command::{Command, Down};
+use super::error::CatalogError;
+use super::schema_settings::is_of_schemas;
+use super::topic_config::TopicConfig;
+use super::topic_settings::{CLEANUP_POLICY, COMPACT, DELETE_RETENTION_MS};
+use super::{Compaction, DecodeError};
+use hutong_protocol::model::codec::Reader;
+use hutong_protocol::model::ids::TopicId;
+use hutong_protocol::model::release::FeatureLevel;
+use hutong_protocol::model::schemas::{REGISTRY_MARK, SCHEMAS_TOPIC};
+
+impl Topic {
+    /// Whether only the built-in registry writes to this topic.
+    pub fn is_registry(&self) -> bool {
+        claims_registry(&self.name, &self.config)
+            && fits_registry(self.partitions.len(), &self.config)
+    }
+
+    /// Refuses what would take the registry's topic away or spoil it. `action` continues the words
+    /// "so it can't".
+    pub(super) fn check_unprotected(&self, action: &str) -> Result<(), String> {
+        if !self.is_registry() {
+            return Ok(());
+        }
+        Err(format!(
+            "Topic {SCHEMAS_TOPIC} has the state of the schema registry, so it can't {action}. \
+             'hutong topic alter {SCHEMAS_TOPIC} --config {REGISTRY_MARK}=false' takes it from the \
+             registry."
+        ))
+    }
+
+    /// Refuses to give the topic the settings `next` if the registry would lose it unawares, or
+    /// would get a topic that doesn't keep its records.
+    pub(super) fn check_registry_settings(&self, next: &TopicConfig) -> Result<(), CatalogError> {
+        // A tool that sets all settings anew leaves the mark out. Only `false` is a decision.
+        let is_given_up = next.raw.contains_key(REGISTRY_MARK) && !next.schemas.is_marked;
+        let stays = next.schemas.is_marked && !next.is_mirror && fits_registry(1, next);
+        if !is_given_up && !stays {
+            let action = format!("lose {REGISTRY_MARK}, change {CLEANUP_POLICY} or become a copy");
+            self.check_unprotected(&action).map_err(CatalogError::InvalidConfig)?;
+        }
+        check_registry_shape(&self.name, self.partitions.len(), next)
+    }
+}
+
+fn claims_registry(name: &str, config: &TopicConfig) -> bool {
+    config.schemas.is_marked && !config.is_mirror && name == SCHEMAS_TOPIC
+}
+
+/// The policy must be the topic's own, since the cluster's default can change.
+fn fits_registry(partitions: usize, config: &TopicConfig) -> bool {
+    partitions == 1 && config.is_only_compacted && config.raw.contains_key(CLEANUP_POLICY)
+}
+
+/// Refuses to give the registry a topic that doesn't keep its records, or their order.
+pub(super) fn check_registry_shape(
+    name: &str,
+    partitions: usize,
+    config: &TopicConfig,
+) -> Result<(), CatalogError> {
+    if !claims_registry(name, config) || fits_registry(partitions, config) {
+        return Ok(());
+    }
+    Err(CatalogError::InvalidConfig(match partitions {
+        1 => format!("{REGISTRY_MARK} needs {CLEANUP_POLICY}={COMPACT}: set both together."),
+        _ => format!(
+            "{REGISTRY_MARK} needs a topic with one partition, and {SCHEMAS_TOPIC} has \
+             {partitions}: delete it, and the registry makes a new one."
+        ),
+    }))
+}
+
+/// Names the cure if a setting about schemas is used below its level, at which it is unknown.
+pub(super) fn check_schemas_level<'a>(
+    mut names: impl Iterator<Item = &'a String>,
+    level: FeatureLevel,
+) -> Result<(), CatalogError> {
+    match names.find(|name| level < FeatureLevel::SCHEMAS && is_of_schemas(name)) {
+        None => Ok(()),
+        Some(name) => Err(CatalogError::InvalidConfig(format!(
+            "Configuration {name} needs level {} of the cluster: raise it with 'hutong cluster \
+             upgrade'",
+            FeatureLevel::SCHEMAS
+        ))),
+    }
+}
+
+impl Catalog {
+    /// The command that makes the registry's topic.
+    ///
+    /// # Errors
+    /// Why the registry can't have a new topic, with the cure.
+    pub(crate) fn registry_creation(&self, id: TopicId, down: Down) -> Result<Command, String> {
+        if self.level < FeatureLevel::SCHEMAS {
+            return Err(format!(
+                "the schema registry needs level {} of the cluster: raise it with 'hutong cluster \
+                 upgrade'",
+                FeatureLevel::SCHEMAS
+            ));
+        }
+        // A new topic would give out the ids of the deleted one again.
+        if self.trash.iter().any(|trashed| *trashed.topic.name == *SCHEMAS_TOPIC) {
+            return Err(format!(
+                "topic {SCHEMAS_TOPIC} is in the trash: bring its schemas back with 'hutong topic \
+                 undelete {SCHEMAS_TOPIC}' and 'hutong schema adopt', or begin without any after \
+                 'hutong topic purge {SCHEMAS_TOPIC}'"
+            ));
+        }
+        // A node must read the whole topic while a tombstone stays, whatever the cluster's default.
+        let tombstones_ms = Compaction::DEFAULT.delete_retention_ms.to_string();
+        let settings = [
+            (CLEANUP_POLICY, COMPACT),
+            (DELETE_RETENTION_MS, &tombstones_ms),
+            (REGISTRY_MARK, "true"),
+        ];
+        let command = Command::CreateTopic {
+            name: SCHEMAS_TOPIC.to_owned(),
+            id,
+            partitions: 1,
+            replication_factor: -1,
+            config: BTreeMap::from(settings.map(|(name, value)| (name.into(), value.into()))),
+            down,
+        };
+        match self.check(&command) {
+            Ok(()) => Ok(command),
+            Err(why) => Err(format!("topic {SCHEMAS_TOPIC} can't be created: {why}")),
+        }
+    }
+
+    /// How often the cluster has begun anew from a backup, a copy or its last node. Each time it
+    /// may have lost schemas whose ids are in use.
+    pub fn restores(&self) -> u32 {
+        self.restores
+    }
+
+    /// Counts such a beginning. Like [`Catalog::pass`], it needs no command.
+    pub(crate) fn count_restore(&mut self) {
+        if self.level >= FeatureLevel::SCHEMAS {
+            self.restores = self.restores.saturating_add(1);
+        }
+    }
+
+    /// Reads the count of restores, and with `rest` the catalog behind it.
+    pub(super) fn decode_restores(
+        bytes: &[u8],
+        rest: fn(&[u8]) -> Result<Catalog, DecodeError>,
+    ) -> Result<Catalog, DecodeError> {
+        let mut reader = Reader::new(bytes);
+        let restores = reader.u32()?;
+        let mut catalog = rest(reader.rest)?;
+        if restores == 0 || catalog.level < FeatureLevel::SCHEMAS {
+            let why = "it has a place for restores, but can count none";
+            return Err(DecodeError::Inconsistent(why.to_owned()));
+        }
+        catalog.restores = restores;
+        Ok(catalog)
+    }
+}

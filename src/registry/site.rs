@@ -1,0 +1,145 @@
+//! The registry's port. Its thread answers known ids itself, and leaves all other work to jobs.
+
+use std::time::Duration;
+
+use kafka_protocol::messages::{MetadataRequest, MetadataResponse};
+
+use super::api::{Api, Asked, Host, Problem, Rights, Work};
+use super::audit::{Author, Failures};
+use super::limits::{
+    REGISTRY_BODIES_BYTES_MAX, REGISTRY_BODY_BYTES_MAX, REGISTRY_DECISIONS_MAX, REGISTRY_READS_MAX,
+    REGISTRY_WAITS_MAX,
+};
+use crate::page::entrance::Entrance;
+use crate::port::brokers::Brokers;
+use crate::port::limits::{PORT_CLIENT_TIMEOUT, PORT_CLIENTS_MAX};
+use crate::port::{self, Port};
+use hutong_node::config::RestConfig;
+use hutong_node::http::{Call, Jobs, Priority, Refusal, Request, Response, Site};
+use hutong_tls::server::Handshake;
+
+/// All that the requests with one login share.
+struct Caller {
+    brokers: Brokers,
+    rights: Rights,
+}
+
+impl port::Caller for Caller {
+    fn new(brokers: Brokers) -> Caller {
+        Caller { brokers, rights: Rights::default() }
+    }
+
+    fn brokers(&self) -> &Brokers {
+        &self.brokers
+    }
+
+    fn tidy(&self) -> bool {
+        self.rights.tidy();
+        self.brokers.tidy()
+    }
+}
+
+/// The port of the schema registry.
+pub struct RegistryPort {
+    port: Port<Caller>,
+    waits: Jobs,
+    reads: Jobs,
+    decisions: Jobs,
+    failures: Failures,
+}
+
+impl RegistryPort {
+    pub fn new(config: RestConfig, entrance: Entrance) -> RegistryPort {
+        RegistryPort {
+            port: Port::new(config, entrance),
+            // Jobs take the state's lock. With a low priority, they could hold up look-ups.
+            waits: Jobs::new(REGISTRY_WAITS_MAX, Priority::Usual),
+            reads: Jobs::new(REGISTRY_READS_MAX, Priority::Usual),
+            decisions: Jobs::new(REGISTRY_DECISIONS_MAX, Priority::Usual),
+            failures: Failures::default(),
+        }
+    }
+
+    async fn route(&self, request: &Request, mut call: Call) -> Result<Response, Refusal> {
+        let caller = self.port.logins.caller(request, call.connected()).await?;
+        let asked = match Asked::new(&request.method, &request.path, &request.query) {
+            Ok(asked) => asked,
+            Err(problem) => return Ok(problem.into()),
+        };
+        let host = OnPort { site: self, brokers: &caller.brokers };
+        let schemas = &self.port.node.entrance.facts.schemas;
+        let api = Api { schemas, host: &host, rights: &caller.rights };
+        let is_change = asked.is_change();
+        let answer = if request.method == "GET" {
+            call.begin_work();
+            api.read(asked).await
+        } else {
+            let body = call.body(REGISTRY_BODY_BYTES_MAX).await?;
+            call.begin_work();
+            Box::pin(api.write(asked, body, self.author(request))).await
+        };
+        Ok(answer.unwrap_or_else(|problem| {
+            if is_change || problem.status == 403 {
+                let kind = if problem.status == 403 { "denial" } else { "change" };
+                let action = format!("{} {}", request.method, request.path);
+                self.failures.add(&self.author(request), kind, &action, &problem.why);
+            }
+            problem.into()
+        }))
+    }
+
+    fn author(&self, request: &Request) -> Author {
+        Author {
+            facts: self.port.node.entrance.facts.clone(),
+            principal: self.port.logins.principal(request),
+            host: request.route.client.to_string(),
+        }
+    }
+}
+
+impl Site for RegistryPort {
+    const CLIENTS_MAX: usize = PORT_CLIENTS_MAX;
+    const CLIENT_TIMEOUT: Duration = PORT_CLIENT_TIMEOUT;
+    const HEADERS: &'static [(&'static str, &'static str)] = port::HEADERS;
+
+    fn bodies_bytes_max(&self) -> usize {
+        REGISTRY_BODIES_BYTES_MAX
+    }
+
+    fn handshake(&self) -> Option<Handshake> {
+        self.port.handshake()
+    }
+
+    async fn answer(&self, request: Request, call: Call) -> Response {
+        self.port.answer(&request, self.route(&request, call)).await
+    }
+
+    fn tidy(&self) -> bool {
+        self.port.logins.tidy() | self.failures.tidy(&self.port.node.entrance.facts)
+    }
+}
+
+/// Waits without blocking the port's thread.
+struct OnPort<'a> {
+    site: &'a RegistryPort,
+    brokers: &'a Brokers,
+}
+
+impl Host for OnPort<'_> {
+    async fn metadata(&self, request: &MetadataRequest) -> Result<MetadataResponse, Problem> {
+        Ok(self.brokers.metadata(self.brokers.node.first_broker(), request).await?)
+    }
+
+    async fn run<T: Send + 'static>(
+        &self,
+        work: Work,
+        job: impl FnOnce() -> Result<T, Problem> + Send + 'static,
+    ) -> Result<T, Problem> {
+        let jobs = match work {
+            Work::Wait => &self.site.waits,
+            Work::Read => &self.site.reads,
+            Work::Decide => &self.site.decisions,
+        };
+        jobs.run(job).await?
+    }
+}
