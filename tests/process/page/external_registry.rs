@@ -31,7 +31,7 @@ fn registry(head: &[String]) -> Result<String, u16> {
             json!({ "schema": record("Money", "cents", "long"), "references": to("a b/c") })
         }
         "/schemas/ids/2" => json!({ "schema": r#"{"$ref": "absent.json"}"#, "schemaType": "JSON" }),
-        "/schemas/ids/3" => json!({ "schema": "syntax", "schemaType": "PROTOBUF" }),
+        "/schemas/ids/3" => json!({ "schema": "message 1 {}", "schemaType": "PROTOBUF" }),
         "/schemas/ids/4" => json!(["something", "else"]),
         _ => return Err(404),
     };
