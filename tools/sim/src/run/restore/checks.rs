@@ -19,6 +19,7 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::record_batch::{NewRecord, Producer, build_timed_batch};
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
+use hutong_protocol::model::schemas::SCHEMAS_TOPIC;
 
 /// A partition to write to.
 struct Target {
@@ -105,8 +106,10 @@ impl Restored {
             .ok_or(format!("partition key {key} is missing"))
     }
 
+    /// No producer may write to the registry's topic.
     fn targets(&self) -> Vec<Target> {
-        let targets = self.shard.catalog().live_topics().flat_map(|topic| {
+        let topics = self.shard.catalog().live_topics();
+        let targets = topics.filter(|topic| &*topic.name != SCHEMAS_TOPIC).flat_map(|topic| {
             (0..).zip(&topic.partitions).map(move |(number, partition)| Target {
                 topic: topic.name.to_string(),
                 partition: (topic.id.0, number),
