@@ -29,6 +29,14 @@ use equal::Equality;
 use goal::{Budget, Found, GaveUp, Goal, Mode, Outcome, Pair};
 
 pub fn differences(reader: &Validator, writer: &Validator, policy: Policy) -> Vec<Difference> {
+    let found = differences_by(reader, writer, policy);
+    // The lenient policy goes through each branch of a union, even one that no value can take. It
+    // must not refuse for that what the strict policy allows.
+    let strictly = || differences_by(reader, writer, Policy { is_lenient: false });
+    if policy.is_lenient && !found.is_empty() && strictly().is_empty() { Vec::new() } else { found }
+}
+
+fn differences_by(reader: &Validator, writer: &Validator, policy: Policy) -> Vec<Difference> {
     let mut comparison = Comparison {
         reader,
         writer,

@@ -222,3 +222,17 @@ fn a_failed_alternative_leaves_no_assumption_behind() {
     let reader = json!({"properties": properties, "definitions": definitions("integer")});
     assert_eq!(rules(&reader, &writer, STRICT), ["TYPE_NARROWED"]);
 }
+
+#[test]
+fn the_lenient_policy_allows_what_the_strict_one_does() {
+    let with = |branches: [Value; 2]| {
+        let [listed, other] = branches;
+        let first = json!({"required": ["c"], "minItems": 1, "maxItems": 0});
+        json!({"oneOf": [first, listed, other]})
+    };
+    let reader = with([json!({"const": [1.5]}), json!({"maximum": 1})]);
+    let writer = with([json!({"const": [1.5], "multipleOf": 1}), json!({"type": "null"})]);
+    for is_lenient in [false, true] {
+        assert_eq!(rules(&reader, &writer, Policy { is_lenient }), [""; 0], "{is_lenient}");
+    }
+}
