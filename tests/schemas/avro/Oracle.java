@@ -3,11 +3,16 @@ import com.fasterxml.jackson.databind.node.ObjectNode;
 import java.io.IOException;
 import java.io.PrintWriter;
 import java.nio.charset.StandardCharsets;
+import java.util.ArrayDeque;
 import java.util.ArrayList;
+import java.util.Collections;
+import java.util.Deque;
+import java.util.IdentityHashMap;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Random;
+import java.util.Set;
 import java.util.TreeMap;
 import org.apache.avro.AvroRuntimeException;
 import org.apache.avro.Schema;
@@ -28,6 +33,9 @@ import org.apache.flink.avro.registry.confluent.shaded.io.confluent.kafka.schema
  *   <li>Confluent's stored text defines a type again if a reference has it nested inside, and Confluent can't read that
  *       text itself. Hutong only names the type.
  *   <li>Confluent's normalized text can lose a default or an empty namespace, and so mean something else.
+ *   <li>Inside the record n.A, the name A means that record, as the specification says. Java prefers a type A without a
+ *       namespace, but writes both in the same way, so its own text would change its meaning.
+ *   <li>If a type is defined twice, only the first definition's aliases count. The stored text has no others.
  * </ul>
  */
 public final class Oracle {
@@ -116,8 +124,53 @@ public final class Oracle {
                 return null;
             }
         }
+        String ambiguity = schema == null ? null : ambiguity(schema);
+        if (ambiguity != null) {
+            note(ambiguity);
+            return null;
+        }
         out.println(newCase("Validity", text).put("is_valid", schema != null));
         return schema;
+    }
+
+    /** Why a name in this schema has two meanings, or null. */
+    private static String ambiguity(Schema schema) {
+        Set<Schema> named = namedIn(schema);
+        for (Schema one : named) {
+            for (Schema other : named) {
+                if (one == other || !one.getName().equals(other.getName())) {
+                    continue;
+                }
+                if (one.getFullName().equals(other.getFullName()) && !one.getAliases().equals(other.getAliases())) {
+                    return "schemas that define a type twice, with other aliases";
+                }
+                if (one.getNamespace() != null && other.getNamespace() == null && namedIn(one).contains(other)) {
+                    return "schemas with a record that uses a type of its own name, but without a namespace";
+                }
+            }
+        }
+        return null;
+    }
+
+    /** The definitions of records, enums and fixed types that a schema leads to. */
+    private static Set<Schema> namedIn(Schema schema) {
+        Set<Schema> named = Collections.newSetFromMap(new IdentityHashMap<>());
+        for (Deque<Schema> unseen = new ArrayDeque<>(List.of(schema)); !unseen.isEmpty(); ) {
+            Schema next = unseen.pop();
+            switch (next.getType()) {
+                case ARRAY -> unseen.push(next.getElementType());
+                case MAP -> unseen.push(next.getValueType());
+                case UNION -> unseen.addAll(next.getTypes());
+                case ENUM, FIXED -> named.add(next);
+                case RECORD -> {
+                    if (named.add(next)) {
+                        next.getFields().forEach(field -> unseen.push(field.schema()));
+                    }
+                }
+                default -> { }
+            }
+        }
+        return named;
     }
 
     private void writePair(String readerText, Schema reader, String writerText, Schema writer) {
