@@ -223,7 +223,8 @@ impl Catalog {
         }
     }
 
-    /// Carries out a change that was checked.
+    /// Carries out a change that was checked. Its topics may have gone into the trash since it was
+    /// proposed. It is reported as done, so they must have it when they come back.
     pub(super) fn change_share_group(&mut self, id: &str, change: &ShareChange) {
         let version = self.version;
         match change {
@@ -232,7 +233,7 @@ impl Catalog {
                 self.subscribe(id, &change.topics());
                 for StartOffset { topic, partition, offset } in starts {
                     let count =
-                        self.topic_by_id(topic).map_or(0, |found| found.partitions.len() as i32);
+                        self.stored_topic(topic).map_or(0, |found| found.partitions.len() as i32);
                     let all = &mut self.share_groups;
                     let own =
                         all.groups.get_mut(id).and_then(|group| group.subscriptions.get_mut(topic));
@@ -260,7 +261,7 @@ impl Catalog {
     }
 
     fn subscribe(&mut self, id: &str, topics: &[TopicId]) {
-        let sizes = topics.iter().filter_map(|topic| self.topic_by_id(topic));
+        let sizes = topics.iter().filter_map(|topic| self.stored_topic(topic));
         let sizes: Vec<_> = sizes.map(|topic| (topic.id, topic.partitions.len() as i32)).collect();
         let (key, all) = (self.version, &mut self.share_groups);
         let new = || ShareGroup { since: key, subscriptions: BTreeMap::new() };

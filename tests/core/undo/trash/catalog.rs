@@ -1,7 +1,8 @@
 //! The trash in the catalog alone: its limits, its bytes, and commands that come late.
 
 use hutong_core::metadata::{
-    Catalog, CatalogError, Command, ConfigChange, Expiry, Restoration, TrashChange,
+    Catalog, CatalogError, Command, ConfigChange, Expiry, Restoration, ShareChange, StartOffset,
+    TrashChange,
 };
 use hutong_protocol::kafka::trash_fields::Restore;
 use hutong_protocol::limits::{PARTITIONS_MAX, TOPIC_PARTITIONS_MAX};
@@ -111,4 +112,22 @@ fn the_encoded_catalog_has_the_trash_and_any_part_of_it_is_refused() {
     let decoded = Catalog::decode(&bytes).unwrap();
     assert_eq!((&decoded, decoded.partitions_in(RaftGroupId(0))), (&*catalog, 6));
     assert!((0..bytes.len()).all(|length| Catalog::decode(&bytes[..length]).is_err()));
+}
+
+#[test]
+fn a_queue_that_begins_just_after_the_deletion_comes_back_with_its_topic() {
+    let catalog = &mut new();
+    create(catalog, 1, 1).unwrap();
+    delete(catalog, 1);
+    let start = StartOffset { topic: id(1), partition: 0, offset: 3 };
+    for (group, change) in [
+        ("altered", ShareChange::AlterOffsets(vec![start])),
+        ("joined", ShareChange::Subscribe(vec![id(1)])),
+    ] {
+        apply(catalog, &Command::ChangeShareGroup { id: group.into(), change }).unwrap();
+    }
+    restore(catalog, 1);
+    let readers = catalog.share_groups().readers(id(1));
+    let starts = readers.map(|(group, own)| (group, own.starts.get(&0).map(|start| start.offset)));
+    assert_eq!(Vec::from_iter(starts), [("altered", Some(3)), ("joined", None)]);
 }
