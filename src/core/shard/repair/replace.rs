@@ -388,8 +388,16 @@ impl Repair<'_> {
     /// Writes the other node's entry over the damaged one.
     pub(super) fn put_back(&mut self, index: GroupIndex, at: Position, came: FetchedEntry) {
         let own = self.groups.at_mut(index);
+        // A segment's first entry may be reported twice: at its own position, and at the end of the
+        // entry before it. The second repair begins again, and then finds it whole.
+        let mut places = self.repairs.places.iter();
+        let is_being_written = places.any(|((group, _), other)| match other.state {
+            State::Writing { position, .. } => (*group, position) == (own.log.id, came.position),
+            _ => false,
+        });
         let Some(damage) = self.repairs.places.get_mut(&(own.log.id, at)) else { return };
-        if came.position < own.log.journal.start() {
+        if is_being_written || came.position < own.log.journal.start() {
+            damage.asked.clear();
             damage.state = State::New;
             self.repairs.due = Some(Time(0));
             return;

@@ -248,6 +248,11 @@ fn seeds_pass_with_each_kind_of_lasting_fault() {
 }
 
 #[test]
+fn an_entry_that_is_reported_at_both_sides_of_a_segments_start_is_written_once() {
+    passes(lasting(3, ALL_LASTING), SECURED_FROM + 35_599);
+}
+
+#[test]
 #[ignore = "rare events take many seeds"]
 fn seeds_have_all_lasting_faults() {
     pass_and_count(lasting(3, ALL_LASTING), &[1], 100, |report| report.lasting.named());
