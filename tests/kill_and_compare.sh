@@ -91,13 +91,16 @@ say "made a file of $lines lines, $((bytes / 1000000)) MB"
 # Each line gets its number as key, so that it can be traced, and kcat puts a key always into the same
 # partition (consistent: CRC-32 of the key); what one partition holds must then be in rising order.
 # The feeder doesn't wait for anything half way, so the kill comes while requests are under way.
-mkfifo "$scratch/pipe" "$scratch/half"
-exec {half}<>"$scratch/half"
+# Only its last tenth waits for the kill, so that kcat can't be done before it.
+mkfifo "$scratch/pipe"
+last_tenth=$((lines - lines / 10))
 {
     awk '{ print NR "\t" $0 }' "$scratch/lines" >"$scratch/keyed"
     head -n $((lines / 2)) "$scratch/keyed"
-    echo >&"$half"
-    tail -n +$((lines / 2 + 1)) "$scratch/keyed"
+    : >"$scratch/half"
+    sed -n "$((lines / 2 + 1)),${last_tenth}p" "$scratch/keyed"
+    until [[ -e $scratch/killed ]]; do sleep 0.1; done
+    tail -n +$((last_tenth + 1)) "$scratch/keyed"
 } >"$scratch/pipe" &
 pids+=($!)
 
@@ -110,10 +113,12 @@ timeout "$produce_seconds_max" kcat -P -E -b "$bootstrap" -t "$topic" -K $'\t' \
 kcat_pid=$!
 pids+=("$kcat_pid")
 
-until read -rt 1 -u "$half"; do
+until [[ -e $scratch/half ]]; do
+    sleep 0.01
     kill -0 "$kcat_pid" 2>/dev/null || fail "kcat ended before half of the lines were sent"
 done
 kill_broker
+: >"$scratch/killed"
 say "killed the broker with kill -9 after $((lines / 2)) lines went into kcat"
 end=$((SECONDS + patience))
 while is_running "$kcat_pid" && ! grep -q 'are down' "$scratch/kcat.log"; do

@@ -262,7 +262,8 @@ fn a_killed_restore_leaves_nothing_behind_and_goes_on_with_the_same_backup() {
             if [[ $victims == both ]]; then kill -STOP $!; kill -9 "$node"; fi
             kill -9 $!
             await has_ended
-            [[ $victims == both ]] || is_tidy
+            # The node also looks ended for a moment while it starts the program that tidies up.
+            [[ $victims == both ]] || await is_tidy
         done
         says 'no copy is left' mirror promote --all --force
         echo early | refuses 'being restored' produce orders
