@@ -1,12 +1,14 @@
-//! Measures ages by the time that has really passed, whatever the time of day has done meanwhile.
+//! Measures ages by the time that has really passed, even if the wall clock has jumped.
 //!
-//! Records and offsets are dated by the time of day, which may jump. The steady clock shows each
-//! jump. Something is a week old only if it is dated before all that the clock can have shown in
-//! the last week of running time. So a jump ages nothing, and it stops counting once the week is
-//! over. It delays a deletion by its own length at most, and by the retention at most.
+//! Records and committed offsets are dated by the wall clock. A comparison with the steady
+//! (monotonic) clock reveals each *clock jump*. A timestamp only counts as a week old if it is
+//! earlier than every time that the wall clock can have shown in the last week of running time. So
+//! a jump makes nothing older, and has no effect once that week is over. A jump delays a deletion
+//! by no more than its own length, and by no more than the retention time.
 //!
-//! A clock that stays wrong makes each new record of a producer look old. Arrival times protect
-//! such records. The levels below 6 have none, so older jumps count there, too.
+//! If the clock stays wrong after a jump, each new record of a producer looks old. Arrival times
+//! protect such records. Feature levels below 6 store no arrival times, so for records from those
+//! levels, jumps from before that week delay deletions, too.
 
 use std::time::Duration;
 
@@ -19,41 +21,41 @@ use hutong_protocol::model::ids::FirstKey;
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::{Now, Time};
 
-/// A smaller change of the time of day is no jump.
+/// The largest change of the wall clock that doesn't count as a jump.
 const STEP_MS_MAX: i64 = CLOCKS_APART_MS_MAX as i64;
 
-/// A node of a cluster believes that it was stopped for up to this long, since other clocks agree
-/// with its own.
+/// The longest downtime that a node of a cluster counts as time that has passed. It can trust so
+/// long a gap because other nodes' clocks have agreed with its own.
 const CONFIRMED_STOP_MS_MAX: i64 = 86_400_000;
 
 /// Beyond this number, jumps that lie close together are joined.
 const JUMPS_MAX: usize = 64;
 
-/// The longest time between two saves of the notes. It is shorter than `STEP_MS_MAX`, so that a
-/// quick restart doesn't look like a jump.
+/// The longest time between two saves of the `AgeNotes`. It is shorter than `STEP_MS_MAX`, so that
+/// a quick restart doesn't look like a jump.
 const SAVE_INTERVAL_MAX: Duration = Duration::from_secs(180);
 
-/// The readings of the time of day that deletions were allowed to use, and the jumps between them.
+/// Tracks the wall-clock readings that deletions may use, and the clock jumps between them.
 #[derive(Debug)]
 pub(crate) struct AgeClock {
     notes: AgeNotes,
     /// The steady time of the last reading. `None` before the first one since the start.
     read_at: Option<Time>,
-    /// A longer stop counts as a jump.
+    /// The longest downtime that counts as time that has passed. A longer one counts as a jump.
     stop_ms_max: i64,
     started_at: Time,
     next_save: Time,
 }
 
-/// What has happened since the last reading.
+/// How the clocks have moved since the last reading.
 struct Change {
     passed_ms: i64,
-    /// It is 0 if the clock hasn't jumped.
+    /// How far the wall clock has jumped ahead, or 0 if it hasn't jumped.
     jump_ms: i64,
 }
 
 impl AgeClock {
-    /// Continues from the notes of an earlier run.
+    /// Continues from the notes that were saved before the node's restart.
     pub fn new(notes: AgeNotes, is_alone: bool, now: Time) -> AgeClock {
         let stop_ms_max = if is_alone { STEP_MS_MAX } else { CONFIRMED_STOP_MS_MAX };
         AgeClock { notes, read_at: None, stop_ms_max, started_at: now, next_save: now }
@@ -125,7 +127,7 @@ impl AgeClock {
     }
 
     /// The timestamp before which a partition's records have outlived a retention of `ms`
-    /// milliseconds. `None` while the partition is spared.
+    /// milliseconds. `None` while the partition is in the grace period after a restore.
     pub fn expired_before(
         &self,
         now: Now,
@@ -140,7 +142,7 @@ impl AgeClock {
         (!self.spares(stored.first_key())).then(|| self.ago_for_records(now, ms, newest))
     }
 
-    /// Whether a topic has had its time in the trash.
+    /// Whether a deleted topic has been in the trash for as long as its settings ask.
     pub fn has_expired(&self, now: Now, Trashed { topic, at, .. }: &Trashed) -> bool {
         !self.spares(topic.partitions[0].first_key) && at.0 <= self.ago(now, topic.config.trash_ms)
     }
@@ -152,18 +154,22 @@ impl AgeClock {
         if self.notes.arrival_times_age_ms.is_none_or(|age_ms| age_ms >= ms) {
             return by_clock;
         }
-        // Any jump may have left the clock wrong. The newest record shows how much time has surely
-        // passed, so a busy partition doesn't grow by the length of each stop.
+        // Some records are from before arrival times were stored, and any earlier jump may have
+        // left the clock wrong. So all jumps are left out. But the newest record's timestamp shows
+        // how much time has surely passed. Using it keeps a busy partition from growing by the
+        // length of each downtime.
         let by_newest = newest.map_or(i64::MIN, |newest| newest.saturating_sub(ms));
         by_clock.min(by_newest.max(self.ago_despite_jumps(now, ms, i64::MAX)))
     }
 
-    /// The timestamp of `ms` milliseconds ago, without the jumps of the last `within_ms`.
+    /// The timestamp of `ms` milliseconds ago, moved back so that the clock jumps of the last
+    /// `within_ms` add to no age.
     fn ago_despite_jumps(&self, now: Now, ms: i64, within_ms: i64) -> i64 {
         let Change { passed_ms, jump_ms } = self.change(now);
         let earlier = self.notes.jumps.iter().rev();
         let within = earlier.take_while(|jump| jump.age_ms.saturating_add(passed_ms) < within_ms);
-        // The clock was furthest behind its present time just before one of the jumps.
+        // Finds the largest net jump ahead between any moment in that period and now. It is enough
+        // to check the moment just before each jump.
         let (mut behind_ms, mut furthest_ms) = (jump_ms, jump_ms.max(0));
         for jump in within {
             behind_ms = behind_ms.saturating_add(jump.by_ms);
@@ -172,7 +178,8 @@ impl AgeClock {
         now.wallclock.0.saturating_sub(ms).saturating_sub(furthest_ms)
     }
 
-    /// The restored partitions, as long as they are spared.
+    /// The grace period of restored partitions, if it still lasts. During it, nothing in them is
+    /// deleted because of its age.
     pub fn spared(&self) -> Option<Spared> {
         self.notes.spared.filter(|spared| spared.left_ms > 0)
     }
@@ -183,8 +190,8 @@ impl AgeClock {
         self.spared().is_some_and(|spared| key <= spared.last_key)
     }
 
-    /// Takes over what another node spares, unless this node knows of the restore. So a node that
-    /// has joined since deletes no restored records either.
+    /// Adopts another node's grace period for restored partitions, unless this node knows of the
+    /// restore. So a node that has joined since the restore deletes no restored records either.
     pub fn hear_of_restore(&mut self, spared: Spared) {
         if self.notes.spared.is_none() {
             self.notes.spared = Some(spared);
@@ -192,8 +199,8 @@ impl AgeClock {
         }
     }
 
-    /// The notes, if it is time to store them. That happens more often after a start, so that short
-    /// runs count, too.
+    /// The notes, if it is time to store them. They are stored more often after a start, so that
+    /// the time counts even if the node only runs briefly.
     pub fn take_due_notes(&mut self, now: Time) -> Option<AgeNotes> {
         (self.next_save <= now).then(|| {
             self.next_save = now + now.since(self.started_at).min(SAVE_INTERVAL_MAX);
@@ -202,9 +209,10 @@ impl AgeClock {
     }
 }
 
-/// Joins two neighbouring jumps at the age of the younger one, so nothing is deleted earlier. It
-/// takes the two that leave the smallest gap in proportion. If only their own ages counted, the
-/// oldest jump would be joined again and again, and would never grow old.
+/// Merges two neighbouring jumps into one with the age of the younger, so nothing is deleted
+/// earlier. It picks the pair whose merge leaves the smallest ratio between the ages of adjacent
+/// jumps. If only the pair's own ages counted, the oldest jump would be merged again and again, and
+/// would never grow old.
 fn join_closest(jumps: &mut Vec<Jump>) {
     let ratio = |at: &usize| {
         let (older, younger) = (jumps[*at - 1].age_ms, jumps[*at + 1].age_ms);
@@ -224,7 +232,7 @@ mod tests {
     const HOUR: i64 = 3_600_000;
     const WEEK: i64 = 168 * HOUR;
 
-    /// The clocks after so many hours of running, if the time of day is ahead by so many.
+    /// The clocks after `hours` of running, with the wall clock `ahead` hours fast.
     fn at(hours: i64, ahead: i64) -> Now {
         let time = Time((hours * HOUR) as u64 * 1_000_000);
         Now { time, wallclock: Wallclock(NOON + (hours + ahead) * HOUR) }

@@ -1,10 +1,10 @@
-//! Remembers when records arrived whose timestamps were old by then. Retention counts their age
-//! from their arrival.
+//! Remembers the arrival times of *late records*, whose timestamps were already old when they
+//! arrived. Retention counts their age from their arrival.
 //!
-//! A *mark* says that a partition's records from an offset on have arrived at some time, and the
-//! later ones no earlier. The leader puts it into the same entry as these records. So the marks
-//! hold wherever the records go: into dense files, through compaction and into the bucket. A
-//! partition whose records come in time has no marks.
+//! An *arrival mark* says that a partition's records from an offset on have arrived at some time,
+//! and the later ones no earlier. The leader puts the mark into the same entry as these records.
+//! Marks refer to offsets, so they stay valid wherever the records go: into dense files, through
+//! compaction and into the bucket. A partition without late records has no marks.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
@@ -18,8 +18,9 @@ use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::Wallclock;
 
-/// Arrival times are exact to so many milliseconds. A record that is younger at its arrival counts
-/// by its timestamp. A new mark is dated as far ahead, and so covers the records of that time.
+/// The precision of arrival times. A record that is younger than this at its arrival isn't late,
+/// and ages by its timestamp. A new mark is dated this far ahead, so that it also covers the
+/// records that arrive until then.
 pub const PRECISION_MS: i64 = 1000;
 
 /// The size of a mark in the journal.
@@ -32,7 +33,8 @@ const MARKS_MAX: usize = 32;
 /// How many partitions one call of `tidy` goes through, so that it doesn't hold up the shard.
 const TIDIED_MAX: usize = 4 * STEP_ITEMS;
 
-/// The records from an offset up to the next mark that came late have all arrived by this time.
+/// An arrival mark: the late records from offset `from` up to the next mark have all arrived by the
+/// time `by`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mark {
     pub from: Offset,
@@ -43,7 +45,7 @@ pub struct Mark {
 #[derive(Clone, Debug, Default)]
 pub struct ArrivalTimes {
     marks: BTreeMap<PartitionKey, Vec<Mark>>,
-    /// The partition with which the next call of `tidy` begins, unless that is the first one.
+    /// The partition at which the next call of `tidy` resumes. `None` to begin with the first.
     tidy_from: Option<PartitionKey>,
 }
 
@@ -100,14 +102,14 @@ impl ArrivalTimes {
         self.of(key).iter().rfind(|mark| mark.from < end).map(|mark| mark.by)
     }
 
-    /// The records that give a partition's marks to its copy in another group.
+    /// Encodes a moving partition's marks under the key of its copy in the target group.
     pub(crate) fn encode_as(&self, key: PartitionKey, copy: PartitionKey) -> Vec<u8> {
         let mut out = Vec::new();
         self.of(key).iter().for_each(|mark| mark.encode_for(copy, &mut out));
         out
     }
 
-    /// Replaces the marks of a copy by those in its image.
+    /// Replaces the marks of a moved partition's copy by those from the source's state snapshot.
     pub(super) fn replace_all_of(
         &mut self,
         key: PartitionKey,
@@ -117,9 +119,10 @@ impl ArrivalTimes {
         self.apply_all(records)
     }
 
-    /// Forgets the marks of deleted records, and brings marks from the future back to `now`, which
-    /// must be confirmed. A wrong clock made those, and they would hold up retention until their
-    /// time. Each member does this for itself. Many partitions take turns over several calls.
+    /// Forgets the marks of deleted records, and moves marks from the future back to `now`. Such
+    /// marks come from a wrong clock, and would hold up retention until their time. `now` must be a
+    /// time that a majority's clocks have confirmed. Each member does this for itself. If there are
+    /// many partitions, each call handles only some of them.
     pub(super) fn tidy(&mut self, partitions: &Partitions, now: Wallclock) {
         let apart_ms = CLOCKS_APART_MS_MAX as i64;
         let from = self.tidy_from.unwrap_or(PartitionKey(0));
@@ -134,7 +137,8 @@ impl ArrivalTimes {
             }
             let passed = marks.partition_point(|mark| mark.from <= partition.log_start());
             marks.drain(..passed.saturating_sub(1));
-            // The leader may still rely on a young mark for its next records.
+            // An empty partition keeps a recent mark, since the leader may rely on it to cover its
+            // next records.
             let is_young = |mark: &Mark| mark.by.0 > now.0.saturating_sub(apart_ms);
             partition.log_start() < partition.log_end() || marks.iter().any(is_young)
         };
@@ -150,7 +154,8 @@ fn add(marks: &mut Vec<Mark>, mark: Mark) {
     }
     marks.push(mark);
     if marks.len() > MARKS_MAX {
-        // A joined mark covers the time from the mark before it to the later of the two.
+        // Merges the two neighbouring marks that together cover the shortest time. That time
+        // reaches from the mark before them to the later of the two.
         let span = |at: &usize| marks[*at + 1].by.0.abs_diff(marks[*at - 1].by.0);
         let at = (1..marks.len() - 1).min_by_key(span).expect("there are more than two");
         let later = marks.remove(at + 1);
@@ -159,8 +164,8 @@ fn add(marks: &mut Vec<Mark>, mark: Mark) {
 }
 
 impl Partition {
-    /// On the leader: the mark for late records that get this offset now, unless the last one
-    /// covers them.
+    /// On the leader: a new arrival mark for late records that get offset `from` now. `None` if the
+    /// last mark covers them.
     #[inline]
     pub(crate) fn mark_late(&mut self, from: Offset, now: Wallclock) -> Option<Mark> {
         let by = Wallclock(now.0 + PRECISION_MS);
@@ -198,7 +203,7 @@ mod tests {
 
     const KEY: PartitionKey = PartitionKey(3);
 
-    /// A partition has got one late record in each of so many seconds.
+    /// The marks of a partition that has got one late record a second, for `count` seconds.
     fn of_seconds(count: i64) -> ArrivalTimes {
         let (mut times, mut records) = (ArrivalTimes::default(), Vec::new());
         for second in 0..count {

@@ -8,8 +8,9 @@ use hutong_protocol::model::position::{LogIndex, Offset};
 use hutong_protocol::model::time::Time;
 
 impl Log {
-    /// Keeps the recent entries within their limit. Those that leave stay in the cache if the shard
-    /// `has_memory` for them, and somebody may want them. Returns whether any have left.
+    /// Keeps the cache's recent entries within their limit. Evicted ones stay cached as older
+    /// entries if the shard `has_memory` and a reader may want them. Returns whether any entry was
+    /// evicted.
     pub fn evict_recent(&mut self, has_memory: bool, now: Time) -> bool {
         let runs = self.journal.evict_recent(self.applied.end, has_memory, now);
         if let Some(runs) = runs {
@@ -21,7 +22,8 @@ impl Log {
         runs.is_some()
     }
 
-    /// Evicts the oldest of the older entries. From then on it is read from disk.
+    /// Evicts the oldest of the cache's older entries, which precede the recent ones. From then on
+    /// that entry is read from disk.
     pub(crate) fn evict_older(&mut self) {
         let runs = self.journal.evict_older();
         self.on_evicted(runs);
@@ -31,7 +33,8 @@ impl Log {
         self.partitions.evict(runs, self.journal.cache_start(), self.journal.recent_start());
     }
 
-    /// The runs of a partition from this offset on, if the older entries reach back to it.
+    /// The cached runs of a partition from this offset on, if the cache's older entries reach back
+    /// to that offset.
     ///
     /// The cache has records as they were written. So it can't stand in for settled records that
     /// compaction may have changed.

@@ -5,10 +5,11 @@
 //! nodes tell each other their time. The clock of a node that wasn't heard lately never counts as
 //! agreeing.
 //!
-//! A member of a cluster may hear no clock for a while, because it is cut off. It then gives no
-//! record a date far before the latest time that it has seen on any clock.
+//! A member of a cluster may hear no other clock for a while, because it is isolated from the
+//! network. It then gives no record a date far before the latest time that it has seen on any
+//! clock.
 //!
-//! A *reading* is the time that another node has told. A clock's *origin* is the time that it
+//! A *reading* is the time that another node has reported. A clock's *origin* is the time that it
 //! showed when this node's steady clock was at zero.
 
 use std::collections::BTreeMap;
@@ -18,14 +19,14 @@ use hutong_protocol::limits::CLOCKS_APART_MS_MAX;
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::time::{Now, Time, Wallclock};
 
-/// How long the time that another node has told stays valid. Nodes of version 10 of the peer
-/// protocol tell theirs every ten seconds.
+/// How long another node's reported time stays valid. Nodes with version 10 of the peer protocol
+/// report theirs every ten seconds.
 const READING_LIFE: Duration = Duration::from_secs(25);
 
 /// The clocks of other nodes, as this shard has heard them.
 #[derive(Debug, Default)]
 pub(crate) struct Clocks {
-    /// The time that each node has told last, and when that was by this node's steady clock.
+    /// The time that each node has reported last, and when that was by this node's steady clock.
     readings: BTreeMap<NodeId, Now>,
     /// The origin of each other node's clock, in ascending order: the time that it showed when this
     /// node's steady clock was at zero. If no node has told its time, the list holds `remembered`.
@@ -64,7 +65,8 @@ impl Clocks {
             |other: i64| Wallclock(now.wallclock.0.saturating_add(other.saturating_sub(own)));
         let of_majority = self.origins.iter().nth_back(self.others_needed);
         let used = of_majority.copied().filter(|other| is_far_ahead(*other, own)).unwrap_or(own);
-        // A clock that is even further behind confirms nothing.
+        // Counts the clocks near the chosen one. A clock that is far behind it doesn't agree
+        // either.
         let all = self.origins.iter().chain([&own]);
         let agreeing = all.filter(|other| other.abs_diff(used) <= CLOCKS_APART_MS_MAX).count();
         self.date = time_of(if agreeing > self.others_needed { used } else { latest });
@@ -121,9 +123,9 @@ impl Clocks {
         })
     }
 
-    /// How many milliseconds this node's clock is at least ahead of the others, if it is far from
-    /// most of the clocks that were heard. A clock that is behind gives a negative number. This is
-    /// only for log lines: `None` doesn't prove that the clock is right.
+    /// This node's clock skew in milliseconds, if its clock is far from most clocks that were
+    /// heard: the distance to the nearest of those far clocks. It is negative if this clock is
+    /// behind. This is only for log lines: `None` doesn't prove that the clock is right.
     pub fn astray(&self) -> Option<i64> {
         let own = origin(self.own);
         let ahead = self.readings.values().map(|read| own.saturating_sub(origin(*read)));
@@ -158,7 +160,7 @@ mod tests {
         Now { time, wallclock: Wallclock(NOON + second * 1000 + ahead_ms) }
     }
 
-    /// Node 1 has heard that the clocks of other nodes are this far ahead.
+    /// The state of node 1 after it has heard that the other nodes' clocks are this far ahead.
     fn having_heard(ahead: &[i64]) -> Clocks {
         let mut clocks = Clocks::default();
         for (node, ahead_ms) in MEMBERS[1..].iter().zip(ahead) {

@@ -1,8 +1,8 @@
 //! Decides which entries a group may still write on a full disk, and which must wait for room.
 //!
-//! A journal gets its space before it writes there. So a disk is full when it has no room for the
-//! next segment, or for the next part of one. From then on, the end of the journal's space is a
-//! reserve. It is kept for entries that free space, and for entries that the group can't do
+//! A journal allocates its disk space before it writes there. So a disk is full when it has no room
+//! for the next segment, or for the next part of one. From then on, the end of the journal's space
+//! is a reserve. It is kept for entries that free space, and for entries that the group can't do
 //! without:
 //!
 //! | appended entry | what it must leave of the reserve |
@@ -12,12 +12,13 @@
 //! | deleted topics, moved log starts, settings, members | an eighth |
 //! | the first entry of a new leader | nothing |
 //!
-//! If even the reserve is used up, a small part of another segment is enough, provided that there
-//! is space for that.
+//! If even the reserve is used up, the journal asks for only a small part of another segment, which
+//! the disk may still have space for.
 //!
-//! A member can't choose what its leader sends. So it reports a full disk while there is still much
-//! room left (`leadership`). A leader accepts no more records once no majority would have room for
-//! them. That way, the next leader can still append entries, and so can all its followers.
+//! A follower can't refuse the entries that its leader sends. So it reports a full disk while its
+//! journal still has much room (`leadership`). A leader accepts no more records once no majority
+//! would have room for them. That way, the next leader can still append entries, and so can all its
+//! followers.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -59,7 +60,8 @@ pub struct DiskSpace {
     pub lacks_majority: bool,
     /// The earliest time for the next checkpoint that is taken to free space.
     next_checkpoint: Time,
-    /// Whether partitions were deleted, whose segments a checkpoint may free.
+    /// Whether partitions were deleted, so that a checkpoint may free the segments with their
+    /// records.
     pub has_lost_partitions: bool,
     /// The index of the last entry that has deleted records on this node. A member of the group
     /// that hasn't applied that entry may still keep those records.
@@ -68,11 +70,11 @@ pub struct DiskSpace {
     pub refused: Option<Time>,
     /// Since when the journal has hardly been written.
     pub(crate) quiet: Option<Quiet>,
-    /// Whether the journal is idle, and gives its space back.
+    /// Whether the journal is idle, and releases the disk space that it has allocated ahead.
     pub is_resting: bool,
 }
 
-/// A time since which a journal has hardly been written.
+/// The start of a period in which hardly anything was written to a journal.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Quiet {
     pub since: Time,
@@ -122,8 +124,8 @@ impl Log {
         self.live_bytes_from(self.oldest_needed(Partition::oldest_position))
     }
 
-    /// The same for frequent reports. If the group has too many partitions for one turn, it goes by
-    /// their last review.
+    /// Like `live_bytes`, but cheap enough for frequent reports. If the group has too many
+    /// partitions for one turn, it uses the result of the last planning pass.
     pub(crate) fn recent_live_bytes(&self) -> u64 {
         match self.partitions.reviewed_oldest {
             Some(reviewed) => self.live_bytes_from(reviewed.max(self.journal.start())),
@@ -166,8 +168,9 @@ impl Log {
         lacks_majority || self.lacks_room(self.with_reserve(bytes))
     }
 
-    /// Whether decisions about consumer groups must wait. Decisions that were made before the disk
-    /// was full may use half of the reserve. After that, they must wait, too.
+    /// Whether new records of consumer groups' state must wait for disk space. Those that were
+    /// decided before the disk was full may use half of the reserve. After that, they must wait,
+    /// too.
     pub(crate) fn refuses_decisions(&self) -> bool {
         self.lacks_room(self.reserve() / 2)
     }
@@ -204,8 +207,9 @@ impl Log {
         }
     }
 
-    /// A segment was made, or could not be made. If the disk has no space for a whole segment, and
-    /// the journal has almost no room left, the group asks for a part of one, if it `may_be_part`.
+    /// Handles the result of creating a segment. If the disk has no space for a whole segment, and
+    /// the journal has almost no room left, the group asks for a part of one. It only does so if
+    /// `may_be_part` is set.
     ///
     /// # Errors
     /// A failure that more space would not repair.
@@ -220,7 +224,8 @@ impl Log {
             Ok(()) => {
                 self.space.retry = None;
                 self.journal.on_segment_created(segment);
-                // A segment may be due to be closed or settled, or another one to shrink.
+                // In a small or idle journal, a new segment may mean that another one must be
+                // closed, settled or shrunk.
                 let is_ample =
                     self.journal.sizes() == JournalSizes::ample(self.journal.segment_bytes());
                 if !is_ample || self.space.is_resting {
@@ -243,7 +248,8 @@ impl Log {
         }
     }
 
-    /// Asks again for a segment that the disk had no space for. Returns whether it was time to.
+    /// Asks again for a segment that the disk had no space for, if the retry is due. Returns
+    /// whether it was due.
     pub(crate) fn retry_space(&mut self, now: Time) -> bool {
         if !self.control.is_empty() && self.refuses_records(0) {
             self.turn_away();
@@ -251,8 +257,8 @@ impl Log {
         let is_due = self.space.retry.is_some_and(|retry| retry <= now);
         if is_due {
             self.journal.prepare_segments();
-            // A journal whose end was cut off may no longer need that segment. Then no answer
-            // would ever come to end the lack of space.
+            // A truncated journal may no longer need that segment, and then doesn't request it. No
+            // result would ever come to clear `retry`, so it is cleared here.
             let lacks_segment = self.journal.is_making_segment();
             self.space.retry = lacks_segment.then(|| now + SPACE_RETRY);
             self.space.wants_part = lacks_segment;
@@ -273,9 +279,10 @@ impl Log {
         self.space.retry
     }
 
-    /// Refuses waiting entries that must not use up the reserve. These are new partitions, whose
-    /// creators get an error, and log starts that retention has moved, unless they free a file.
-    /// Such log starts come again and again, and would use more space in the end than they free.
+    /// Drops the queued control items that must not use up the reserve. These are commands for new
+    /// partitions, whose clients get an error, and log starts that retention has moved, unless they
+    /// free a file. Retention moves log starts again and again, so those entries would use more
+    /// space in the end than they free.
     fn turn_away(&mut self) {
         let frees = self.frees_space();
         let (kept, away) = std::mem::take(&mut self.control).into_iter().partition(|item| {
@@ -292,7 +299,8 @@ impl Log {
         self.lost.extend(away);
     }
 
-    /// Whether the oldest segment or a dense file can go once all waiting log starts have moved.
+    /// Whether applying the queued log starts would free the oldest segment, or at least half of a
+    /// dense file.
     fn frees_space(&self) -> bool {
         let moves = self.control.iter().filter_map(|item| match item {
             ControlItem::LogStart { partition, offset, .. } => Some((*partition, *offset)),

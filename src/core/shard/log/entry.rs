@@ -16,7 +16,7 @@ use hutong_protocol::model::time::Time;
 /// Something other than record batches that goes into a journal.
 #[derive(Clone, Debug)]
 pub enum ControlItem {
-    /// A change of the catalog, and who asked for it.
+    /// A change of the catalog, and the id of the request that waits for it.
     Command { command: Command, request_id: Option<CommandId> },
     /// A partition's log start moves.
     LogStart { partition: PartitionKey, offset: Offset, request: Option<LogStartRequest> },
@@ -33,8 +33,8 @@ impl ControlItem {
         ControlItem::LogStart { partition: partition.key, offset, request: None }
     }
 
-    /// Whether followers must hear of the commit at once. A client that has just made a topic may
-    /// use it on any node.
+    /// Whether followers must hear at once that this item is committed. A client that has just
+    /// created a topic may use it on any node.
     pub(crate) fn is_for_all(&self) -> bool {
         matches!(self, ControlItem::Command { .. } | ControlItem::Members(_))
     }
@@ -53,7 +53,7 @@ pub struct AppendedEntry {
     pub requests: u32,
     /// The partitions that the entry has records for, with their ends after it.
     pub grown: Vec<Grown>,
-    /// The batches of the entry that begin or end a transaction.
+    /// The batches of the entry that begin or end a transaction in their partition.
     pub edges: Vec<Edge>,
     pub control: Vec<ControlItem>,
     /// Why the entry must not be applied, if a part of it can't be decoded.
@@ -93,8 +93,8 @@ pub(crate) fn bytes_grown<'a>(
 pub enum LogEvent {
     /// Consumers of the partition may now read this many more bytes.
     Committed { partition: PartitionKey, bytes: u32 },
-    /// Apply this command of group 0 to the catalog. It is boxed, because there is an event for
-    /// each run of records, and all have the size of the largest.
+    /// Apply this command of group 0 to the catalog. The command is boxed to keep the enum small,
+    /// since each run of records causes an event.
     Command { command: Box<Command>, request_id: Option<CommandId> },
     /// A partition's log start has moved.
     LogStart { partition: PartitionKey, request: Option<LogStartRequest> },

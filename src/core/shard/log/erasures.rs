@@ -2,8 +2,9 @@
 //! the disk.
 //!
 //! The runs of those partitions are *set apart*: padding gives them disk blocks of their own in an
-//! entry, which can be erased in a kept segment. A *deadline* is a topic's `max.compaction.lag.ms`.
-//! A *spare* is the file of a removed segment that is kept for reuse, with its old bytes.
+//! entry. These blocks can be erased even if the segment is kept as a dense file. A *deadline* is a
+//! topic's `max.compaction.lag.ms`. A *recycled segment* is the file of a removed segment that is
+//! kept for reuse, with its old bytes.
 //!
 //! `commands` follows the changes of single topics.
 
@@ -39,16 +40,18 @@ pub(crate) struct Erasures {
     pub is_busy: bool,
     /// How many of the `partitions` have a deadline.
     deadlines: usize,
-    /// The topics for dead letters, whose settings may change with those of their sources.
+    /// The dead-letter topics, whose effective settings may change with those of their source
+    /// topics.
     letter_topics: BTreeSet<TopicId>,
     /// Whether segment files must not be reused, because a topic may have a deadline for erasing
     /// old values.
     pub forbids_spares: bool,
     pub trust: Trust,
-    /// Whether the journal was just given up for a snapshot. Nothing says any more which values its
-    /// files have, so they must not become spares.
+    /// Whether the journal was just discarded for a snapshot. It is then unknown which values its
+    /// segment files hold, so they must not be recycled.
     pub is_given_up: bool,
-    /// The keys whose values a move has left in this node's journal.
+    /// The partitions with a deadline that a move has deleted here, but whose values are still in
+    /// this node's journal.
     left: Vec<PartitionKey>,
     /// The catalog's version when it was last read.
     seen_version: u64,
@@ -71,13 +74,12 @@ impl Erasures {
         if is_unchanged { None } else { self.read(catalog, group, moves, journal) }
     }
 
-    /// Forbids spares until the catalog is current, and has been read again.
+    /// Forbids recycling segments until the catalog is current, and has been read again.
     pub fn doubt(&mut self) {
         (self.trust, self.forbids_spares, self.seen_version) = (Trust::InDoubt, true, u64::MAX);
     }
 
-    /// Has the catalog read again if moves have left other keys in the journal than it was read
-    /// with.
+    /// Forces a new read of the catalog if the list in `left` is out of date.
     pub fn follow_moves(&mut self, catalog: &Catalog, moves: &moves::Store, journal: &Journal) {
         if !left_in(catalog, moves, journal).eq(self.left.iter().copied()) {
             self.seen_version = u64::MAX;
@@ -146,7 +148,8 @@ fn has_letter_source(topic: &Topic) -> bool {
     topic.letter_sources().next().is_some()
 }
 
-/// The keys of a topic's partitions in a group, and of the copies of those that move there.
+/// The keys of a topic's partitions in this Raft group, including the copies of partitions that are
+/// moving to it.
 fn keys_in(
     catalog: &Catalog,
     topic: &Topic,
@@ -158,7 +161,8 @@ fn keys_in(
     here.map(|own| own.key).chain(copies)
 }
 
-/// The deleted keys with a deadline whose values a move has left in the journal.
+/// The partitions with a deadline that a move has deleted, but whose values are still in the
+/// journal.
 fn left_in(
     catalog: &Catalog,
     moves: &moves::Store,

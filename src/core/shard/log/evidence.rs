@@ -1,16 +1,20 @@
-//! The gate through which retention, compaction and each kind of expiry must go.
+//! The read barrier that retention, compaction and each kind of expiry must pass before they
+//! delete.
 //!
-//! A write waits for a majority, but one node decides on a deletion. That node may have old
-//! settings or a wrong clock. So code that deletes takes [`Evidence`], which only this file makes.
+//! A write waits for a majority, but a single node decides on a deletion. That node may have old
+//! settings or a wrong clock. So code that deletes takes a barrier proof ([`Evidence`]), which only
+//! this file can create.
 //!
-//! *Evidence* proves that the shard's catalog was current at some moment. To get it, a shard first
-//! notes where its partitions end. Then it asks for a *confirmation*: that its catalog has every
-//! change which was committed until then (`cluster/confirmations`). Deletions are judged as of that
-//! moment. So a record that was acknowledged after a change of settings is never deleted by the old
-//! ones, and old evidence only makes a deletion late. No lease is needed.
+//! A *barrier proof* shows that the shard's catalog was current at some moment. It works like
+//! Raft's read index. A shard first notes where its partitions end. Then it asks for a
+//! *confirmation* that its catalog has every change which was committed until then
+//! (`cluster/confirmations`). Deletions are judged as of that moment. So a record that was
+//! acknowledged after a change of settings is never deleted by the old settings, and an old proof
+//! only delays a deletion. No lease is needed.
 //!
-//! Clocks that agree may still be wrong together, and a single node has no other. So ages also go
-//! through `age_clock`, which leaves out the jumps of the confirmed time.
+//! Clocks that agree may still be wrong together, and a single node has no other clock to compare
+//! with. So ages are also measured by `age_clock`, which leaves out the jumps of the confirmed
+//! time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -50,14 +54,15 @@ struct Noted {
     ends: Ends,
 }
 
-/// Keeps the confirmations of one shard's catalog, and makes the evidence that deletions need from
-/// them.
+/// The read barrier of one shard. It keeps the confirmations of the shard's catalog, and turns them
+/// into the proofs that deletions need.
 #[derive(Debug)]
 pub(crate) struct Gate {
     /// Whether this node is the only one in the cluster. Its catalog is then always current, and
     /// needs no confirmation.
     is_alone: bool,
-    /// Whether the node was started with options that keep more, and the catalog still lacks them.
+    /// Whether the node was started with options that keep records longer, and the catalog doesn't
+    /// have these options yet. Nothing is deleted meanwhile.
     pub lacks_options: bool,
     /// Whether the node serves a backup, in which nothing may be deleted.
     is_frozen: bool,
@@ -67,7 +72,8 @@ pub(crate) struct Gate {
     agreed: Option<Now>,
     /// Since when the shard has waited for a confirmation of both its catalog and its clock.
     lacks_since: Option<Time>,
-    /// It reads only confirmed times, or those of a node that is alone.
+    /// Measures ages. It is only given times that a majority has confirmed, unless this node is the
+    /// only one.
     pub clock: AgeClock,
 }
 
@@ -83,7 +89,7 @@ pub struct Evidence<'a> {
 }
 
 impl Gate {
-    /// The gate of a shard that has just started.
+    /// The read barrier of a shard that has just started.
     pub fn new(config: &ShardConfig, now: Time) -> Gate {
         let clock = AgeClock::new(config.ages.clone(), config.is_alone(), now);
         Gate {
@@ -112,8 +118,8 @@ impl Gate {
         self.is_alone
     }
 
-    /// Notes the ends of the partitions. Returns whether the shard must ask for a confirmation
-    /// now, which it needn't while it waits for one.
+    /// Notes the ends of the partitions. Returns whether the shard must ask for a confirmation now.
+    /// It does nothing and returns false if one is pending, or if this node is the only one.
     pub fn note<'a>(&mut self, logs: impl Iterator<Item = &'a Log>, now: Time) -> bool {
         if self.is_alone || self.asked.is_some() {
             return false;
@@ -174,8 +180,8 @@ impl Evidence<'_> {
     }
 
     /// The time of day at which the catalog was current. `None` if no majority's clocks agreed, and
-    /// then nothing may be deleted because of its age. It may have jumped, so ages take
-    /// [`Evidence::ago`].
+    /// then nothing may be deleted because of its age. This time may have jumped, so use
+    /// [`Evidence::ago`] for ages.
     pub fn wallclock(&self) -> Option<Wallclock> {
         self.agreed.map(|agreed| agreed.wallclock)
     }
@@ -186,7 +192,7 @@ impl Evidence<'_> {
         self.clock.spares(key)
     }
 
-    /// Whether a topic had had its time in the trash at the moment of this evidence.
+    /// Whether a deleted topic's time in the trash had run out at the moment of this proof.
     pub(crate) fn has_expired(&self, trashed: &Trashed) -> bool {
         self.agreed.is_some_and(|now| self.clock.has_expired(now, trashed))
     }
@@ -198,8 +204,8 @@ impl Evidence<'_> {
     }
 
     /// Turns a partition's limits of age (`ms`) and size (`bytes`) into the rule for what it must
-    /// keep. Bytes that were appended after this evidence don't count towards the size, so they
-    /// push no older ones out.
+    /// keep. Bytes that were appended after the moment of this proof don't count towards the size,
+    /// so they push no older ones out.
     pub(crate) fn retention(
         &self,
         log: &Log,
@@ -217,13 +223,14 @@ impl Evidence<'_> {
         Retention { timestamp, bytes: bytes.and_then(with_newer) }
     }
 
-    /// The timestamp before which something was `ms` milliseconds old at the moment of this
-    /// evidence. Jumps of the clock don't count. `None` without `ms`, or if the clocks disagreed.
+    /// The timestamp before which something was `ms` milliseconds old at the moment of this proof.
+    /// Jumps of the clock don't count. `None` without `ms`, or if the clocks disagreed.
     pub fn ago(&self, ms: Option<i64>) -> Option<i64> {
         Some(self.clock.ago(self.agreed?, ms?))
     }
 
-    /// Like [`Evidence::ago`], but the jumps count. It is for work that has a deadline.
+    /// Like [`Evidence::ago`], but clock jumps add to the age. It is for work that must be done by
+    /// a deadline, where late is worse than early.
     pub fn ago_with_jumps(&self, ms: i64) -> Option<i64> {
         Some(self.wallclock()?.0.saturating_sub(ms))
     }

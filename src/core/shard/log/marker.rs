@@ -1,5 +1,5 @@
-//! The marker replaces a group's checkpoint file while the group receives a snapshot. It says that
-//! the group has given up its journal.
+//! The *in-progress file* replaces a group's checkpoint file while the group installs a snapshot.
+//! It says that the group has discarded its journal.
 
 use crate::journal::format::{checksum, u32_at};
 use hutong_protocol::model::ids::RaftGroupId;
@@ -9,8 +9,8 @@ use hutong_protocol::model::position::{LogIndex, Term};
 /// snapshot.
 const MARKER: [u8; 4] = *b"HTFM";
 
-/// The marker that replaces the checkpoint file while a group is being filled. `given_up` is the
-/// last discarded entry that anyone may rely on, if known.
+/// Encodes the in-progress file, which replaces the checkpoint while a group installs a snapshot.
+/// `given_up` is the last discarded entry that anyone may rely on, if known.
 pub fn marker(group: RaftGroupId, given_up: Option<LogIndex>) -> Vec<u8> {
     let mut body = group.0.to_le_bytes().to_vec();
     body.extend(given_up.unwrap_or_default().0.to_le_bytes());
@@ -20,34 +20,34 @@ pub fn marker(group: RaftGroupId, given_up: Option<LogIndex>) -> Vec<u8> {
     out
 }
 
-/// Appends a term to a snapshot marker, the file that replaces the checkpoint while a snapshot is
-/// received. It is the term of the entry whose index the marker holds.
+/// Appends a term to an in-progress file. It is the term of the discarded entry whose index the
+/// file holds.
 pub fn add_term(marker: &mut Vec<u8>, term: Term) {
     marker.extend(term.0.to_le_bytes());
     let crc = checksum(&marker[8..]);
     marker.extend(crc.to_le_bytes());
 }
 
-/// The term stored in a snapshot marker, the file that replaces the checkpoint while a snapshot is
-/// received. `None` if the term fails its checksum, as when its bytes are left over from the
-/// overwritten checkpoint.
+/// The term stored in an in-progress file. `None` if the term fails its checksum, as when its bytes
+/// are left over from the overwritten checkpoint.
 pub(crate) fn term_of(marker: &[u8]) -> Option<Term> {
     let is_whole = marker.get(28..32)? == checksum(&marker[8..28]).to_le_bytes();
     is_whole.then(|| Term(u64::from_le_bytes(marker[20..28].try_into().expect("eight bytes"))))
 }
 
-/// Whether a checkpoint file is a marker.
+/// Whether a group's checkpoint file holds the in-progress file of a snapshot instead.
 pub fn is_marker(file: &[u8]) -> bool {
     file.starts_with(&MARKER)
 }
 
-/// The group that an intact marker names.
+/// The group that an intact in-progress file names.
 pub(crate) fn group_of(file: &[u8]) -> Option<RaftGroupId> {
     let body = file.get(8..20).filter(|_| is_marker(file))?;
     (u32_at(file, 4) == checksum(body)).then(|| RaftGroupId(u32_at(body, 0)))
 }
 
-/// The last discarded entry that anyone may rely on, as a marker states it. Older markers don't.
+/// The last discarded entry that anyone may rely on, according to an in-progress file. `None` if
+/// the file is damaged, or names no entry, as those of older releases.
 pub fn given_up(marker: &[u8]) -> Option<LogIndex> {
     let body = marker.get(8..20)?;
     let is_whole = marker[4..8] == checksum(body).to_le_bytes();

@@ -1,36 +1,39 @@
-//! The log of one Raft group: its journal, its replica and its partitions, which move together.
-//! `replication` adds the work with the group's other members.
+//! The log of one Raft group: its journal, its Raft replica and its partitions, which change
+//! together. `replication` adds the work with the group's other members.
 //!
 //! Every entry goes the same way: queue -> append -> (flush and replicate, side by side) -> commit
 //! -> apply. This file keeps the order; `append` turns the queue into entries.
 //!
 //! - `request_queue`: checked batches that wait to be appended
-//! - `refused_batches`: batches that their producers will send again, and that none may overtake
+//! - `refused_batches`: refused batches that their producers will send again, and that no later
+//!   batch may overtake
 //! - `restored_ends`: the gaps in producers' sequences that a restore from the trash explains
-//! - `append/`: turns the queue into entries. `control` adds what isn't records, `transactions` the
-//!   markers, `own` the broker's own batches, `mirror` and `moves` excerpts, `arrival_times` the
-//!   marks of late records, and `padding` sets compacted runs apart
-//! - `erasures`: the partitions whose runs are set apart
-//! - `states`: the stores and leaders of consumer groups, transactions and queues
-//! - `moves`: the partitions that a move has closed, their images, and the adoption of copies
+//! - `append/`: turns the queue into entries. `control` adds control items, `transactions` the
+//!   transaction markers, `own` the broker's own batches, `mirror` and `moves` copied ranges, and
+//!   `arrival_times` the arrival marks of late records. `padding` gives the runs of compacted
+//!   topics disk blocks of their own
+//! - `erasures`: the compacted partitions, whose old values must be erased from the disk
+//! - `states`: the replicated state of consumer groups, transactions and queues
+//! - `moves`: the partitions that a move has fenced, their state snapshots, and the adoption of
+//!   their copies in the target group
 //! - `transactions`: the counts of transactions, and what applied entries do to stable offsets
 //! - `replay`: puts an entry that was read from disk or came from the leader into its partitions
 //! - `entry`, `outcome`: what an entry does when it is applied, and what happens to a producer's
 //!   batch
 //! - `partitions`: the partitions of a group, by slot and by key
 //! - `cache`: evicts entries of the journal cache, and says which records may be read from it
-//! - `pending_responses`: produce requests that wait until their level is reached
+//! - `pending_responses`: produce requests that wait until their acknowledgement level is reached
 //! - `checkpoint/`: the checkpoint file, and when the next one is due
 //! - `votes`, `vote_queue`: when the vote file is written, and the writes that wait
-//! - `marker`: replaces the checkpoint file while the group receives a snapshot
-//! - `evidence`: the gate through which every deletion by a setting goes
+//! - `marker`: the in-progress file, which replaces the checkpoint while a snapshot is installed
+//! - `evidence`: the read barrier, which every deletion that a setting causes must pass
 //! - `retention`: deletes old records, and forgets silent producers
 //! - `unfinished`: the limits that queues put on retention
 //! - `arrival_times`: when records arrived whose timestamps were old by then
 //! - `age_clock`: measures ages so that a jump of the clock adds nothing to them
-//! - `settled`: the group's dense files, and what the journal keeps for their sake
+//! - `settled`: the group's dense files, and the parts of the journal that settling still needs
 //! - `packed`: the group's records in the bucket, as this member knows them
-//! - `write_throttle`: slows producers for the sake of settling, or of a member that is behind
+//! - `write_throttle`: slows producers so that settling, or a lagging member, can keep up
 //! - `clocks`: compares this node's clock with those of other nodes. If it may be wrong, no record
 //!   is deleted for its age
 //! - `disk_space`: what a group may still write when the disk is full
@@ -110,8 +113,8 @@ pub struct Log {
     /// Items to append besides the queue, such as changes of the catalog and of log starts.
     pub control: Vec<ControlItem>,
     vote_file: VoteFile,
-    /// The broker's own items, such as moved log starts, from entries that were cut off the
-    /// journal. A client's request may still wait for one of them.
+    /// Control items that will never be applied, because their entries were truncated or a full
+    /// disk had no room for them. A client's request may still wait for one of them.
     pub lost: Vec<ControlItem>,
     /// The term in which this node led the group when `has_lost_leadership` was last called.
     led: Option<Term>,
@@ -119,7 +122,7 @@ pub struct Log {
     /// Entries that were appended but not applied yet, oldest first.
     entries: VecDeque<AppendedEntry>,
     applied: Chain,
-    /// Whether the entry behind `applied` is committed and can't be decoded.
+    /// Whether the entry after `applied` is committed and can't be decoded.
     is_stuck: bool,
     progress: Progress,
     /// The state of the disk space for the group's journal.
@@ -188,7 +191,8 @@ impl Log {
         }
     }
 
-    /// Appends an entry of Raft's own. Returns false if there is no room.
+    /// Appends an empty entry that Raft itself has created, as after an election. Returns false if
+    /// the journal has no room.
     pub(crate) fn append_empty(&mut self, term: Term, index: LogIndex, now: Now) -> bool {
         if self.journal.room(hutong_protocol::limits::ENTRY_ALIGN_BYTES).is_err() {
             return false;
@@ -216,8 +220,8 @@ impl Log {
         self.entries.push_back(entry);
     }
 
-    /// Removes the entries from `from` on. Returns them, with the checksum of the last entry that
-    /// is left.
+    /// Truncates the unapplied entries from index `from` on. Returns the removed entries, and the
+    /// checksum of the last entry that is left.
     pub(crate) fn cut_entries(&mut self, from: LogIndex) -> (VecDeque<AppendedEntry>, u32) {
         assert!(from > self.applied.index, "what is applied is committed");
         let keep = self.entries.partition_point(|entry| entry.index < from);
@@ -248,7 +252,7 @@ impl Log {
         })
     }
 
-    /// The latest level that the cluster is raised to by an entry that isn't applied yet.
+    /// The highest feature level that an unapplied entry raises the cluster to.
     pub(crate) fn level_appended(&self) -> Option<FeatureLevel> {
         let levels = self.unapplied_items().filter_map(|item| match item {
             ControlItem::Command { command: Command::RaiseLevel { to, .. }, .. } => Some(*to),
@@ -263,14 +267,15 @@ impl Log {
         self.entries.iter().flat_map(|entry| &entry.control)
     }
 
-    /// The end of a partition after all entries that were appended but not applied.
+    /// The end offset of a partition after its last unapplied entry. `None` if no unapplied entry
+    /// has records for it.
     pub(crate) fn end_of_appended(&self, key: PartitionKey) -> Option<Offset> {
         let grown = self.entries.iter().rev().flat_map(|entry| &entry.grown);
         grown.filter(|grown| grown.key == key).map(|grown| grown.end).next()
     }
 
-    /// Moves the positions of the acknowledgement levels back, because entries were cut off the
-    /// journal at `cut`.
+    /// Moves the positions of the acknowledgement levels back, because the journal was truncated at
+    /// `cut`.
     pub(crate) fn cut_progress(&mut self, cut: Position) {
         self.progress.append = cut;
         self.progress.flush = self.progress.flush.min(cut);
@@ -282,9 +287,10 @@ impl Log {
         EntryStamp { term, index, leader: self.replica.node(), appended_at }
     }
 
-    /// Whether the waiting requests should wait longer, because enough entries are neither on this
-    /// node's disk nor on a majority's yet. For small requests that need the disk anyway, one entry
-    /// is enough, and they form the next one together (`journal/writes`).
+    /// Group commit: whether the queued requests must wait, because enough entries are neither on
+    /// this node's disk nor committed yet. If the requests are small and need the disk anyway, one
+    /// such entry is enough. The requests that arrive meanwhile form the next entry together
+    /// (`journal/writes`).
     pub(crate) fn has_enough_under_way(&self) -> bool {
         let enough = if self.queue.hurries() {
             JOURNAL_ENTRIES_IN_FLIGHT_MAX
@@ -319,7 +325,7 @@ impl Log {
         self.entries.front().map(|entry| entry.appended_at)
     }
 
-    /// An entry was appended to the journal. It is now proposed to Raft.
+    /// Proposes an entry to Raft that was just appended to the journal.
     pub fn appended(&mut self, entry: AppendedEntry, descriptor: Descriptor) {
         let hurried = entry.control.iter().any(ControlItem::is_for_all);
         self.replica.propose(entry.index, descriptor, hurried);
@@ -327,7 +333,7 @@ impl Log {
         self.took(entry, end);
     }
 
-    /// A write of the journal is on disk.
+    /// Notes that a write of the journal has reached the disk, and advances the flush position.
     pub fn on_written(&mut self, write: WriteId, now: Time) {
         let Some(flushed) = self.journal.on_written(write) else { return };
         self.progress.flush = flushed;
@@ -354,14 +360,14 @@ impl Log {
         self.led.is_some()
     }
 
-    /// Resets the group's state after its journal was given up for a snapshot. The log begins anew
+    /// Resets the group's state after its journal was discarded for a snapshot. The log begins anew
     /// at the journal's current end.
     pub(crate) fn forget_all(&mut self) {
         let nothing = Chain { end: self.journal.append_position(), ..Chain::default() };
         self.go_on_from(nothing, Partitions::default(), Stores::default());
     }
 
-    /// Continues from a checkpoint, with no entries behind it in the journal.
+    /// Resets the log to the state of a checkpoint, with no later entries in the journal.
     pub fn go_on_from(&mut self, applied: Chain, partitions: Partitions, stores: Stores) {
         let end = applied.end;
         self.partitions = partitions;
@@ -469,7 +475,7 @@ impl Log {
         Ok(())
     }
 
-    /// Gives out the writes and segment changes that the journal asks for.
+    /// Passes the journal's pending writes and segment changes on to `outputs`.
     pub(crate) fn give_out(&mut self, outputs: &mut VecDeque<Output>) {
         let group = self.id;
         while let Some(output) = self.journal.poll_output() {
@@ -520,7 +526,7 @@ impl Log {
         })
     }
 
-    /// Whether all that was appended has been applied, and is on disk.
+    /// Whether every appended entry has been applied, and is on disk.
     pub fn is_drained(&self) -> bool {
         self.entries.is_empty() && self.journal.writes_in_flight() == 0
     }
@@ -537,7 +543,7 @@ impl Log {
         self.replica.leader().is_some() && self.applied.term == self.replica.term()
     }
 
-    /// Whether this node has lost its lead since the last call.
+    /// Whether this node has lost its leadership since the last call.
     pub(crate) fn has_lost_leadership(&mut self) -> bool {
         let led = self.led;
         self.led = self.replica.is_leader().then(|| self.replica.term());

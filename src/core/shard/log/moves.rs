@@ -1,5 +1,6 @@
-//! A log's part in moves: which partitions are closed to clients, the image of a sealed partition,
-//! the adoption of a copy, and the compaction that an arrived partition still needs.
+//! A log's part in moving a partition between Raft groups. It covers which partitions are closed to
+//! clients, the state snapshot of a fenced source partition, the target's adoption of its copy, and
+//! the compaction that a partition still needs after it has arrived.
 
 use crate::dense::Cleaned;
 use crate::journal::format::RUN_BYTES;
@@ -19,7 +20,8 @@ use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::{Offset, Term};
 
 impl ControlItem {
-    /// Records about moves, and an excerpt for the same entry.
+    /// A control item with records about moves, and optionally a copied range of batches that goes
+    /// into the same entry.
     pub(crate) fn about_moves(all: &[Record], excerpt: Option<(PartitionKey, Excerpt)>) -> Self {
         let mut records = Vec::new();
         all.iter().for_each(|record| record.encode(&mut records));
@@ -32,7 +34,8 @@ impl ControlItem {
 }
 
 impl Log {
-    /// Whether a move may keep clients from any partition here. It costs a few comparisons.
+    /// Whether a move may have closed any partition of this group to clients. This quick check
+    /// costs only a few comparisons.
     #[inline]
     pub(crate) fn has_closed(&self, catalog_version: u64) -> bool {
         let moves = &self.stores.moves;
@@ -41,7 +44,8 @@ impl Log {
             || moves.is_ahead_of(catalog_version)
     }
 
-    /// Whether a partition is closed to clients, because its copy may have taken its place.
+    /// Whether a moving partition is closed to clients, because its copy in the target group may
+    /// already have replaced it.
     #[inline]
     pub(crate) fn is_closed(&self, key: PartitionKey, catalog_version: u64) -> bool {
         self.has_closed(catalog_version)
@@ -57,9 +61,9 @@ impl Log {
         self.applied.index >= placement.arrived && !self.is_closed(placement.key, catalog_version)
     }
 
-    /// The offset up to which this replica must compact an arrived partition, before anybody may
-    /// read the records below it. These may have values with a deadline that the source had
-    /// already removed.
+    /// The offset up to which this replica must compact a partition that has moved here, before
+    /// anybody may read the records below it. These records may hold values that the source had
+    /// already removed to meet `max.compaction.lag.ms`.
     #[inline]
     pub(crate) fn owed_compaction(
         &self,
@@ -82,8 +86,9 @@ impl Log {
         self.settled.manifest.cleaned(partition.key).map_or(Offset(0), Cleaned::until)
     }
 
-    /// The offset before which newer records may have removed older ones from this replica. It is
-    /// above [`Log::compacted_until`] while a round has only replaced its first blocks.
+    /// The offset before which compaction may have removed records from this replica. It is above
+    /// [`Log::compacted_until`] while a round of compaction has only replaced the partition's first
+    /// blocks.
     pub(crate) fn compaction_reach(&self, partition: &Partition) -> Offset {
         let (key, manifest) = (partition.key, &self.settled.manifest);
         let first = manifest.blocks_from(key, partition.log_start()).first();
@@ -92,14 +97,15 @@ impl Log {
     }
 
     /// Whether records about moves wait to be appended or applied. A leader makes its next decision
-    /// about a move only after that, so it can go by the store.
+    /// about a move only once none do, so that the applied state in the store is up to date.
     pub(crate) fn has_unapplied_moves(&self) -> bool {
         self.unapplied_items().chain(&self.control).any(
             |item| matches!(item, ControlItem::State(decided) if decided.kind == StateKind::Moves),
         )
     }
 
-    /// Queues records about moves for the journal, and an excerpt for the same entry.
+    /// Queues records about moves for the journal, and optionally a copied range of batches for the
+    /// same entry.
     pub(crate) fn record_moves(
         &mut self,
         all: &[Record],
@@ -108,8 +114,8 @@ impl Log {
         self.control.push(ControlItem::about_moves(all, excerpt));
     }
 
-    /// Closes a partition. All that clients were told of its queues, and all dead letters for it,
-    /// go into the journal before the seal.
+    /// Fences a moving partition, which closes it to clients. Its queues' pending state changes and
+    /// all pending dead letters for it are queued first, so they precede the fence in the journal.
     pub(crate) fn seal(&mut self, key: PartitionKey, seal: Seal, has_deadline: bool) {
         self.take_decisions::<queues::Leader>();
         self.leaders.sealing = Some(key);
@@ -120,7 +126,8 @@ impl Log {
         );
     }
 
-    /// The image of a partition whose seal is applied, for its copy.
+    /// The state snapshot of a moving partition, which its copy needs besides the batches. The
+    /// partition's fence must be applied.
     pub(crate) fn image(
         &self,
         partition: &Partition,
@@ -167,12 +174,13 @@ pub(crate) struct LeaderEpochs<'a> {
 /// The leader epochs of the records that a partition has brought from other groups.
 #[derive(Clone, Copy)]
 struct BroughtEpochs<'a> {
-    /// The term in which the partition has arrived.
+    /// The Raft term of this group in which the partition has arrived.
     arrived: Term,
     starts: &'a [(i32, Offset)],
-    /// The end of the image, and one more offset for each transaction that has moved along. Its
-    /// marker has no leader epoch until the move has finished. A consumer behind the marker still
-    /// names the source's last epoch, and would see a truncation if that ended earlier.
+    /// The end offset in the state snapshot, plus one for each open transaction that has moved with
+    /// the partition. Such a transaction's marker has no leader epoch until the move has finished.
+    /// A consumer that has read past the marker still names the source's last epoch, and would see
+    /// a truncation if that epoch ended earlier.
     end: Offset,
 }
 
@@ -194,12 +202,13 @@ impl BroughtEpochs<'_> {
 }
 
 impl LeaderEpochs<'_> {
-    /// The epoch in which the partition is led.
+    /// The partition's current leader epoch.
     pub fn current(&self) -> i32 {
         self.placement.epoch(self.current)
     }
 
-    /// The epoch of the record at an offset. If the partition is empty, it is that of the next one.
+    /// The epoch of the record at an offset. For an empty partition, it is the epoch that the next
+    /// record will get.
     pub fn at(&self, offset: Offset) -> i32 {
         let term = self.partition.epoch_at(offset).or_else(|| self.partition.first_epoch());
         let own = || self.placement.epoch(term.unwrap_or(self.current));
@@ -238,7 +247,7 @@ impl LeaderEpochs<'_> {
     }
 }
 
-/// The producers and the queues of an image.
+/// Decodes the producers and the queues in a moving partition's state snapshot.
 ///
 /// # Errors
 /// If these or the arrival times can't be decoded.
@@ -259,8 +268,9 @@ impl Stores {
     ) -> Result<(), DecodeError> {
         for record in Record::decode_all(records) {
             let record = record?;
-            // A replica keeps a cancelled copy until its own catalog tells of that. If it leads
-            // before then, it must not take the copy's transactions for those of its group.
+            // A replica keeps the copy of a cancelled move until its own catalog shows the
+            // cancellation. If it becomes the leader before then, it must not mistake the copy's
+            // open transactions for those of its own group.
             if let Record::Forgotten(key) = record
                 && self.moves.is_copying(key)
                 && let Some(copy) = partitions.by_key_mut(key)

@@ -9,7 +9,8 @@ use hutong_protocol::model::time::Time;
 #[derive(Clone, Copy, Debug)]
 pub enum ProduceOutcome {
     Appended(Appended),
-    /// The deadline passed before the level was reached. The batch may still become durable.
+    /// The deadline passed before the acknowledgement level was reached. The batch may still become
+    /// durable.
     TimedOut,
     /// The disk is full.
     NoSpace,
@@ -20,7 +21,8 @@ pub enum ProduceOutcome {
     /// Another shard leads the partition.
     Elsewhere,
     BadBatch(BatchError),
-    /// The batch must first be checked against schemas. No producer is told this.
+    /// The batch must first be checked against schemas. This outcome is internal, and is never sent
+    /// to a producer.
     Unchecked,
     /// The record with this index doesn't fit its schema. The batch's request has the reason.
     Mismatch {
@@ -56,7 +58,7 @@ pub struct Appended {
     pub log_start: i64,
 }
 
-/// A response that waits until its level is reached.
+/// A produce response that waits until its acknowledgement level is reached.
 #[derive(Debug)]
 pub struct PendingProduce {
     pub answer: ProduceAnswer,

@@ -52,16 +52,17 @@ pub struct Packed {
     /// The list of those blocks in the bucket whose records are also on this disk. Every member
     /// keeps it.
     pub local: Option<PackList>,
-    /// The objects that were found lost, by their numbers.
+    /// The objects in the bucket that were found missing or damaged, by their numbers.
     pub lost: BTreeMap<u32, Lost>,
-    /// Whether the disk is too full for the copies of moving partitions to keep uploaded records.
+    /// Whether the disk is so full that the copies of moving partitions must drop their local
+    /// records once these are in the bucket.
     pub frees_copies: bool,
 }
 
 /// How long an object counts as lost, unless it is found lost again.
 pub(crate) const LOST_FOR: Duration = Duration::from_secs(1800);
 
-/// An object that was found lost.
+/// An object in the bucket that was found missing or damaged.
 #[derive(Clone, Copy, Debug)]
 pub struct Lost {
     pub loss: Loss,
@@ -137,7 +138,8 @@ impl Packed {
         }
     }
 
-    /// The offset before which the disk needn't have a partition's records, or 0.
+    /// The offset before which a partition's records are in the bucket, so that the disk needn't
+    /// have them. It is 0 if none are.
     #[inline]
     pub fn end(&self, key: PartitionKey) -> Offset {
         self.ends.get(&key).map_or(Offset(0), |end| end.next)

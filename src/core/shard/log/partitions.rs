@@ -13,10 +13,11 @@ use hutong_protocol::model::position::Position;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PartitionSlot(pub u32);
 
-/// After this many runs have left the cache, the next partition updates its index.
+/// Each time this many runs have left the cache, one more partition updates its index.
 const EVICTED_AT_ONCE: usize = 32;
 
-/// The key of a removed partition whose memory isn't freed yet. The catalog never gives it out.
+/// The key that marks a removed partition whose memory isn't freed yet. The catalog never assigns
+/// this key.
 const REMOVED: PartitionKey = PartitionKey(u32::MAX);
 
 /// The partitions of a group, by slot and by key.
@@ -35,7 +36,8 @@ pub struct Partitions {
     /// The oldest journal position that any partition needed when all partitions were last gone
     /// through. It is only set if they are too many to check in one turn.
     pub(crate) reviewed_oldest: Option<Position>,
-    /// The checkpoint that is being encoded. It gets each partition before that changes.
+    /// The checkpoint that is being encoded in time slices. A partition is added to it before the
+    /// partition changes, as in copy-on-write.
     pub(super) draft: Option<Box<PartitionsDraft>>,
 }
 
@@ -67,7 +69,8 @@ fn live(slot: &Option<Partition>) -> Option<&Partition> {
 }
 
 impl Partitions {
-    /// The first position in the journal that is sure to have records which consumers may ask for.
+    /// The first journal position that is known to hold records which consumers may still read. It
+    /// comes from the partitions' sparse indexes, so earlier entries may hold some, too.
     pub fn first_wanted(&self) -> Option<Position> {
         let kept = self.iter().filter_map(|partition| {
             partition.index.landmark_within(partition.log_start()..partition.high_watermark())
@@ -89,7 +92,7 @@ impl Partitions {
         self.slots[slot.0 as usize] = Some(partition);
     }
 
-    /// Removes a partition. Its memory stays until `free_removed` comes to its slot, since freeing
+    /// Removes a partition. Its memory stays until `free_removed` reaches its slot, since freeing
     /// it takes longer than all the rest of a topic's deletion.
     pub fn remove(&mut self, key: PartitionKey) {
         if let Some(slot) = self.by_key.remove(&key) {
@@ -116,8 +119,8 @@ impl Partitions {
         live(self.slots.get(slot.0 as usize)?)
     }
 
-    /// The partition in a slot, for a change. A checkpoint that is being encoded gets the partition
-    /// first.
+    /// Borrows the partition in a slot mutably. If a checkpoint is being encoded, the unchanged
+    /// partition is added to it first.
     #[inline(always)]
     pub fn get_mut(&mut self, slot: PartitionSlot) -> Option<&mut Partition> {
         self.add_to_draft(slot);
@@ -133,17 +136,17 @@ impl Partitions {
         }
     }
 
-    /// Makes room for this many more partitions, so that the table is moved only once.
+    /// Reserves room for `more` partitions, so that the table is reallocated only once.
     pub(crate) fn reserve(&mut self, more: usize) {
         self.slots.reserve(more.saturating_sub(self.free.len()));
         self.by_key.reserve(more);
     }
 
-    /// Notes that runs have left the cache or its recent entries, which now begin at these
-    /// positions. The partitions update their indexes in turn, only a few at a time. To look up the
-    /// partition of each run would cost more than to append the run, because with ten thousand
-    /// partitions none is in the CPU's cache. Until its turn comes, a partition keeps at most the
-    /// runs that left during one round.
+    /// Notes that `runs` runs have left the cache or its recent entries, which now begin at these
+    /// positions. The partitions update their indexes lazily and round-robin, a few in each call.
+    /// Looking up the partition of each run would cost more than appending the run, because with
+    /// ten thousand partitions none is in the CPU's cache. So a partition's index lists at most the
+    /// evicted runs of one round.
     pub fn evict(&mut self, runs: usize, cache_start: Position, recent_start: Position) {
         self.evicted_runs += runs;
         while self.evicted_runs >= EVICTED_AT_ONCE {
@@ -169,7 +172,7 @@ impl Partitions {
         self.get(self.slot(key)?)
     }
 
-    /// The partition with a key, for a change.
+    /// Borrows the partition with a key mutably.
     pub fn by_key_mut(&mut self, key: PartitionKey) -> Option<&mut Partition> {
         self.get_mut(self.slot(key)?)
     }

@@ -1,9 +1,10 @@
 //! Produce requests that wait for a position or a deadline.
 //!
-//! There is one ring for each level. Positions only increase within a ring. So the front decides
-//! whether requests can be *released*, whichever position has moved. Each request has its own
-//! deadline, which also passes if no position moves. For each block of a ring, the earliest
-//! deadline is stored. So the search for *expired* requests only touches blocks that have some.
+//! There is one ring buffer for each acknowledgement level. Positions only increase within a ring,
+//! so only its front must be checked to *release* requests. Each request also has its own deadline,
+//! which may pass while no position moves. A ring is divided into blocks of requests, and stores
+//! the earliest deadline of each. So the search for *expired* requests only touches blocks that
+//! have some.
 
 use std::collections::VecDeque;
 
@@ -11,11 +12,12 @@ use hutong_protocol::model::ack_level::AckLevel;
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::Time;
 
-/// How many requests a block has. They share one earliest deadline.
+/// The number of requests in a block of a ring. The ring stores one earliest deadline for each
+/// block.
 const BLOCK: u64 = 256;
 
-/// The positions in a group's journal that responses wait for. There is one for each level that has
-/// a response.
+/// The positions in a group's journal that responses wait for. There is one for each
+/// acknowledgement level that has a response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
     /// The end of the journal cache.
@@ -29,7 +31,7 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// The position of a level.
+    /// The position up to which an acknowledgement level is reached.
     pub fn of(&self, ack_level: AckLevel) -> Position {
         match ack_level {
             AckLevel::OneWay | AckLevel::Received => self.append,
@@ -40,7 +42,7 @@ impl Progress {
     }
 }
 
-/// The waiting requests of all levels. `T` is the data that the response needs.
+/// The waiting requests of all acknowledgement levels. `T` is the data that the response needs.
 #[derive(Debug)]
 pub struct PendingResponses<T> {
     /// One ring buffer of waiting responses for each acknowledgement level, made when it is first
@@ -75,7 +77,8 @@ impl<T> Default for PendingResponses<T> {
 }
 
 impl<T> PendingResponses<T> {
-    /// Lets `response` wait until its level has reached `end`, which is the end of its entry.
+    /// Queues `response` until the position of its acknowledgement level has reached `end`, which
+    /// is the end of its entry.
     ///
     /// # Panics
     /// If the level has no response, or `end` is less than that of an earlier request.

@@ -1,10 +1,10 @@
 //! Remembers the batches of idempotent producers that a shard has refused for the moment, for
 //! example because their partition was about to arrive, or because the disk was full.
 //!
-//! A producer has several batches under way, so the next ones may come when the cause is gone.
-//! They get the same error, and the producer sends them all again in their order. If they were
-//! called out of order, librdkafka would abort its transaction. And a partition that doesn't know
-//! the producer yet would append them, and could then never take the first one.
+//! A producer has several batches in flight, so its next ones may arrive when the cause is gone.
+//! They get the same error, and the producer sends them all again in order. If they got an
+//! out-of-order error instead, librdkafka would abort its transaction. And a partition that doesn't
+//! know the producer yet would append them, and could then never accept the first batch.
 
 use std::collections::VecDeque;
 
@@ -26,7 +26,7 @@ pub struct RefusedBatches {
     all: FxHashMap<(i64, FirstKey), Refused>,
     /// The keys of `all`, the oldest first.
     order: VecDeque<(i64, FirstKey)>,
-    /// Explains the gaps that no refused batch has left.
+    /// Allows the gaps in sequence numbers that a restore from the trash has caused.
     pub(crate) restored: RestoredEnds,
 }
 
@@ -35,8 +35,9 @@ struct Refused {
     epoch: i16,
     sequence: i32,
     code: ErrorCode,
-    /// How many later batches may still be under way. Another node may have taken the refused batch
-    /// long ago, so a real gap must not stay hidden for more batches than these.
+    /// How many more later batches get the same error. The limit is what a producer may have in
+    /// flight. Another node may have accepted the refused batch long ago, so a real gap must not
+    /// stay hidden for longer.
     later_left: usize,
 }
 
@@ -87,7 +88,8 @@ impl RefusedBatches {
         })
     }
 
-    /// The error for a batch that doesn't follow a stored one, if it may follow a refused one.
+    /// For a batch with a gap in its sequence numbers: the error of an earlier refused batch, if
+    /// that refusal may explain the gap.
     #[cold]
     pub fn repeat_for(&mut self, key: FirstKey, batch: Sequence) -> Option<ErrorCode> {
         let refused = self.all.get_mut(&(batch.producer_id, key))?;

@@ -1,5 +1,5 @@
-//! Puts an entry that this node didn't make from requests into the partitions it belongs to.
-//! Recovery has read it from disk, or the leader has sent it.
+//! Adds an entry that was read from disk, or received from the leader, to its partitions. (`append`
+//! does that for entries which this node builds from requests.)
 
 use crate::journal::format::{Entry, Run, RunKind};
 use crate::metadata::Command;
@@ -18,11 +18,11 @@ use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::Time;
 
-/// Grows the partitions of `entry`, and returns what applying it will do.
+/// Appends the runs of `entry` to their partitions, and returns what applying the entry will do.
 ///
-/// Runs of partitions that `is_deleted` knows to be gone for good are skipped. If such a partition
-/// still exists, it is removed at once. A checkpoint would otherwise hold the partition without the
-/// skipped records, and a restart may not know yet that it was deleted.
+/// A run is skipped if `is_deleted` says that its partition is permanently deleted. If such a
+/// partition still exists, it is removed at once. A checkpoint would otherwise hold the partition
+/// without the skipped records, and a restart may not know yet that it was deleted.
 pub(crate) fn replay(
     entry: &Entry<'_>,
     partitions: &mut Partitions,
@@ -131,7 +131,7 @@ fn records(
             let (producer_id, offset) = (batch.producer_id, Offset(batch.base_offset));
             edges.push(Edge { partition: run.partition, producer_id, offset, end });
         }
-        // A marker has no sequence number.
+        // A transaction marker has no sequence number.
         if batch.producer_id >= 0 && !batch.is_control() {
             let sequence = Sequence {
                 producer_id: batch.producer_id,

@@ -35,7 +35,8 @@ pub struct QueuedBatch {
     /// Whether the topic has replaced a deleted one, so that its producers may continue with their
     /// old sequence numbers.
     pub goes_on: bool,
-    /// The transaction that the batch belongs to.
+    /// For a transactional batch: the transaction for which it was accepted. That transaction may
+    /// end while the batch waits.
     pub pass: Option<Pass>,
     /// Whether the bytes are a mirror's batches with their offsets, instead of one batch of a
     /// producer.
@@ -55,7 +56,7 @@ pub struct BatchPlace {
     pub bytes: u32,
 }
 
-/// The receiver of a batch's outcome.
+/// Where a batch's outcome must be sent.
 #[derive(Clone, Debug)]
 pub enum ProduceAnswer {
     /// No response is sent, because of `acks=0`.
@@ -91,8 +92,8 @@ pub struct RequestQueue {
     /// No batch has an earlier deadline than this. It may be too early, because it isn't updated
     /// when a batch leaves.
     earliest_deadline: Time,
-    /// Whether the queue has got a batch since it was last empty whose response doesn't wait for a
-    /// disk.
+    /// Whether any batch that was queued since the queue was last empty is acknowledged from
+    /// memory, without waiting for a disk.
     hurries: bool,
 }
 
@@ -110,8 +111,8 @@ impl Default for RequestQueue {
 }
 
 impl RequestQueue {
-    /// Keeps the bytes of the next batch to be pushed, which are `records` of `read`. Batches of
-    /// the same read that follow each other share one reference to it.
+    /// Keeps the bytes of the next batch to be pushed: the range `records` of the socket read
+    /// `read`. Consecutive batches from the same read share one reference to it.
     #[inline(always)]
     pub fn place(&mut self, read: &Bytes, records: Range<usize>) -> BatchPlace {
         let same = |last: &Bytes| last.as_ptr() == read.as_ptr() && last.len() == read.len();
@@ -119,7 +120,7 @@ impl RequestQueue {
             self.reads.push_back(read.clone());
         }
         let read = self.first_read + self.reads.len() as u64 - 1;
-        // A frame has far fewer bytes than fit into a `u32`, and so has a read.
+        // The casts are safe: frames and socket reads are far smaller than 4 GiB.
         BatchPlace { read, at: records.start as u32, bytes: records.len() as u32 }
     }
 
@@ -182,7 +183,8 @@ impl RequestQueue {
         }
     }
 
-    /// Removes and returns the batches that `leaves` chooses. It gets each one with its bytes.
+    /// Removes and returns the batches for which `leaves` is true. It is called with each batch and
+    /// its bytes.
     #[cold]
     pub(crate) fn take_if(
         &mut self,
@@ -222,15 +224,15 @@ impl RequestQueue {
         self.bytes
     }
 
-    /// Whether a client may wait only until its batch is in memory. So the batch must not wait for
-    /// a disk.
+    /// Whether a queued batch may be one that is acknowledged from memory. If so, the next entry
+    /// must not wait for a disk write.
     pub(crate) fn hurries(&self) -> bool {
         self.hurries
     }
 }
 
-/// The requests that wait in all groups of a shard. They are summed up once a turn, and each
-/// request that is taken in that turn is added.
+/// The requests that wait in all groups of a shard. The totals are computed once a turn, and each
+/// request that is accepted during the turn is added to them.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Backlog {
     /// The size of the batches that wait to be appended.

@@ -1,8 +1,9 @@
 //! Lets idempotent producers go on in a topic that has come back from the trash.
 //!
-//! A producer may have used up sequence numbers in the topic that had the name meanwhile. The
-//! restored partition then sees a gap, and the error for that ends some clients. So the first batch
-//! of each producer after a restore may jump ahead, unless no other topic has had the name.
+//! While the topic was in the trash, another topic may have had its name, and a producer may have
+//! used up sequence numbers there. The restored partition then sees a gap, and some clients treat
+//! that error as fatal. So the first batch of each producer after a restore may skip sequence
+//! numbers, but only if another topic has had the name.
 
 use rustc_hash::FxHashMap;
 
@@ -35,7 +36,8 @@ impl RestoredEnds {
         let Some(last) = partition.producers.jumps_from(&batch) else { return partition.is_new() };
         match self.0.get(&partition.key) {
             Some(end) => last < *end,
-            // The shard has started since, and only knows the term in which the restore fell.
+            // The shard has restarted since the restore, so it only knows the Raft term in which
+            // the restore happened.
             None => {
                 partition.epoch_at(last)
                     <= topic.partitions[number as usize].term_of(comeback.epoch)

@@ -6,7 +6,8 @@
 //! checkpoint covers them.
 //!
 //! Every deletion is judged as of the last moment at which the shard's catalog was confirmed to be
-//! current (`evidence`). While the operator holds retention, only dead letters with a deadline go.
+//! current (`evidence`). While `hutong.retention.hold` is set, only dead letters with a deadline
+//! are deleted.
 //!
 //! A record's age counts from its timestamp or its arrival, whichever is later (`arrival_times`).
 //! For a day after a restore, nothing in the restored partitions is deleted for its age.
@@ -37,7 +38,8 @@ use hutong_protocol::model::time::{Now, Time, Wallclock};
 pub const HELD: &str = "retention is held, so old records and offsets stay: 'hutong cluster config \
                         unset hutong.retention.hold' lets them go";
 
-/// The advice for an operator whose restored records are spared for a day.
+/// The advice for an operator during the day after a restore, in which restored records don't
+/// expire.
 pub const HOLD_LONGER: &str = "to keep them longer, run 'hutong cluster config set \
                                hutong.retention.hold=true'";
 
@@ -166,9 +168,10 @@ impl Upkeep {
         }
     }
 
-    /// Forgets the arrival times of a group's deleted records, and mends those from the future.
+    /// Forgets the arrival times of a group's deleted records, and corrects those that lie in the
+    /// future.
     pub(crate) fn tidy_arrival_times(log: &mut Log, evidence: Evidence<'_>, now: Now) {
-        // Old evidence says nothing about the clock as it is now.
+        // An old barrier proof says nothing about whether the clock is right now.
         let is_near = |agreed: Wallclock| agreed.0.abs_diff(now.wallclock.0) <= CLOCKS_APART_MS_MAX;
         if evidence.wallclock().is_some_and(is_near) {
             log.stores.arrival_times.tidy(&log.partitions, now.wallclock);
@@ -269,7 +272,8 @@ fn moves(
     for partition in log.partitions.within(slots) {
         let Some(stored) = Stored::of(log, partition, catalog) else { continue };
         let Stored { topic, number, .. } = stored;
-        // The log start of a sealed partition may be on its way to the copy, and must not go back.
+        // A fenced partition's log start may already be in the state snapshot that is sent to its
+        // copy. If it advanced here, clients would see it go back after the move.
         if log.is_closed(partition.key, catalog.version) {
             continue;
         }
@@ -299,7 +303,7 @@ fn moves(
     moves
 }
 
-/// A partition with all that retention looks at.
+/// A partition, with the settings and state that retention needs to judge it.
 #[derive(Clone, Copy)]
 pub(crate) struct Stored<'a> {
     pub catalog: &'a Catalog,
@@ -308,13 +312,13 @@ pub(crate) struct Stored<'a> {
     pub partition: &'a Partition,
     pub settled: &'a Settled,
     pub stores: &'a Stores,
-    /// The offset before which its records are in the bucket.
+    /// The offset before which the partition's records are in the bucket.
     pub packed_end: Offset,
 }
 
-/// Where retention cuts a partition.
+/// The offsets up to which retention expires and deletes a partition's records.
 pub(crate) struct Cut {
-    /// The offset before which records are beyond the topic's limits, whoever still needs them.
+    /// The offset before which records exceed the topic's limits, even if a queue still needs them.
     pub expired: Offset,
     /// The new log start.
     pub start: Offset,
@@ -332,8 +336,9 @@ impl<'a> Stored<'a> {
         self.topic.partitions[self.number as usize].first_key
     }
 
-    /// Where retention cuts the partition under these rules. Deletions go by it, and so does all
-    /// that foresees them. `measure` turns a limit into what must be kept at the caller's time.
+    /// Computes how much of the partition retention deletes under these rules. Both the deletions
+    /// and their previews use this function. `measure` turns a limit of age and size into what must
+    /// be kept at the caller's time.
     pub fn cut(&self, rules: RetentionRules, measure: impl Fn(Limit) -> Retention) -> Cut {
         let kept_from = |limit| {
             retained_from(self.partition, self.settled, &self.stores.arrival_times, &measure(limit))
@@ -378,7 +383,7 @@ fn retained_from(
     }
 }
 
-/// The oldest position that this node's partitions and jobs need.
+/// The oldest journal position that this node's partitions and jobs need.
 fn needed(log: &Log) -> Position {
     let oldest = log.partitions.iter().filter_map(Partition::oldest_position);
     oldest.chain(log.settled.pin()).min().unwrap_or(Position(u64::MAX))

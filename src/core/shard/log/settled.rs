@@ -31,9 +31,10 @@ use hutong_protocol::model::time::Time;
 pub struct Settled {
     pub manifest: Manifest,
     pub packed: Packed,
-    /// Until this time, the journal and all files stay for a backup.
+    /// Until this time, a backup needs the journal and all dense files, so none may be deleted.
     pub pinned_until: Option<Time>,
-    /// When the work on the files is planned next, besides with each check of retention.
+    /// When jobs on the dense files must be planned next. They are also planned at each check of
+    /// retention.
     pub due: Option<Time>,
     /// Whether settled records may be missing or damaged. While this is false, no search through
     /// all blocks is needed.
@@ -54,15 +55,15 @@ pub struct Settled {
     /// them to be settled.
     unsaved: BTreeMap<PartitionKey, JournalStart>,
     saving: BTreeMap<PartitionKey, JournalStart>,
-    /// The partitions whose records other members need in dense files, each with the offset up to
-    /// which they do.
+    /// The partitions that must be settled soon because other members need their records from dense
+    /// files, each with the offset up to which they do.
     pub(crate) urged: BTreeMap<PartitionKey, Offset>,
     /// Why compacted partitions aren't compacted further.
     pub waits: BTreeMap<PartitionKey, Waits>,
     pub metrics: SettledMetrics,
 }
 
-/// The first records that a partition has in the journal.
+/// The position and offset of a partition's first records in the journal.
 #[derive(Debug)]
 struct JournalStart {
     position: Position,
@@ -79,7 +80,7 @@ pub struct SettledMetrics {
     pub kept_bytes: u64,
     /// The length of the files that merges have made.
     pub merged_bytes: u64,
-    /// The size of the blocks that compaction has gone through.
+    /// The size of the blocks that compaction has processed.
     pub compacted_bytes: u64,
     /// The length of the files that were made from records of other nodes.
     pub pulled_bytes: u64,
@@ -96,7 +97,8 @@ pub struct SettledMetrics {
 /// The reason why a compacted partition isn't compacted further.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Waits {
-    /// The partition's new records are still in the journal.
+    /// The partition's new records are still in the journal, and compaction only works on dense
+    /// files.
     Settling,
     /// The partition's new records are younger than `min.compaction.lag.ms`.
     Lag,
@@ -104,8 +106,8 @@ pub enum Waits {
     Ratio,
     /// An open transaction has begun before the partition's new records, or in their block.
     Transaction,
-    /// The partition's tombstones and markers stay until all members have compacted that far. Or no
-    /// majority has confirmed the settings and the clock.
+    /// The partition's tombstones and transaction markers stay until all members have compacted
+    /// that far. Or no majority has confirmed the settings and the clock.
     Members,
     /// The partition's compaction is due, or under way.
     Turn,
@@ -149,15 +151,15 @@ pub struct Kept {
 }
 
 impl Settled {
-    /// Begins with the files that a start has found.
+    /// The state for the dense files that were found at the node's start.
     pub fn new(manifest: Manifest) -> Settled {
         let damaged = manifest.unreadable.len() as u64;
         let metrics = SettledMetrics { damaged, ..SettledMetrics::default() };
         Settled { manifest, metrics, ..Settled::default() }
     }
 
-    /// Adapts the state of the dense files to the partitions of a checkpoint from which the group
-    /// continues, its own or a snapshot's.
+    /// Adapts the state of the dense files to the checkpoint from which the group continues. That
+    /// is the group's own checkpoint, or the one in a snapshot.
     pub(crate) fn adopt(&mut self, partitions: &Partitions, packs: &packs::Store) {
         self.packed = Packed::new(packs);
         self.lacks_only_deleted = false;
@@ -182,7 +184,8 @@ impl Settled {
         self.lacks_only_deleted = are_being_deleted;
     }
 
-    /// Whether a snapshot must wait for settled records before it ends.
+    /// Whether the installation of a snapshot can't finish yet, because settled records are
+    /// missing.
     pub(crate) fn holds_up_snapshot(&self) -> bool {
         self.may_lack && !self.lacks_only_deleted
     }
@@ -201,10 +204,11 @@ impl Settled {
         self.manifest.trim_rows(places, |key| live(key).map(Partition::log_start));
     }
 
-    /// Lets the partitions forget the aborted transactions whose markers compaction has dropped.
+    /// Makes the partitions forget the aborted transactions whose markers compaction has dropped.
     ///
-    /// Each member does so for itself. An entry that told all of them would also reach a new member
-    /// that has just got the aborted records with the journal.
+    /// Each member does so for itself. If a journal entry told all members to forget them, it would
+    /// also reach a new member that has just received the aborted records with the journal, and
+    /// hasn't compacted them.
     pub(crate) fn forget_aborted(&mut self, partitions: &mut Partitions, slots: Range<usize>) {
         let with_aborted =
             partitions.within(slots).filter(|partition| partition.aborted_count() > 0);
@@ -265,7 +269,8 @@ impl Settled {
         gaps.last().map_or(start, |gap| gap.end)
     }
 
-    /// Whether no block at all covers some settled offsets behind this one, as after a lost file.
+    /// Whether some settled offsets after `offset` are in no block, not even a damaged one. That
+    /// happens when a file is lost.
     pub(crate) fn has_gap_behind(&self, partition: &Partition, offset: Offset) -> bool {
         self.may_lack && {
             let blocks = self.manifest.blocks_from(partition.key, offset);
@@ -296,7 +301,8 @@ impl Settled {
         self.unsaved.values().chain(self.saving.values()).map(|start| start.position).min()
     }
 
-    /// The offset from which a start would look for a partition's records in the journal.
+    /// The offset from which a restart would look for a partition's records in the journal,
+    /// according to the checkpoint on disk.
     pub(crate) fn saved_until(&self, partition: &Partition) -> Offset {
         let old = self.saving.get(&partition.key).or(self.unsaved.get(&partition.key));
         old.map_or(partition.journal_from(), |start| start.offset)
@@ -341,7 +347,8 @@ impl Settled {
         if end == Offset(0) {
             return None;
         }
-        // The batches that were saved from a damaged block must not count twice.
+        // Batches that were salvaged from a damaged block are listed as blocks, too, and must not
+        // count twice.
         let split = self.manifest.split(key);
         let is_whole = |block: &&Block| split.is_none_or(|split| !split.contains(&block.place()));
         let settled = match packed_end == Offset(0) && split.is_none() {
@@ -398,7 +405,7 @@ impl Log {
         is_needed
     }
 
-    /// Forgets the requests of `urge_settling` whose records have left the journal.
+    /// Forgets the requests made by `urge_settling` whose records have been settled since.
     pub(crate) fn forget_met_urges(&mut self) {
         self.settled.urged.retain(|key, until| has_in_journal(&self.partitions, *key, *until));
     }
@@ -414,9 +421,10 @@ impl Log {
         }
     }
 
-    /// Called before a segment is removed. While the shard starts, the segment's file must not be
-    /// reused if it may have old values of a compacted topic: the catalog may not know yet of a
-    /// deadline for erasing them. Nor may the files of a journal that was given up be reused.
+    /// Forbids recycling the group's segment files in two cases, and is called before a segment is
+    /// removed. The first is that the shard is starting and the file may hold old values of a
+    /// compacted topic: the catalog may not know yet of a deadline for erasing them. The second is
+    /// that the journal was discarded for a snapshot.
     #[cold]
     pub(super) fn doubt_spares(&mut self, outputs: &mut VecDeque<Output>) {
         let erasures = &mut self.settled.erasures;
@@ -432,8 +440,8 @@ impl Log {
 
     /// Notes where the runs lie in the entry that is applied next and ends at position `end`. These
     /// notes add up to an *outline* of each segment. All outlines together may take half as much
-    /// memory as the journal's recent entries. By default that lists a whole journal of the
-    /// smallest runs with which a segment is kept.
+    /// memory as the journal's recent entries. By default that is enough for a whole journal, even
+    /// if its runs have the smallest size at which a segment is still kept as a dense file.
     pub(super) fn outline(&mut self, end: Position) {
         let cached =
             self.journal.recent_from(self.applied().end).filter(|cached| cached.end == end);

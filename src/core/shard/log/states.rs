@@ -1,5 +1,5 @@
-//! The kinds of state that a Raft group keeps beside its records. Each has the shape of
-//! [`crate::replicated`].
+//! The kinds of replicated state that a Raft group keeps beside its records. Each follows the
+//! pattern that [`crate::replicated`] describes.
 //!
 //! A new kind gets a run in `journal/format`, its lines in this file, a handler in `clients`, and
 //! an arm in `turn/applied`. Appending, replaying, checkpoints and snapshots need no change.
@@ -39,11 +39,12 @@ pub struct Stores {
     pub packs: packs::Store,
     pub moves: moves::Store,
     pub arrival_times: ArrivalTimes,
-    /// The consumer groups' part of the checkpoint that is being encoded in steps.
+    /// The consumer groups' part of the checkpoint that is being encoded in time slices.
     pub(super) draft: Option<coordinator::store::Draft>,
 }
 
-/// The leader of each kind, while this node leads the group.
+/// The leader-only state for each kind of replicated state. It exists while this node leads the
+/// group.
 #[derive(Debug, Default)]
 pub struct Leaders {
     pub consumer_groups: Seat<Coordinator>,
@@ -53,31 +54,32 @@ pub struct Leaders {
     /// The state that the group's leader keeps about queues. It is only created once the shard has
     /// dealt with a share group.
     pub queues: Seat<queues::Leader>,
-    /// The partition whose seal isn't applied yet. The leader seals one at a time.
+    /// The moving partition whose fence is queued or appended, but not applied yet. The leader
+    /// fences one partition at a time.
     pub sealing: Option<PartitionKey>,
 }
 
-/// A batch of one kind of state in an entry.
+/// A batch of changes to one kind of replicated state, which goes into an entry.
 #[derive(Clone, Debug)]
 pub struct Decided {
     pub kind: StateKind,
     pub batch: Batch,
-    /// On the leader, the markers that go into the same entry.
+    /// On the leader, the transaction markers that go into the same entry.
     pub endings: Vec<Ending>,
     /// On the leader, the dead letters that go into the same entry.
     pub letters: Vec<Letters>,
-    /// On the leader, the excerpt for a copy that goes into the same entry.
+    /// On the leader, the copied range of a moving partition that goes into the same entry.
     pub excerpt: Option<Box<(PartitionKey, Excerpt)>>,
 }
 
 impl Decided {
-    /// A batch that adds nothing to partitions.
+    /// A batch of state changes that appends no records to any partition.
     pub(crate) fn new(kind: StateKind, batch: Batch) -> Decided {
         Decided { kind, batch, endings: Vec::new(), letters: Vec::new(), excerpt: None }
     }
 }
 
-/// The leader of one kind of state, as a log sees it.
+/// The log's interface to the leader of one kind of replicated state.
 pub(crate) trait Lead: Sized {
     const KIND: StateKind;
 
@@ -184,7 +186,8 @@ impl Stores {
         }
     }
 
-    /// Applies the records of a batch. The adoption of a copy changes its partition, too.
+    /// Applies a batch of state changes. If one of them adopts a moved partition's copy, that
+    /// partition changes, too.
     ///
     /// # Errors
     /// Why a record can't be decoded. Those before it are applied.
@@ -206,8 +209,8 @@ impl Stores {
         applied.map_err(|why| format!("in a record about {}, {why}", kind.name()))
     }
 
-    /// Leaves out offsets whose transaction has ended while they waited for the journal. Nothing
-    /// would ever commit or drop those.
+    /// Applies records about consumer groups. It skips staged offsets whose transaction has ended
+    /// while they waited to be appended, since nothing would ever commit or drop them.
     fn apply_consumer_groups(&mut self, records: &[u8]) -> Result<(), DecodeError> {
         for record in coordinator::Record::decode_all(records) {
             let record = record?;
@@ -241,7 +244,8 @@ impl Stores {
 }
 
 impl Leaders {
-    /// Drops all leaders, with the decisions that they still hold.
+    /// Drops the leader-only state of all kinds, including the changes that aren't queued for the
+    /// journal yet.
     pub(crate) fn resign(&mut self) {
         self.consumer_groups.leader = None;
         self.transactions.leader = None;
@@ -249,7 +253,7 @@ impl Leaders {
         self.sealing = None;
     }
 
-    /// Whether the leader that has put a batch into an entry of this term is still here.
+    /// Whether this node still has the leader of `kind` that it had in `term`.
     pub(super) fn has(&self, kind: StateKind, term: Term) -> bool {
         match kind {
             StateKind::ConsumerGroups => self.consumer_groups.is_held_in(term),
@@ -283,8 +287,9 @@ impl<L> Seat<L> {
 }
 
 impl Log {
-    /// Creates or drops a leader, so that there is one just while this node leads. Returns whether
-    /// an earlier one has gone. The requests that wait for that one get no answer from it.
+    /// Creates or drops the leader-only state `L`, so that it exists exactly while this node leads.
+    /// Returns whether the state of an earlier term was dropped. That state will never answer the
+    /// requests that wait for it.
     #[inline]
     pub(crate) fn lead<L: Lead>(&mut self, recover: impl FnOnce(&Log, Term) -> L) -> bool {
         let led = (self.is_serving() && self.replica.is_leader()).then(|| self.replica.term());
@@ -301,7 +306,8 @@ impl Log {
         std::mem::replace(L::seat(&mut self.leaders), Seat { leader, term: led }).term.is_some()
     }
 
-    /// Queues a leader's batches for the journal. Returns whether there were any.
+    /// Queues the state changes that leader `L` has decided for the journal. Returns whether there
+    /// were any.
     #[inline]
     pub(crate) fn take_decisions<L: Lead>(&mut self) -> bool {
         let Some(leader) = &mut L::seat(&mut self.leaders).leader else { return false };

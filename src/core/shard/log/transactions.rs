@@ -48,7 +48,7 @@ pub struct TransactionEnd {
 }
 
 impl Log {
-    /// Calls [`Log::lead`] for transactions. `older` tells the newest connection that was open
+    /// Calls [`Log::lead`] for transactions. `older` returns the newest connection that was open
     /// while another node may have led.
     pub(crate) fn lead_transactions(
         &mut self,
@@ -57,7 +57,8 @@ impl Log {
     ) -> bool {
         self.lead(|log, term| {
             let store = &log.stores.transactions;
-            // The transactions in the copy of a moving partition end in its source.
+            // Copies of moving partitions are left out, since the source group ends their
+            // transactions.
             let own = log
                 .partitions
                 .iter()
@@ -70,7 +71,7 @@ impl Log {
         })
     }
 
-    /// A batch of the leader of transactions was applied.
+    /// Tells the leader of transactions that its batch with this number was applied.
     pub(crate) fn transactions_applied(&mut self, batch: u64) {
         if let Some(leader) = &mut self.leaders.transactions.leader {
             leader.applied(batch, &mut self.transaction_counts.ended);
@@ -124,7 +125,8 @@ impl Log {
     }
 }
 
-/// Moves the stable offsets. The high watermarks must follow in the same step.
+/// Begins and ends the transactions of an applied entry, which moves the last stable offsets. The
+/// caller must advance the high watermarks before anything is read.
 #[inline]
 pub(crate) fn apply_edges(edges: &[Edge], partitions: &mut Partitions) {
     for edge in edges {

@@ -1,7 +1,8 @@
 //! The limits that queues put on retention, so that no unfinished record is deleted.
 //!
 //! With `hutong.retention.queues` set to `wait` or `follow`, all retention waits for a topic's
-//! share groups. By default, only a retention by age waits that the topic inherits.
+//! share groups. By default, only retention by age waits, and only if the topic inherits that limit
+//! instead of setting its own.
 
 use crate::metadata::{AlteredStart, Catalog, Reset, Subscription};
 use crate::partition::Partition;
@@ -29,7 +30,8 @@ pub(super) fn spared_from(stored: &Stored<'_>) -> Offset {
     let Stored { topic, number, partition, catalog, stores, .. } = *stored;
     let queues = &stores.queues;
     let starts = catalog.share_groups().readers(topic.id).filter_map(|(group, own)| {
-        // A queue that hasn't begun only needs the old records if it is going to begin with them.
+        // A queue that hasn't begun only needs the existing records if it will begin at the
+        // earliest offset.
         let reset = catalog.group_configs().of_share(group).reset;
         let wants_all = matches!(reset, None | Some(Reset::Earliest)) || number >= own.partitions;
         start_of(own, partition.key, number, queues).or(wants_all.then_some(0))
@@ -63,8 +65,8 @@ fn earliest(
     Some(Offset(start).min(partition.stable_offset()).max(partition.log_start()))
 }
 
-/// Where the partitions with queues would begin if retention waited for no queue. From that, each
-/// queue tells its operators how many records it holds back.
+/// The offsets at which the partitions with queues would begin if retention ignored the queues.
+/// Each queue uses this to report how many expired records it keeps from being deleted.
 #[derive(Debug, Default)]
 pub(super) struct Expiries(Vec<(PartitionKey, Offset)>);
 

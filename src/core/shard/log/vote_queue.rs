@@ -1,7 +1,7 @@
 //! The write of a group's vote file that is under way, and the one that waits for it.
 //!
-//! Only one write is under way at a time, since a crash during two could tear both slots of the
-//! file. Later votes wait, and only the last of them is written.
+//! Only one write is under way at a time, since a crash during two could tear both of the file's
+//! alternating slots. Later votes wait, and only the last of them is written.
 
 use crate::replica::Vote;
 
@@ -13,7 +13,7 @@ pub(super) struct Votes {
     pub out: Option<u64>,
     /// The next vote to write.
     pub waiting: Option<WaitingVote>,
-    /// Set if entries were cut off the journal, and the vote file on disk doesn't say so yet.
+    /// Set if the journal was truncated, and the vote file on disk doesn't say so yet.
     pub cut: Option<TruncationNote>,
     /// How many writes of the vote file are done.
     pub done: u64,
@@ -28,7 +28,7 @@ pub(super) struct WaitingVote {
     pub raft_votes: u64,
 }
 
-/// How far the vote file is in recording that entries were cut off the journal.
+/// The progress of writing a truncation of the journal to the vote file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TruncationNote {
     /// No write with the truncation has begun yet.

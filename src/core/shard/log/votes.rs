@@ -16,8 +16,8 @@ impl Log {
         self.votes.waiting = Some(WaitingVote { vote, raft_votes: earlier + 1 });
     }
 
-    /// Queues a write of the vote file for a member whose Raft doesn't run, as during a snapshot.
-    /// No other vote may be under way.
+    /// Queues a write of the vote file for a member whose Raft doesn't run, as while it installs a
+    /// snapshot. No other vote may be under way.
     pub(crate) fn vote_without_raft(&mut self, vote: Vote) {
         self.replica.step_down(vote.term);
         self.votes.waiting = Some(WaitingVote { vote, raft_votes: 0 });
@@ -28,8 +28,8 @@ impl Log {
         self.votes.out.is_none() && self.votes.waiting.is_none()
     }
 
-    /// Entries were cut off the journal at `cut`. No entry is written behind it until the vote file
-    /// says so.
+    /// Notes that the journal was truncated at `cut`. No entry is written after that position until
+    /// the vote file records the truncation.
     pub(crate) fn note_truncation(&mut self, cut: Position) {
         self.vote_file.truncation = Some(Truncation { position: cut, term: self.replica.term() });
         self.votes.cut = Some(TruncationNote::Unwritten);
@@ -37,7 +37,7 @@ impl Log {
     }
 
     /// Writes to the vote file how much of the journal is on disk, if that has changed. After a
-    /// crash, a start can then tell entries that have rotted from entries that were never written.
+    /// crash, recovery can then tell damaged entries from entries that were never written.
     pub(crate) fn note_flushed(&mut self) {
         let is_news = self.journal.flush_position() != self.vote_file.flushed;
         let (last, mut vote) = (self.last_entry(), self.vote_file.vote);
@@ -65,8 +65,8 @@ impl Log {
         self.votes.done
     }
 
-    /// Whether the vote file on disk says how much of the journal is on disk. If it doesn't, it is
-    /// written.
+    /// Whether the vote file on disk has the journal's current flush position. If it doesn't, a
+    /// write is queued.
     pub(crate) fn note_flushed_first(&mut self) -> bool {
         if self.journal.flush_position() != self.vote_file.flushed {
             self.votes.write_unless_waiting(self.vote_file.vote);
@@ -90,7 +90,7 @@ impl Log {
         Some((at, Page::copy_of(&slot)))
     }
 
-    /// The write of the vote file is done.
+    /// Notes that the write of the vote file is done. Raft and the journal may have waited for it.
     pub(crate) fn on_vote_written(&mut self) {
         self.votes.done += 1;
         for _ in 0..self.votes.out.take().unwrap_or(0) {

@@ -1,22 +1,25 @@
-//! Slows the producers of a group whose journal has grown far beyond its size, or one of whose
-//! members would never catch up otherwise.
+//! A token bucket that slows a group's producers. It is used when the journal has grown far beyond
+//! its target size, or when a lagging member would never catch up otherwise.
+//!
+//! Instead of counting tokens, it keeps the time at which the bucket will be full again.
 
 use std::time::Duration;
 
 use hutong_protocol::model::time::Time;
 
-/// Producers get this many bytes a second, however slow settling is.
+/// The lowest rate for producers in bytes a second, however slow settling is.
 const RATE_MIN: u64 = 1 << 20;
-/// Producers get this many bytes a second, however far a member is behind. A batch of the usual
-/// largest size then doesn't keep the next one waiting until it times out.
+/// The lowest rate for producers in bytes a second, however far a member is behind. At this rate, a
+/// batch of the usual largest size doesn't keep the next one waiting until it times out.
 const RATE_MIN_FOR_MEMBERS: u64 = 64 << 10;
-/// Producers may be this far ahead of the throttle's rate. So a load below that rate never waits.
+/// The bucket's capacity, as a time: producers may be this far ahead of the throttle's rate. So a
+/// load below that rate never waits.
 const BURST: Duration = Duration::from_millis(100);
 
 /// A limit on the bytes that a leader appends in a second.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct WriteThrottle {
-    /// The lower of the two limits.
+    /// The lower of `for_settling` and `for_members`, in bytes a second.
     rate: Option<u64>,
     for_settling: Option<u64>,
     for_members: Option<u64>,
@@ -28,13 +31,15 @@ pub struct WriteThrottle {
 }
 
 impl WriteThrottle {
-    /// Sets the bytes a second that settling can take, or lifts that limit.
+    /// Limits producers to the bytes a second that settling can keep up with. `None` lifts that
+    /// limit.
     pub fn set(&mut self, rate: Option<u64>) {
         self.for_settling = rate.map(|rate| rate.max(RATE_MIN));
         self.rate = self.for_settling.into_iter().chain(self.for_members).min();
     }
 
-    /// Sets the bytes a second at which the members that are behind gain, or lifts that limit.
+    /// Limits producers to the bytes a second at which lagging members can catch up. `None` lifts
+    /// that limit.
     pub(crate) fn set_for_members(&mut self, rate: Option<u64>) {
         self.for_members = rate.map(|rate| rate.max(RATE_MIN_FOR_MEMBERS));
         self.set(self.for_settling);
@@ -52,7 +57,7 @@ impl WriteThrottle {
         self.held_until.is_some()
     }
 
-    /// An entry of this size was appended.
+    /// Takes the tokens for an appended entry of this size.
     pub(crate) fn charge(&mut self, bytes: usize, now: Time) {
         self.charged_bytes += bytes as u64;
         if let Some(rate) = self.rate {

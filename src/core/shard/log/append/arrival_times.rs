@@ -1,4 +1,5 @@
-//! Adds the arrival times of a new entry's late records to that entry.
+//! Adds the arrival marks for a new entry's late records to that entry. A record is late if its
+//! timestamp is already old when it arrives.
 
 use super::Workspace;
 use crate::journal::format::RUN_BYTES;
@@ -15,18 +16,19 @@ use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Wallclock;
 
-/// The most bytes that the arrival times of so many queued batches take in an entry.
+/// The most bytes that the arrival marks for this many queued batches take in an entry.
 pub(super) fn bytes_max(batches: usize) -> usize {
     batches.min(1) * RUN_BYTES + batches * RECORD_BYTES
 }
 
-/// The oldest timestamp that a batch's header tells of.
+/// The oldest timestamp in a batch's header.
 #[inline(always)]
 pub(super) fn oldest(header: &BatchHeader) -> i64 {
     header.base_timestamp.min(header.max_timestamp)
 }
 
-/// Notes that a producer's batch with old timestamps gets this offset now.
+/// Adds an arrival mark, if one is needed, for a producer's batch with old timestamps that gets
+/// offset `from` now.
 #[inline(never)]
 pub(super) fn note_late(
     partition: &mut Partition,
@@ -42,7 +44,8 @@ pub(super) fn note_late(
     }
 }
 
-/// Notes when a mirror's batches have arrived at its source, if they came late there.
+/// Adds an arrival mark for a mirror's batches if they were late at the source cluster. The mark
+/// has the time of their arrival there.
 pub(super) fn note_mirrored(
     key: PartitionKey,
     from: Offset,
@@ -58,7 +61,8 @@ pub(super) fn note_mirrored(
     }
 }
 
-/// Adds what was noted to the entry's control items, and to their bytes.
+/// Adds the collected arrival marks to the entry, as a control item in `items` with its encoded
+/// bytes in `data`.
 #[cold]
 pub(super) fn add(
     workspace: &mut Workspace,

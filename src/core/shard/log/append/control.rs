@@ -33,7 +33,7 @@ fn encode_control(item: &ControlItem) -> Vec<u8> {
     data
 }
 
-/// The most bytes that an item takes in an entry, besides its own run.
+/// The most bytes that an item takes in an entry, besides its line in the directory of runs.
 pub(super) fn control_bytes(item: &ControlItem) -> usize {
     match item {
         // Records of consumer groups and other replicated state can be large. They are already

@@ -1,7 +1,7 @@
-//! Places a mirror's batches in a new entry. An *excerpt* is what a mirror sends for one partition:
-//! batches with their offsets, and the log end at which they fit.
+//! Places a mirror's batches in a new entry. A *copied range* is what a mirror sends for one
+//! partition: batches with their offsets, and the log end at which they fit.
 //!
-//! The run of an excerpt covers all offsets from the log end to its last batch, including those
+//! The run of a copied range covers all offsets from the log end to its last batch, including those
 //! that compaction has removed at the source. So the runs of a partition follow each other without
 //! a gap.
 
@@ -40,7 +40,8 @@ pub(super) fn place(
     let (from, all) = split(&excerpt).expect("only excerpts that were checked are queued");
     let from = Offset(from);
     let partition = log.partitions.get(slot).expect("it was just seen");
-    // An excerpt without batches has waited for its evidence in `clients/produce/mirror_trims`.
+    // A copied range without batches asks to move the log start. It has already waited for its
+    // barrier proof in `clients/produce/mirror_trims`.
     if all.is_empty() {
         if from > partition.high_watermark() {
             return MISFIT;
@@ -56,9 +57,9 @@ pub(super) fn place(
         // producer's batches.
         Some(run) => run.first == NONE && run.line.last_offset.0 + 1 == from.0,
     };
-    // A partition that has had producers takes no mirrored batches. The mirror may have been
-    // promoted, while the catalog of a new leader doesn't say so yet. The schema registry may
-    // follow the producers of the registry that had its topic before.
+    // A partition that producers have written to accepts no mirrored batches: the mirror may have
+    // been promoted, although a new leader's catalog doesn't say so yet. The schema registry is
+    // exempt, since another registry may have produced to its topic before.
     let is_of_registry = matches!(queued.answer, ProduceAnswer::Registry(_));
     if !fits || !(is_of_registry || partition.producers.is_empty()) {
         return MISFIT;

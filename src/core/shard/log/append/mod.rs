@@ -1,4 +1,4 @@
-//! The writer's turn: moves requests from the queue to the journal.
+//! Moves requests from the queue to the journal, by group commit.
 //!
 //! Everything that waits, up to a limit, becomes one entry. It holds the batches of a partition
 //! side by side, so that consumers get them as one piece. There is no batching timer. While a write
@@ -48,10 +48,10 @@ pub struct Workspace {
     /// For each partition slot, the index of its run in this entry, or `NONE`.
     run_of_slot: Vec<u32>,
     /// The batches of this entry whose offsets are already set: transaction markers, dead letters
-    /// and excerpts. They are keyed and sorted by the index of their run.
+    /// and copied ranges. They are keyed and sorted by the index of their run.
     own: Vec<(u32, own::OwnBatch)>,
     edges: Vec<Edge>,
-    /// The encoded marks for the records of this entry that came late.
+    /// The encoded arrival marks for the late records of this entry.
     arrival_times: Vec<u8>,
 }
 
@@ -62,9 +62,9 @@ enum Fate {
         base_offset: Offset,
         next: u32,
     },
-    /// The batch has its offset, and needn't be copied from the request queue into the new entry.
-    /// It is already in the journal, or the entry gets it from its list of batches whose offsets
-    /// are set, as it does a mirror's.
+    /// The batch has its offset, and isn't copied from the request queue into the new entry. Either
+    /// it is a duplicate that is already in the journal, or it is copied from `Workspace::own`, as
+    /// a mirror's batches are.
     Placed {
         base_offset: Offset,
     },
@@ -114,8 +114,9 @@ pub fn append(
         }
     }
     loop {
-        // Offsets, commands and the ends of transactions never wait for the write throttle, nor for
-        // memory. They may be needed for the next commit.
+        // Control items (committed offsets, commands and the ends of transactions) are never held
+        // back by the write throttle or by the limit on uncommitted bytes. They may be needed for
+        // the next commit.
         let is_held = log.settled.write_throttle.holds(now.time) || log.is_too_far_ahead();
         if (is_held || log.queue.is_empty()) && log.control.is_empty() {
             return;

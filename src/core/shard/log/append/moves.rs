@@ -1,4 +1,5 @@
-//! The excerpts of moving partitions in a new entry, and the batches that a move keeps out of it.
+//! Places the copied ranges of moving partitions in a new entry, and keeps batches for fenced
+//! partitions out of it.
 
 use super::Workspace;
 use super::own::{self, OwnBatch};
@@ -13,8 +14,8 @@ use hutong_protocol::kafka::record_batch::BatchHeader;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::time::Now;
 
-/// Gives a checked excerpt a run of its own. Nothing else is appended to a copy meanwhile, so the
-/// excerpt fits unless the copy was deleted.
+/// Gives a checked copied range a run of its own. Nothing else is appended to the partition's copy
+/// meanwhile, so the range fits at the log end unless the copy was deleted.
 #[cold]
 pub(super) fn place(
     (key, excerpt): &(PartitionKey, Excerpt),
@@ -29,7 +30,7 @@ pub(super) fn place(
     workspace.own.push((run, OwnBatch::Moved(excerpt.batches.clone())));
 }
 
-/// Takes the batches of closed partitions out of the request queue. They must not wait for the next
+/// Refuses the queued batches of partitions that a move has closed. They must not wait for the next
 /// entry: the move may end before it, and their producers' next batches would overtake them.
 #[cold]
 pub(super) fn take_closed(

@@ -1,6 +1,6 @@
 //! The batches in a new entry that no producer has sent: the markers of transactions, dead letters
-//! and the excerpts of mirrors and moves. They stand in front of the producers' batches of their
-//! partition.
+//! and the copied ranges of mirrors and moves. They stand in front of the producers' batches of
+//! their partition.
 
 use bytes::Bytes;
 
@@ -18,8 +18,8 @@ use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::{Offset, Term};
 use hutong_protocol::model::time::Now;
 
-/// A batch with its offset set. A transaction has a marker for each partition, so those don't
-/// allocate.
+/// A batch whose offset is set. Markers are stored inline to avoid allocations, since a transaction
+/// has one for each of its partitions.
 #[derive(Debug)]
 pub(super) enum OwnBatch {
     Marker([u8; MARKER_BYTES]),
@@ -72,8 +72,8 @@ impl Epochs<'_> {
     }
 }
 
-/// Places the transaction markers, dead letters and excerpts among `control`, the broker's own
-/// items for a new entry: each gets its offsets, and joins its partition's run.
+/// Places the transaction markers, dead letters and copied ranges that come with the `control`
+/// items of a new entry. Each gets its offsets, and joins its partition's run.
 pub(super) fn place_all(
     control: &[ControlItem],
     partitions: &Partitions,

@@ -1,8 +1,8 @@
 //! The markers and the transactional batches of a new entry.
 //!
-//! Markers stand in front of the batches of their partition. The leader has ended their
-//! transactions before, so batches of those that still wait are refused, and the batches of a
-//! producer's next transaction follow the marker of its last one.
+//! Markers are placed before the producers' batches of their partition. That order is safe because
+//! the leader has already ended the markers' transactions. So queued batches of those transactions
+//! are refused, and the batches of a producer's next transaction follow the marker of its last one.
 
 use super::{Destination, Fate, Workspace, own, place};
 use crate::journal::format::RUN_BYTES;

@@ -1,8 +1,8 @@
-//! Encodes a large checkpoint in steps, while entries are appended and applied. The unfinished
-//! checkpoint is a *draft*.
+//! Encodes a large checkpoint in time slices, while entries are appended and applied. The
+//! unfinished checkpoint is a *draft*.
 //!
-//! Only partitions and consumer groups are encoded in steps. A partition or consumer group that is
-//! about to change is encoded first, so the checkpoint has the state of a single moment. The order
+//! Only partitions and consumer groups are encoded in time slices. As in copy-on-write, one that is
+//! about to change is encoded first. So the checkpoint has the state of a single moment. The order
 //! of partitions doesn't matter.
 
 use super::schedule::Draft;
@@ -94,7 +94,7 @@ impl Log {
         }
     }
 
-    /// Drops a checkpoint that isn't written yet, because the group's journal is given up.
+    /// Drops a checkpoint that isn't written yet, because the group's journal is discarded.
     pub(crate) fn drop_checkpoint(&mut self) {
         self.partitions.draft = None;
         self.stores.draft = None;

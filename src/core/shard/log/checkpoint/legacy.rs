@@ -1,4 +1,5 @@
-//! Reads the body of a checkpoint from below level 3: its parts in a fixed order, without tags.
+//! Reads the body of a checkpoint from below feature level 3: its parts in a fixed order, without
+//! tags.
 
 use super::{Checkpoint, read_sized};
 use crate::metadata::Catalog;

@@ -9,7 +9,7 @@
 //! last checkpoint.
 //!
 //! - `schedule`: when the next checkpoint is taken and written
-//! - `draft`: encodes a checkpoint in steps
+//! - `draft`: encodes a checkpoint in time slices
 //! - `sections`: the body of a checkpoint, in tagged sections
 //! - `legacy`: reads the body of older releases
 
@@ -57,7 +57,7 @@ pub struct Owner {
     pub cluster_tag: ClusterTag,
 }
 
-/// The state that is written, borrowed from a log or from a [`Checkpoint`].
+/// The state that a checkpoint encodes, borrowed from a log or from a [`Checkpoint`].
 struct Content<'a> {
     applied: Chain,
     partitions: &'a Partitions,
@@ -98,7 +98,7 @@ impl Checkpoint {
         known.collect()
     }
 
-    /// Encodes the checkpoint, without an owner.
+    /// Encodes the checkpoint, without the section that names its Raft group and cluster.
     pub fn encode(&self) -> Vec<u8> {
         let Checkpoint { applied, partitions, stores, members, catalog } = self;
         let (unapplied, catalog) = (BTreeMap::new(), catalog.as_ref());
@@ -187,7 +187,7 @@ impl<'a> Content<'a> {
     }
 }
 
-/// Appends what `write` appends, with its length as u64 in front.
+/// Appends the output of `write`, with its length as a u64 in front.
 fn put_sized(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
     let at = out.len() + 8;
     out.extend([0; 8]);
@@ -195,7 +195,7 @@ fn put_sized(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
     end_sized(out, at);
 }
 
-/// Writes the length of the bytes from `at` on in front of them.
+/// Fills in the length of `out[at..]`, in the eight bytes before `at`.
 fn end_sized(out: &mut [u8], at: usize) {
     let length = (out.len() - at) as u64;
     out[at - 8..at].copy_from_slice(&length.to_le_bytes());
@@ -206,7 +206,7 @@ fn read_sized<'a>(reader: &mut Reader<'a>) -> Result<&'a [u8], &'static str> {
     length.and_then(|length| reader.take(length).ok()).ok_or("it ends too early")
 }
 
-/// The owner that an intact checkpoint names, if it names one.
+/// The Raft group and cluster that an intact checkpoint names, if it has that section.
 pub fn owner_of(bytes: &[u8]) -> Option<Owner> {
     let body = bytes.get(HEADER_BYTES..)?;
     let has_sections = bytes[0..4] == MAGIC && u32_at(bytes, 8) == sections::VERSION;

@@ -48,7 +48,7 @@ pub struct CheckpointState {
     distance: u64,
     /// A checkpoint that isn't written yet.
     pub(super) taken: Option<TakenCheckpoint>,
-    /// A checkpoint that was taken, and is still being encoded in steps.
+    /// A checkpoint that was taken, and is still being encoded in time slices.
     pub(super) draft: Option<Box<Draft>>,
     writing: bool,
     failed: bool,
@@ -70,7 +70,8 @@ impl CheckpointState {
         !self.is_writing() && applied >= self.due
     }
 
-    /// Keeps a checkpoint that was taken after this entry.
+    /// Keeps an encoded checkpoint until it can be written. `until` is the last entry that it
+    /// covers.
     pub fn take(&mut self, until: Chain, bytes: Bytes) {
         self.taken = Some(TakenCheckpoint { until, bytes });
     }

@@ -129,7 +129,7 @@ mod tests {
     use hutong_protocol::model::release::FeatureLevel;
     use hutong_protocol::model::time::Wallclock;
 
-    /// A checkpoint that needs each section.
+    /// A checkpoint with enough state to need several sections.
     fn whole() -> Checkpoint {
         let mut checkpoint = Checkpoint::before_all(Members::formed(vec![NodeId(1)]));
         checkpoint.catalog = Some(Catalog::new(1, &[NodeId(1)], FeatureLevel::NEWEST));
@@ -160,7 +160,8 @@ mod tests {
             .collect()
     }
 
-    /// Why a file with a right checksum is refused after this change of its sections.
+    /// The error for a checkpoint whose sections were altered by `change`, but whose checksum is
+    /// right.
     fn refusal(change: impl FnOnce(&mut Vec<(u32, Vec<u8>)>)) -> String {
         let mut file = whole().encode();
         let mut sections = sections_of(&file);

@@ -1,5 +1,5 @@
-//! Follows the commands that concern single topics. To read all topics after each of them would
-//! make the time for many new topics grow with the square of their number.
+//! Updates `Erasures` incrementally for commands that concern a single topic. Reading all topics
+//! after each command would make the creation of many topics take quadratic time.
 
 use super::{Erasures, erasure_of, has_letter_source, keys_in};
 use crate::dense::remains::Erasure;
@@ -7,13 +7,14 @@ use crate::metadata::{Applied, Catalog, Topic};
 use crate::moves;
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 
-/// The most partitions of a new or deleted topic that are listed or removed one by one. For more, a
-/// whole reading is faster.
+/// The most partitions of a new or deleted topic that are added or removed one by one. For more,
+/// reading the whole catalog is faster.
 const ONE_BY_ONE_MAX: usize = 16_384;
 
 impl Erasures {
-    /// Takes in the change that the catalog's last command has made. Whatever isn't handled here
-    /// leaves the version behind, so that [`Erasures::follow`] reads the whole catalog.
+    /// Applies the change that the catalog's last command has made. For a command that isn't
+    /// handled here, `seen_version` stays out of date, so that [`Erasures::follow`] reads the whole
+    /// catalog.
     pub fn follow_command(
         &mut self,
         catalog: &Catalog,
@@ -60,7 +61,8 @@ impl Erasures {
             | Applied::AccessChanged => {}
             _ => return,
         }
-        // Only a whole reading changes the rule for reusing segment files.
+        // Only a read of the whole catalog changes the rule for recycling segments. So the version
+        // stays out of date if the group has got its first deadline, or lost its last.
         if self.has_deadline() == had_deadline {
             self.seen_version = catalog.version;
         }
