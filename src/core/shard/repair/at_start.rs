@@ -1,26 +1,29 @@
-//! Repairs damage that a node finds when it starts, behind its last checkpoint. It needs every
-//! entry from there on.
+//! Repairs damage that a starting node finds in a journal after its last checkpoint. The node needs
+//! every entry from there on.
 //!
 //! A node must not take part in a group without entries that it once had on disk. It has
 //! acknowledged them, and others may have counted that towards a majority. So the damaged entry is
 //! replaced before the group is opened. Other nodes are asked for it by the entry that comes before
 //! it.
 //!
-//! What lay here can be recognized by the entries behind the damage. The first intact one names the
-//! checksum of the entry before it, and so on back to the damage. So entries from another node that
-//! lead up to it are what lay here, byte for byte, committed or not. Any node that has them may
-//! give them, even one that waits for a repair itself (`held`). Each may give a part (`gather`). An
-//! intact entry that continues the chain of checksums from the checkpoint is called *believed*.
+//! The entries after the damage identify the original ones. The first intact entry names the
+//! checksum of the entry before it, and so on back to the damage. So if another node's entries
+//! chain up to that intact entry, they are the originals byte for byte, committed or not. Any node
+//! that has them may send them, even one that waits for a repair itself (`held`). Several nodes may
+//! each send a part (`gather`). An intact entry that continues the checksum chain from the
+//! checkpoint is called *believed*.
 //!
-//! The entries around the damage may never have been committed: this node led once, and no other
-//! node had them. Then the others have different entries from some point on, behind the last one
-//! that both journals share. Such an entry is taken if it is known to be committed. It is also
-//! taken from a leader whose term isn't older than the last term this node knows, since a running
-//! follower would give up its own entries for that leader as well. So the leader needs no majority
-//! for the entry, which it may not have until this node is open. The new entries overwrite the old
-//! ones. The vote file notes that cut first, so that a shorter journal doesn't look like a loss.
+//! The entries around the damage may never have been committed, if this node led once and no other
+//! node got them. Then the other journals diverge from this one after the last entry that they
+//! share. A diverging entry is accepted if it is known to be committed. It is also accepted from a
+//! leader whose term isn't older than the last term this node knows, since a running follower would
+//! truncate its own entries for that leader as well. So the leader needn't commit the entry first,
+//! which it may be unable to do until this node has opened the group. The new entries overwrite the
+//! old ones. The vote file records that truncation first, so that a shorter journal doesn't look
+//! like a loss.
 //!
-//! The last believed entries may also be old ones that the disk has brought back (`stale`).
+//! The last believed entries may also be truncated ones whose replacement the disk has lost
+//! (`stale`).
 //!
 //! Damage in the very last entries may have no intact entry behind it, and no copy (`doubt`).
 //!
@@ -29,8 +32,8 @@
 //! leads the group, which shows that they can do without this node and without the entries it could
 //! still give them.
 //!
-//! While a node waits, it answers others that ask for entries (`held`). Running nodes can't ask it,
-//! so it asks them what they lack and gives them that (`give_held`).
+//! While a node waits for a repair, it answers others that ask for entries (`held`). Running nodes
+//! can't ask it, so it asks them which entries are damaged there, and sends those (`give_held`).
 
 use crate::journal::format::{Entry, EntryHead, SEGMENT_HEADER_BYTES, SegmentHeader};
 use crate::journal::reader::{Behind, scan};
@@ -52,7 +55,8 @@ pub use doubt::Doubt;
 pub use gather::Gathered;
 use gather::Row;
 
-/// The parts of an intact entry that are needed to check the entry behind it.
+/// An intact entry that continues the checksum chain from the checkpoint. It has the fields that
+/// are needed to check the next entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Believed {
     /// The first position after the entry.
@@ -71,7 +75,7 @@ pub struct DamageAtStart {
     /// The intact entries before the damage. The first is the last one that the checkpoint covers.
     pub believed: Vec<Believed>,
     /// An intact entry that lies behind the damaged ones in this node's journal. It becomes `None`
-    /// if another node's entries show that it was never committed and must be cut off.
+    /// if another node's entries show that it was never committed and must be truncated.
     pub later: Option<Later>,
     /// Set if no later entry proves that the damaged one was on disk.
     pub doubt: Option<Doubt>,
@@ -88,37 +92,32 @@ pub trait OtherNode {
 
     /// Where the other node's journal of a group begins, or position 0 if it has none.
     ///
-    /// # Errors
-    /// A sentence, if the node can't be asked, or is too busy to look for entries.
+    /// An error message, if the node can't be asked, or is too busy to look for entries.
     fn journal_start(&mut self, group: RaftGroupId) -> Result<Position, String>;
 
     /// Returns the entry that follows a place if it is known to be committed there. A node that
     /// leads the group in this term or a later one returns any entry that follows.
     ///
-    /// # Errors
-    /// A sentence, if the node can't be asked.
+    /// An error message, if the node can't be asked.
     fn led(&mut self, place: JournalPlace, term: Term) -> Result<Option<Vec<u8>>, String>;
 
-    /// Returns the entry that follows a place there, committed or not.
+    /// Returns the entry that follows a place in the other node's journal, committed or not.
     ///
-    /// # Errors
-    /// A sentence, if the node can't be asked.
+    /// An error message, if the node can't be asked.
     fn held(&mut self, place: JournalPlace) -> Result<Result<Vec<u8>, NotHeld>, String>;
 }
 
 /// Another node, which may be running, to which this node gives the entries that are damaged there.
 pub trait RunningNode {
-    /// The places of a group that are damaged there and that no running node can repair.
+    /// The places in the other node's journal of a group that are damaged, and that no running node
+    /// can repair.
     ///
-    /// # Errors
-    /// A sentence, if the node can't be asked.
+    /// An error message, if the node can't be asked.
     fn damaged(&mut self, group: RaftGroupId) -> Result<Vec<JournalPlace>, String>;
 
-    /// Gives the other node the entry that lies here at a place where its own is damaged, committed
-    /// or not.
+    /// Sends the other node this node's entry for one of its damaged places, committed or not.
     ///
-    /// # Errors
-    /// A sentence, if the entry can't be given.
+    /// An error message, if the entry can't be sent.
     fn give(&mut self, place: JournalPlace, entry: &[u8]) -> Result<(), String>;
 }
 
@@ -132,7 +131,7 @@ pub enum Repaired {
     /// The node has trimmed the entry and leads the group, so it can give a snapshot.
     Trimmed,
     /// The other node was the last voter to report that it has no copy of the damaged last entries,
-    /// so they are cut off now.
+    /// so they are truncated now.
     CutOff,
 }
 
@@ -156,10 +155,10 @@ impl DamageAtStart {
         layout(self.segment_bytes).entry_start(self.last().end)
     }
 
-    /// Asks a node for what is damaged, and writes what it gives.
+    /// Asks another node for the damaged entries, and writes those that it sends.
     ///
-    /// # Errors
-    /// A sentence, if the node can't be asked, its journal differs, or the disk can't be written.
+    /// An error message, if the node can't be asked, its journal differs, or the disk can't be
+    /// written.
     pub fn repair(
         &mut self,
         source: &mut dyn SegmentSource,
@@ -188,7 +187,7 @@ impl DamageAtStart {
         self.put_row(&run, write)
     }
 
-    /// Writes the entries that once lay behind the last believed one.
+    /// Writes fetched copies of the original entries back after the last believed entry.
     fn put_row(&self, row: &Row, write: &mut Write<'_>) -> Result<Repaired, String> {
         let mut before = self.last().end;
         for (position, bytes) in row {
@@ -211,9 +210,9 @@ impl DamageAtStart {
             entry.end() > later.position || index >= later.index || term > later.term
         };
         if let Some(later) = self.later.filter(rules_out) {
-            // The fetched entry rules out the intact entry behind the damage, which is cut off. The
-            // vote file notes that with a term above the removed entry's, since only the leader of
-            // a later term can have replaced it.
+            // The fetched entry conflicts with the intact entry after the damage, so that one is
+            // truncated. The vote file records the truncation with a term above the removed
+            // entry's, since only the leader of a later term can have replaced it.
             let term = term.max(self.term).max(Term(later.term.0.saturating_add(1)));
             self.note_cut(Some(Truncation { position: before, term }), write)?;
             self.later = None;
@@ -238,9 +237,9 @@ impl DamageAtStart {
         Ok(())
     }
 
-    /// Writes an entry behind one that ends at `before`. If it lies in the next segment, the unused
-    /// rest of this segment is made to begin with zeros, as a journal does it. Otherwise recovery
-    /// would find an entry there that was never committed, and believe it.
+    /// Writes an entry after the one that ends at `before`. If the new entry lies in the next
+    /// segment, zeros are written at the start of this segment's unused rest, as the journal itself
+    /// does. Otherwise recovery could find an old, uncommitted entry there, and accept it.
     fn put(
         &self,
         before: Position,
@@ -258,8 +257,8 @@ impl DamageAtStart {
         Ok(())
     }
 
-    /// Writes entries that are committed elsewhere, or that a leader has. They replace entries that
-    /// were never committed here, or damage in several places.
+    /// Fetches and writes entries that the other node knows to be committed, or that it has as the
+    /// leader. They replace entries that were never committed here, or damage in several places.
     fn take_led(
         &mut self,
         source: &mut dyn SegmentSource,
@@ -285,9 +284,9 @@ impl DamageAtStart {
         Ok(if written > 0 { Repaired::Entries(written) } else { Repaired::Nothing })
     }
 
-    /// Finds the entry that belongs where the damage is. Otherwise finds the first entry that
-    /// differs, behind the last one that both nodes have, and forgets the entries here from there
-    /// on.
+    /// Fetches the entry that belongs where the damage is. If the other node has none, the journals
+    /// have diverged earlier. It then returns the other node's entry after the last shared one, and
+    /// forgets this node's entries from there on.
     fn find(
         &mut self,
         source: &mut dyn SegmentSource,
@@ -297,10 +296,10 @@ impl DamageAtStart {
         if let Some(found) = self.ask_behind(last, other)? {
             return Ok(Some(found));
         }
-        // Find the last entry that this journal shares with the asked node's. That node has a
-        // successor for each shared entry, and none for this journal's last intact one. So the
-        // search goes backwards from the last entry, in steps that double, until the node has a
-        // successor. Then it checks the entries in between one by one, from the last.
+        // An exponential search for the last entry that this journal shares with the asked node's.
+        // That node has a successor for each shared entry, and none for this journal's last intact
+        // one. So the search goes backwards from the last entry, in steps that double, until the
+        // node has a successor. Then it checks the entries in between one by one, from the last.
         let mut step = 1;
         let mut first = last;
         while first > 0 {
@@ -368,7 +367,7 @@ impl DamageAtStart {
     }
 
     /// Whether the next entry on this disk continues the chain behind `last`, and isn't left over
-    /// from before entries were cut off.
+    /// from before a truncation.
     fn goes_on(&self, last: &Believed, source: &mut dyn SegmentSource) -> bool {
         let (at, previous_crc) = (last.end, Some(last.crc));
         let place = JournalPlace { group: self.group, at, previous_crc };
@@ -387,11 +386,10 @@ impl DamageAtStart {
     }
 }
 
-/// Writes the headers of segments again that the disk can't read. This needs no other node, since
-/// a header only repeats the file's name. Returns these segments.
+/// Rewrites the segment headers that the disk can't read, and returns those segments. This needs no
+/// other node, since a header only repeats what the file's name and the configuration say.
 ///
-/// # Errors
-/// A sentence, if the disk can't be written.
+/// An error message, if the disk can't be written.
 pub fn rewrite_headers(
     config: &ShardConfig,
     files: &GroupFiles,
@@ -414,8 +412,8 @@ pub fn rewrite_headers(
     Ok(rewritten)
 }
 
-/// Reads the entry behind a place from the files of a group. A node can give it to others even
-/// before the group is open. It may never have been committed.
+/// Reads the entry that follows a place directly from a group's files, so a node can send it to
+/// others even before the group is open. The entry may never have been committed.
 pub fn held(
     source: &mut dyn SegmentSource,
     segment_bytes: u64,
@@ -444,11 +442,10 @@ pub fn held(
     })
 }
 
-/// Gives another node the entries of a group that are damaged there, as far as these files have
-/// them.
+/// Sends another node the entries of a group that are damaged there, as far as this node's files
+/// have them.
 ///
-/// # Errors
-/// A sentence, if the node can't be asked.
+/// An error message, if the node can't be asked.
 pub fn give_held(
     source: &mut dyn SegmentSource,
     segment_bytes: u64,

@@ -29,8 +29,8 @@ pub(crate) struct EntryScan {
 pub(crate) enum Scanned {
     /// The search needs this read, which lies within one segment.
     Read { position: Position, bytes: usize },
-    /// The intact entries that follow, from the front of the page to `end`. Each continues the
-    /// chain of checksums.
+    /// The intact entries that follow, from the front of the buffer to `end`. Each continues the
+    /// checksum chain.
     Entries { page: Page, heads: Vec<EntryHead>, end: Position },
     /// An entry should follow, but there is no intact one.
     Bad {
@@ -68,9 +68,8 @@ impl EntryScan {
         journal.segment_end(self.reading).min(limit)
     }
 
-    /// Continues a scan of the journal with the page that was read, like `on_read`. In addition, an
-    /// intact entry counts as damaged if it isn't part of the group's log, because it was once cut
-    /// off.
+    /// Continues a scan with the buffer that was read, like `on_read`. In addition, an intact entry
+    /// counts as damaged if it is stale: it was once truncated, and isn't part of the group's log.
     pub(crate) fn on_judged_read(
         &mut self,
         own: &RaftGroup,
@@ -89,7 +88,7 @@ impl EntryScan {
         }
     }
 
-    /// Continues with the page that was read, or with `None` if the disk failed to read it.
+    /// Continues a scan with the buffer that was read, or with `None` if the read failed.
     pub(crate) fn on_read(
         &mut self,
         journal: &Journal,

@@ -1,10 +1,11 @@
-//! Takes entries of which no other node knows that they are committed. A node that waits at its own
-//! start for a repair (`at_start`) asks what is damaged here, and gives what it has of that. A node
-//! that has just started, or waits for a snapshot, is asked.
+//! Repairs damaged entries from copies whose sender doesn't know whether they are committed. Such
+//! copies come in two ways. A node that waits for a repair at its own start (`at_start`) asks what
+//! is damaged here, and sends the entries that it has. And a node that has just started, or waits
+//! for a snapshot, is asked for them.
 //!
-//! The giver can't know what is committed. It may have an entry of an old leader that was replaced
-//! by another. So an entry is only taken if this node knows its term to be the right one, or if it
-//! has the checksum that the damaged entry's own header or the next entry names.
+//! The sender may have an old leader's entry that was later replaced. So a copy is only accepted if
+//! this node knows its term to be the right one, or if it has the checksum that the damaged entry's
+//! own header or the next entry names.
 
 use bytes::Bytes;
 
@@ -89,8 +90,8 @@ impl Repair<'_> {
         }
     }
 
-    /// The damaged place itself doesn't prove that this entry lay there, so the entry behind it is
-    /// read.
+    /// Reads the entry after a fetched one, to see whether it names the fetched entry's checksum.
+    /// That is needed if the damaged bytes don't prove that the fetched entry lay there.
     pub(super) fn scan_behind(&mut self, index: GroupIndex, at: Position, came: FetchedEntry) {
         let own = self.groups.at_mut(index);
         let group = own.log.id;

@@ -1,11 +1,12 @@
-//! Finds journal entries whose bytes have rotted on this node's disk, and fetches them again from
-//! other nodes.
+//! Finds journal entries that are damaged on this node's disk, as by bit rot, and fetches them
+//! again from other nodes.
 //!
 //! The journals of a group are the same on all its nodes, byte for byte. So an entry that is
 //! damaged here lies undamaged at the same position of another node.
 //!
 //! - `scrub`: reads all journals slowly, to find damaged entries
-//! - `trace`: proves old entries by those behind them, and finds the stale ones among them
+//! - `trace`: verifies old entries by following the checksum chain to later ones, and finds stale
+//!   entries
 //! - `replace`: asks other nodes for a damaged entry, and writes it again
 //! - `given`: accepts an entry from a node that doesn't know whether it is committed
 //! - `questions`: answers questions of other nodes and tools about the journals of this shard
@@ -68,9 +69,10 @@ pub struct Repairs {
     traces: BTreeMap<TraceId, Trace>,
     /// The reads for backups that are under way. One that fails shows where to look for damage.
     pub(crate) backup_reads: Vec<BackupRead>,
-    /// Repairs that have ended since the fetches were last told, and whether each one succeeded.
+    /// The repairs that have ended since the waiting readers were last told, and whether each one
+    /// succeeded.
     outcomes: Vec<Outcome>,
-    /// When the next repair needs attention.
+    /// When a repair must be continued next.
     due: Option<Time>,
     pub scrub: Scrub,
     pub metrics: RepairMetrics,
@@ -110,7 +112,7 @@ pub struct Outcome {
     pub repaired: bool,
 }
 
-/// A place where an entry should lie but doesn't.
+/// A place in a journal where an entry is damaged or missing.
 #[derive(Debug)]
 struct Damage {
     /// The checksum of the entry before the damaged one, if known.
@@ -136,8 +138,8 @@ enum State {
     Comparing {
         came: FetchedEntry,
     },
-    /// The place itself doesn't prove that this entry lay there. The entry behind it may, and is
-    /// being read.
+    /// The damaged bytes don't prove that the fetched entry is the one that lay there. The next
+    /// entry may prove it by naming its checksum, and is being read.
     Proving {
         came: FetchedEntry,
     },
@@ -186,7 +188,7 @@ enum Reading {
         group: RaftGroupId,
         at: Position,
     },
-    /// Reads what follows an entry that may belong to `at`.
+    /// A read of the entry after a fetched one, to prove that the fetched entry belongs at `at`.
     Behind {
         scan: EntryScan,
         at: Position,
@@ -233,8 +235,8 @@ impl Repairs {
         }
     }
 
-    /// Sets whether there are other nodes. When the first one joins, it is asked for the entries
-    /// that were given up because there was nobody to ask.
+    /// Sets whether there are other nodes. When the first one joins, it is asked for the damaged
+    /// entries that couldn't be repaired because there was nobody to ask.
     pub fn has_others(&mut self, has_others: bool) {
         if std::mem::replace(&mut self.has_others, has_others) || !has_others {
             return;
@@ -263,7 +265,8 @@ impl Repairs {
         self.due.is_some_and(|due| due <= now)
     }
 
-    /// The read of a group's journal from a position on. Its purpose is kept until it is done.
+    /// Builds the request to read a group's journal from a position on, and remembers the read's
+    /// purpose until it is done.
     fn read(&mut self, own: &RaftGroup, from: Position, bytes: usize, reading: Reading) -> Output {
         self.next_read += 1;
         let read = ReadId { purpose: ReadFor::Repair, number: self.next_read };

@@ -16,8 +16,8 @@ use hutong_protocol::model::position::{Position, Term};
 pub(super) enum Wanted {
     /// The next entry, if it is committed.
     Entry,
-    /// The next entry if it is committed. If this node leads in that term or a later one, any entry
-    /// that is on this disk.
+    /// The next entry if it is committed. If this node leads in the given term or a later one, the
+    /// next entry that is on this disk, committed or not.
     Led(Term),
     /// The next entry that is on this disk, committed or not.
     Held,
@@ -36,8 +36,8 @@ impl Wanted {
     }
 }
 
-/// Whether this node leads a group in that term or a later one. Then any node that knows of no
-/// later term follows this node's journal.
+/// Whether this node leads a group in `term` or a later one. Then any node that knows of no later
+/// term follows this node's journal.
 pub fn leads_since(group: &RaftGroup, term: Term) -> bool {
     group.log.replica.is_leader() && group.log.replica.term() >= term
 }
@@ -48,7 +48,7 @@ pub fn gives_snapshot(group: &RaftGroup, place: &JournalPlace) -> bool {
 }
 
 impl Repair<'_> {
-    /// A question arrived.
+    /// Handles a peer's query about a journal, and starts the disk read for the answer.
     pub(crate) fn on_journal_question(&mut self, question: JournalQuestion, reply: ReplyTo) {
         let (mut place, wanted) = match question {
             JournalQuestion::Entry(place) => (place, Wanted::Entry),
@@ -85,7 +85,8 @@ impl Repair<'_> {
         self.answer_question(scan, scanned, reply, wanted);
     }
 
-    /// Tells the reason for a refusal, if the kind of answer has room for one.
+    /// Refuses a query. Only an answer with checksums has a field for the reason, and the others
+    /// stay empty.
     fn refuse_question(&mut self, reply: ReplyTo, wanted: Wanted, why: NoSums) {
         self.peers.answer(reply, |out| match wanted {
             Wanted::Sums => put_sums(Err(why), out),
@@ -93,7 +94,7 @@ impl Repair<'_> {
         });
     }
 
-    /// The read for an answer is done. `None` means that the disk failed.
+    /// Handles a finished read for a peer's query. `page` is `None` if the disk failed.
     pub(super) fn on_question_read(
         &mut self,
         mut scan: EntryScan,
@@ -106,15 +107,15 @@ impl Repair<'_> {
             return self.refuse_question(reply, wanted, NoSums::NotHere);
         };
         let scanned = match wanted {
-            // The asking node checks a possibly uncommitted entry against its own journal. It can't
-            // be judged here, since this group may have no Raft now.
+            // The asking node checks a possibly uncommitted entry against its own journal. This
+            // node can't check whether the entry is stale, since its Raft may not be running.
             Wanted::Held => scan.on_read(&own.log.journal, wanted.limit(own), page),
             _ => scan.on_judged_read(own, wanted.limit(own), page),
         };
         self.answer_question(scan, scanned, reply, wanted);
     }
 
-    /// Answers the question, or reads more.
+    /// Answers a peer's query about a journal, or starts the next disk read for it.
     fn answer_question(
         &mut self,
         scan: EntryScan,

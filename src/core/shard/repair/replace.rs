@@ -22,7 +22,7 @@ use hutong_protocol::model::time::{Now, Time};
 
 impl Repairs {
     /// Reports that no intact entry follows the one that ends at `at`. Returns whether a repair may
-    /// succeed. Then readers should wait, and are told how it ends.
+    /// succeed. If so, readers should wait until they are told its outcome.
     pub fn damaged(
         &mut self,
         group: &RaftGroup,
@@ -85,7 +85,7 @@ impl Repairs {
         is_repairable
     }
 
-    /// Forgets the damaged places of a group whose journal was given up.
+    /// Forgets the damaged places of a group whose journal was discarded.
     pub fn forget(&mut self, group: RaftGroupId) {
         let gone: Vec<_> = self.places.keys().copied().filter(|(of, _)| *of == group).collect();
         for (TraceId { group, start: at }, _) in
@@ -118,7 +118,8 @@ impl Repairs {
         }
     }
 
-    /// Notes that no node has a damaged entry now, and sets the time at which they are asked again.
+    /// Notes that no node has a damaged entry now. The nodes are asked again after an exponential
+    /// backoff.
     fn give_up(&mut self, group: RaftGroupId, at: Position, now: Time) {
         let Some(damage) = self.places.get_mut(&(group, at)) else { return };
         let pause = PAUSE_MIN.saturating_mul(1 << damage.rounds.min(10)).min(PAUSE_MAX);
@@ -230,7 +231,8 @@ pub(super) fn check(
 }
 
 impl Repair<'_> {
-    /// Continues the repairs.
+    /// Continues the traces and repairs that are due, by asking the next node for each damaged
+    /// entry.
     pub fn go_on(&mut self, now: Time) {
         self.trace_on(now);
         let keys: Vec<_> = self.repairs.places.keys().copied().collect();
@@ -297,8 +299,8 @@ impl Repair<'_> {
         let is_first = damage.rounds == 0;
         if !damage.asked.is_empty() && damage.previous_crc.is_some() && own.minds_others() {
             // No node has sent a successor of the entry before the damage. That entry may itself be
-            // wrong: one that was cut off, and that the disk still returns. A check of the chain of
-            // checksums (`trace`) finds that out.
+            // wrong: one that was truncated, and that the disk still returns. A check of the chain
+            // of checksums (`trace`) finds that out.
             self.repairs.trace_up_to(own, at, FoundBy::Comparison);
         }
         self.repairs.give_up(group, at, now);
@@ -313,7 +315,8 @@ impl Repair<'_> {
         false
     }
 
-    /// Another node answered. `None` means that it doesn't have the entry.
+    /// Handles another node's answer to the request for an entry. `bytes` is `None` if that node
+    /// doesn't have it.
     pub(crate) fn on_entry(
         &mut self,
         from: NodeId,
@@ -389,7 +392,8 @@ impl Repair<'_> {
     pub(super) fn put_back(&mut self, index: GroupIndex, at: Position, came: FetchedEntry) {
         let own = self.groups.at_mut(index);
         // A segment's first entry may be reported twice: at its own position, and at the end of the
-        // entry before it. The second repair begins again, and then finds it whole.
+        // entry before it. If the first repair is already writing it, the second one starts over,
+        // and then finds the entry intact.
         let mut places = self.repairs.places.iter();
         let is_being_written = places.any(|((group, _), other)| match other.state {
             State::Writing { position, .. } => (*group, position) == (own.log.id, came.position),
@@ -408,7 +412,7 @@ impl Repair<'_> {
         self.groups.at_mut(index).log.give_out(self.outputs);
     }
 
-    /// The write of a repaired entry is done.
+    /// Completes a repair once its entry is written.
     pub(crate) fn on_repaired(&mut self, group: RaftGroupId, write: WriteId) {
         let Some(own) = self.groups.get_mut(group) else { return };
         own.log.journal.on_repaired(write);
@@ -432,7 +436,7 @@ impl Repair<'_> {
         self.outputs.push_back(Output::Log { level: LogLevel::Warn, line });
     }
 
-    /// A read that this module asked for is done.
+    /// Passes a finished read to the repair, trace, scrub or query that has asked for it.
     pub(crate) fn on_repair_read(&mut self, read: ReadId, page: Option<Page>, now: Now) {
         match self.repairs.reads.remove(&read) {
             Some(Reading::Compare { group, at }) => self.on_compared(group, at, page, now),
@@ -447,8 +451,8 @@ impl Repair<'_> {
     }
 }
 
-/// The entry as a page. The bytes behind it, up to the end of its block, are set to zero, whatever
-/// the other node sent there.
+/// Copies an entry into a buffer for writing. The bytes after it, up to the end of its disk block,
+/// are set to zero, whatever the other node sent there.
 fn page_of(position: Position, bytes: &[u8]) -> Page {
     let used = Entry::of_page(bytes, position).used_bytes();
     Page::build(bytes.len(), |into| {

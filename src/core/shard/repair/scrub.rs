@@ -18,8 +18,8 @@ use hutong_protocol::model::time::{Now, Time};
 /// The pause between two rounds through all journals.
 pub(crate) const SCRUB_PAUSE: Duration = Duration::from_secs(3600);
 
-/// If a round takes longer than this, a start begins somewhere in the middle of it. Otherwise a
-/// node that is restarted regularly would never read its last journals.
+/// If a round of the scrub takes longer than this, the first round after a restart begins at a
+/// random segment. Otherwise a node that is restarted regularly would never read its last journals.
 const LONG_ROUND_SECONDS: u64 = 600;
 
 /// How long the scrub waits before it checks again whether the shard serves.
@@ -45,10 +45,10 @@ pub struct Scrub {
     /// Where the scrub continues in the current group. `None` is the beginning of its journal.
     place: Option<JournalPlace>,
     /// The first of the entries that the scrub has read last, and that aren't proven yet to belong
-    /// to the group's log. They may be entries that were once cut off.
+    /// to the group's log. They may be entries that were once truncated.
     unproven: Option<JournalPlace>,
-    /// The end of the group's journal when the scrub began with it. A journal may grow faster than
-    /// it is read.
+    /// The end of the group's journal when the scrub began with that group. The scrub stops there,
+    /// since a journal may grow faster than it is read.
     until: Option<Position>,
     /// The random number that chooses where the first round begins. It is `None` once it is used.
     seed: Option<u64>,
@@ -68,7 +68,7 @@ pub struct Scrub {
 }
 
 impl Scrub {
-    /// Begins at once, unless the rate is 0.
+    /// A scrub that begins at once, or never if the rate is 0.
     pub fn new(bytes_per_second: u64, seed: u64, now: Time) -> Scrub {
         Scrub {
             bytes_per_second,
@@ -139,7 +139,8 @@ impl Scrub {
         }
     }
 
-    /// The repair of a damaged place succeeded, or was given up for now.
+    /// Resumes the scrub if it waits for the repair of this place, which has succeeded or has
+    /// failed for now.
     pub(super) fn on_outcome(&mut self, group: RaftGroupId, at: Position, repaired: bool) {
         let Some(AwaitedRepair { place, otherwise }) = self.waits else { return };
         if (place.group, place.at) != (group, at) {
@@ -194,7 +195,7 @@ impl Repair<'_> {
         self.scrubbed(scan, scanned, now);
     }
 
-    /// A read of the scrub is done.
+    /// Handles a finished read of the scrub.
     pub(super) fn on_scrub_read(&mut self, mut scan: EntryScan, page: Option<Page>, now: Now) {
         let read = page.as_ref().map_or(0, |page| page.bytes().len());
         self.repairs.scrub.spend(read, now.time);
@@ -229,8 +230,9 @@ impl Repair<'_> {
                 self.repairs.scrub.place = None;
             }
             Scanned::Bad { says } => {
-                // Behind damage there is no checksum to check the next entry by. The end that the
-                // damaged entry states may be as wrong as the rest.
+                // After damage there is no checksum to check the next entry by. And the end that
+                // the damaged entry's header states may itself be damaged, so the next position is
+                // only a guess.
                 let next = journal.next_segment_start(place.at);
                 let at = says.map_or(next, |end| journal.entry_start(end));
                 let otherwise = JournalPlace { at, previous_crc: None, ..place };
@@ -249,8 +251,8 @@ impl Repair<'_> {
         let Some(own) = self.groups.get(place.group) else { return };
         let (repairs, outputs) = (&mut *self.repairs, &mut *self.outputs);
         // The fault may lie in the entries before the one that looks damaged: they may have been
-        // cut off, and the disk still returns them. So their chain of checksums is checked first
-        // (`trace`).
+        // truncated, although the disk still returns them. So their chain of checksums is checked
+        // first (`trace`).
         if let Some(from) = repairs.scrub.unproven.take()
             && repairs.scrub.repaired != Some(from.at)
             && own.minds_others()

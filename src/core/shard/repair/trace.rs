@@ -1,13 +1,14 @@
 //! A *trace* follows the chain of checksums from entries that may not belong to the group's log to
 //! one that is known to.
 //!
-//! An entry of the log is *genuine*. An entry is *stale* if it was cut off, and the disk has lost
-//! the write that replaced it (`replication/lineage`). The *suspects* of a trace are the entries
-//! since the last genuine one.
+//! An entry is *verified* if it is known to belong to the log. An entry is *stale* if it was
+//! truncated, and the disk has lost the write that replaced it (`replication/lineage`). The
+//! *suspects* of a trace are the entries since the last verified one.
 //!
-//! If the chain breaks before that, either the next entry is damaged, or the last ones are stale.
-//! The other nodes tell which. They have the same entries up to the first stale one, another entry
-//! in its place, and none that follows it. So a binary search finds it.
+//! If the chain breaks before it reaches a verified entry, either the next entry is damaged, or the
+//! last suspects are stale. The other nodes' journals tell which. They have the same entries up to
+//! the first stale one, a different entry in its place, and no entry that chains to it. So a binary
+//! search finds the first stale entry.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -198,7 +199,7 @@ impl Repair<'_> {
         }
     }
 
-    /// A read of a trace is done.
+    /// Handles a finished read of a trace.
     pub(super) fn on_trace_read(
         &mut self,
         id: TraceId,
@@ -276,7 +277,8 @@ impl Repair<'_> {
         }
     }
 
-    /// A node has sent its entry behind `at`, or has none. Traces may have asked for it.
+    /// Passes a node's answer to the traces that have asked for it. `bytes` is that node's entry
+    /// after `at`, or `None` if it has none.
     pub(super) fn on_suspect(
         &mut self,
         node: NodeId,
@@ -300,9 +302,9 @@ impl Repair<'_> {
             self.repairs.due = Some(Time(0));
             let Some(bytes) = bytes else { continue };
             let Ok(head) = check(own, at, place.previous_crc, bytes) else { continue };
-            // If another node's entry differs from this node's, either may be one that was cut off.
-            // The other node's only wins if it is known to belong to the log, has a later term, or
-            // a second node has it, too.
+            // If another node's entry differs from this node's, either may be one that was
+            // truncated. The other node's only wins if it is known to belong to the log, has a
+            // later term, or a second node has it, too.
             let wins = own.judge().proven(&[head], bytes) == 1
                 || head.header.term > suspect.term
                 || search.answers.contains(&head.crc);

@@ -32,7 +32,8 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug, Default)]
 pub struct CatchUps {
     members: BTreeMap<NodeId, CatchUp>,
-    /// Members that were asked in this term whether they have the last entry applied here.
+    /// The members that were asked in this term whether they have the last entry that the leader
+    /// has applied.
     probed: BTreeSet<NodeId>,
     next_read: u64,
     /// Bytes sent so far.
@@ -44,10 +45,10 @@ pub struct CatchUps {
 #[derive(Debug, Default)]
 struct CatchUp {
     state: State,
-    /// The last entry that was sent, or that the member has in common with this journal.
+    /// The last entry that was sent to the member, or that its journal shares with the leader's.
     sent: Chain,
-    /// The last entry that the member has applied. Reading begins there if its last entry isn't
-    /// ours.
+    /// The last entry that the member has applied. Reading begins there if the member's last entry
+    /// isn't in the leader's log.
     applied: Option<Chain>,
     /// The end of the member's journal, as the member has reported it.
     reach: Reach,
@@ -62,25 +63,28 @@ enum State {
     /// The member has been asked where its journal ends.
     #[default]
     Asked,
-    /// The member must be asked whether it has the last entry applied here.
+    /// The member must be asked whether it has the last entry that the leader has applied.
     Probe,
     /// The journal is being read for the member.
     Fed(Feed),
     /// The member lacks entries that were trimmed here, so only a snapshot can help it.
     Trimmed,
-    /// The member's next entry is being repaired, or checked to belong to the log.
+    /// The next entry that the member needs is being repaired on the leader, or verified by the
+    /// checksum chain.
     Damaged,
     /// The entries that the member needs could not be read. It is asked again after a while.
     Resting,
 }
 
 impl CatchUps {
-    /// A member can't be reached. When it returns it is asked anew.
+    /// Forgets a member that can't be reached. When it returns, it is asked again where its journal
+    /// ends.
     pub fn forget(&mut self, member: NodeId) {
         self.members.remove(&member);
     }
 
-    /// How far a member has been sent the journal, and whether it waits for a read of it.
+    /// The journal position up to which entries were sent to a member, and whether a read for that
+    /// member is under way.
     pub(super) fn feeding(&self, member: NodeId) -> Option<(Position, bool)> {
         let up = self.members.get(&member)?;
         let State::Fed(feed) = up.state else { return None };
@@ -100,7 +104,8 @@ pub enum CatchUpWork {
         at: u64,
         bytes: usize,
     },
-    /// A read that the journal cache has served. It is done in the next turn, like any other.
+    /// A read that the journal cache has served. It completes in the next turn, like a read from
+    /// disk.
     Cached {
         read: ReadId,
         page: Page,
@@ -118,16 +123,17 @@ pub enum CatchUpWork {
         head: PartHead,
         part: ResponseSlice,
     },
-    /// The entry that follows the one with this checksum, which ends at `at`, is damaged. Without a
-    /// checksum, it is the entry at `at` itself.
+    /// An entry is damaged. With `previous_crc`, it is the entry that follows the one which has
+    /// that checksum and ends at `at`. Without it, it is the entry that begins at `at`.
     Damaged {
         at: Position,
         previous_crc: Option<u32>,
     },
-    /// The entries from this place on may be outdated ones that the disk has returned, and must be
-    /// checked.
+    /// The entries from this place on must be verified by the checksum chain. They may be truncated
+    /// entries that are still on disk.
     Unproven(JournalPlace),
-    /// The entry at this position doesn't follow the member's last one, and may be the wrong one.
+    /// The leader's entry at this position doesn't chain to the member's last entry, so the
+    /// leader's copy may be the wrong one.
     Doubted(Position),
     Note(LogLevel, String),
 }
@@ -183,7 +189,8 @@ impl RaftGroup {
         work
     }
 
-    /// In a new term, forgets all members. What they were sent may have been cut off meanwhile.
+    /// Forgets the progress of all members if the term is new. The entries that they were sent may
+    /// have been truncated meanwhile.
     pub(super) fn lead_in_this_term(&mut self) {
         if self.snapshots.lead(self.log.replica.term()) {
             self.catch_ups.members.clear();
@@ -192,9 +199,9 @@ impl RaftGroup {
         }
     }
 
-    /// The priority on the disk for the reads that bring members up to date. It is higher if the
-    /// voters that are up to date are no majority, since producers then wait for these reads. It is
-    /// also higher for a member that has long lost ground.
+    /// The disk priority for the reads that bring members up to date. It is raised if the
+    /// up-to-date voters are no majority, since producers then wait for these reads. It is also
+    /// raised for a member that has long failed to catch up.
     pub(crate) fn catch_up_user(&self) -> DiskUser {
         if self.gains.outrank_producers() {
             return DiskUser::Repairs;
@@ -212,7 +219,8 @@ impl RaftGroup {
         }
     }
 
-    /// The index of the first recent entry.
+    /// The index of the first of the cache's recent entries. Raft's own messages can carry the
+    /// entries from there on.
     fn recent_from(&self) -> LogIndex {
         let first = self.log.journal.first_recent().map(|entry| entry.index);
         first.unwrap_or(LogIndex(self.log.replica.last_index().0 + 1))
@@ -237,7 +245,8 @@ impl RaftGroup {
         work
     }
 
-    /// Damaged entries were repaired. The members that needed them are asked anew.
+    /// Resumes catching up after damaged entries were repaired. The members that needed them are
+    /// asked again where their journals end.
     pub(crate) fn catch_ups_repaired(&mut self) {
         self.catch_ups.members.retain(|_, up| up.state != State::Damaged);
         self.snapshots_repaired();
@@ -248,7 +257,8 @@ impl RaftGroup {
         Reach { last: self.log.last_entry(), applied: self.log.applied() }
     }
 
-    /// A member reports again because it has received a snapshot, or refuses one.
+    /// Lets a member that needed a snapshot report the end of its journal again, since it has now
+    /// installed or refused one.
     pub(crate) fn ask_again(&mut self, member: NodeId) {
         if let Some(up) = self.catch_ups.members.get_mut(&member)
             && up.state == State::Trimmed
@@ -257,7 +267,7 @@ impl RaftGroup {
         }
     }
 
-    /// A member reports how far its journal reaches.
+    /// Handles a member's report of where its journal ends, and begins to send what it lacks.
     pub(super) fn on_reach(&mut self, from: NodeId, reach: Reach, now: Time) -> Vec<CatchUpWork> {
         let Some(up) = self.catch_ups.members.get_mut(&from) else { return Vec::new() };
         if up.state != State::Asked {
@@ -270,7 +280,7 @@ impl RaftGroup {
         let Reach { last, applied } = reach;
         // The leader only reads on from the end of a follower's last entry if its own log has that
         // entry. Otherwise that position may lie in the unused end of one of the leader's segments,
-        // where a cut-off entry of the same old term would seem to follow.
+        // where a truncated entry of the same old term would seem to follow.
         if last == applied || self.log.replica.has_had_entry(last.index, last.term) {
             self.begin_behind(from);
         } else {
@@ -305,22 +315,24 @@ impl RaftGroup {
         self.append_nothing(node, sent)
     }
 
-    /// Continues behind the last entry that a member has, if the journal or its cache still has
-    /// that place.
+    /// Continues reading after the last entry that a member has, if the leader's journal or its
+    /// cache still has that position. Otherwise the member needs a snapshot.
     fn begin_behind(&mut self, node: NodeId) {
         let nothing_applied = self.log.applied().index == LogIndex(0);
         let Some(up) = self.catch_ups.members.get_mut(&node) else { return };
         let end = up.sent.end;
         if end > self.log.journal.append_position() {
-            // The member's journal is longer, so it differs, and will be cut off where it does.
+            // The member's journal is longer than the leader's, so it has diverged. It will be
+            // truncated where it diverges.
             return self.begin_in_common(node);
         }
         let at = self.log.journal.entry_start(end);
-        // A group's state doesn't follow from its journal alone. If the group was once left with a
-        // single member, only the checkpoint says so. So a member that has nothing yet gets a
+        // A group's state can't be rebuilt from its journal alone. If the group was once reduced to
+        // a single member, only the checkpoint says so. So a member that has nothing yet gets a
         // snapshot first, unless nothing is committed yet.
         let has_some = up.reach.last.index > LogIndex(0) || nothing_applied;
-        // Values that have a deadline for their erasure must not return to a disk from the cache.
+        // The cache may still have entries whose segments were removed. They aren't sent if they
+        // may hold values that must be erased by a deadline, since those must not return to a disk.
         let is_cached = || {
             !self.log.settled.erasures.forbids_spares
                 && self.log.journal.caches_entry_behind(end, up.sent.crc)
@@ -331,9 +343,9 @@ impl RaftGroup {
         };
     }
 
-    /// The member's last entries differ. Continues behind the last entry applied here if the member
-    /// has that one, too. The member is asked for it first. Otherwise continues behind the last
-    /// entry that the member itself has applied.
+    /// Finds a common entry to continue from, for a member whose last entries differ from the
+    /// leader's. The best one is the leader's last applied entry, and the member is first asked
+    /// whether it has that. Otherwise reading continues after the member's own last applied entry.
     fn begin_in_common(&mut self, node: NodeId) {
         let own = self.log.applied();
         let matched = self.log.replica.matched(node);
@@ -350,8 +362,8 @@ impl RaftGroup {
         self.begin_behind(node);
     }
 
-    /// Asks members whether they have the last entry applied here. Raft keeps their answers, and
-    /// after a while they are asked again how far they reach.
+    /// Asks the members in `State::Probe` whether they have the leader's last applied entry. Raft
+    /// records their answers. After a timeout they are asked again where their journals end.
     fn probe(&mut self, now: Time) -> Vec<CatchUpWork> {
         let mut nodes = Vec::new();
         for (node, up) in &mut self.catch_ups.members {
@@ -364,10 +376,10 @@ impl RaftGroup {
         nodes.into_iter().filter_map(|node| self.append_nothing(node, self.log.applied())).collect()
     }
 
-    /// If a member has applied an entry that isn't in this journal, one of the two journals is
-    /// older than what was committed. The member is sent an entry of this journal by which it finds
-    /// that out. It gets nothing else. Above all it gets no snapshot, as it would give up its own
-    /// journal for that.
+    /// Handles a member that has applied an entry which isn't in this journal. Then one of the two
+    /// journals lacks committed entries. The member is sent an empty append that names a
+    /// conflicting entry, so that it finds this out. It gets nothing else. Above all it gets no
+    /// snapshot, for which it would discard its own journal.
     pub(crate) fn contradict(&self, node: NodeId, reach: &Reach) -> Option<CatchUpWork> {
         let Chain { index, term, .. } = reach.applied;
         let (index, term) = self.log.replica.contradiction(index, term)?;
@@ -393,7 +405,8 @@ impl RaftGroup {
         let flushed = self.log.journal.flush_position();
         let up = self.catch_ups.members.get_mut(&node)?;
         if at >= applied.min(flushed) {
-            // Either the entry isn't committed and on this disk yet, or it is damaged. Begin anew.
+            // The entry isn't both committed and on this disk yet, so it can't be repaired. It may
+            // just not be written yet, or it may be damaged. The member is asked again later.
             let is_damaged = at < flushed && !left_over;
             self.try_later(node, now);
             return if is_damaged { self.give_way(at) } else { None };
@@ -402,11 +415,12 @@ impl RaftGroup {
         Some(CatchUpWork::Damaged { at, previous_crc: Some(up.sent.crc) })
     }
 
-    /// An entry that isn't known to be committed is damaged, and a member needs it. Other nodes
-    /// aren't asked for it, since they may have a different entry in its place. If a majority has
-    /// it, one of those can lead. If no other node has it, nobody needs it. So when the same place
-    /// is reported a second time, this node gives up its lead, provided that the others can elect a
-    /// leader without it.
+    /// Steps down if a member needs a damaged entry that isn't known to be committed.
+    ///
+    /// Other nodes aren't asked for that entry, since they may have a different one in its place.
+    /// If a majority has the entry, one of those nodes can lead. If no other node has it, nobody
+    /// needs it. So this node steps down when the same position is reported a second time, provided
+    /// that the others can elect a leader without it.
     fn give_way(&mut self, at: Position) -> Option<CatchUpWork> {
         if self.catch_ups.damaged.replace(at) != Some(at) || !self.can_elect_another() {
             return None;
@@ -419,9 +433,9 @@ impl RaftGroup {
         Some(CatchUpWork::Note(LogLevel::Error, line))
     }
 
-    /// Whether the other members that this node hears from are a majority. A member that gets a
-    /// snapshot from here doesn't vote until it has it. This node doesn't vote for members that
-    /// lack its entries.
+    /// Whether the other voters that this node hears from can elect a leader without it. A member
+    /// that is getting a snapshot from here doesn't count, since it doesn't vote until it has the
+    /// snapshot. Nor does this node count, since it doesn't vote for members that lack its entries.
     fn can_elect_another(&self) -> bool {
         let voters = self.log.replica.voters();
         let can_vote =
@@ -429,7 +443,8 @@ impl RaftGroup {
         voters.iter().filter(can_vote).count() > voters.len() / 2
     }
 
-    /// A member has received a message. Returns whether the message was sent from here.
+    /// Handles a member's acknowledgement of the entries up to `index`. Returns whether it answers
+    /// a catch-up message, rather than one of Raft's own.
     pub(crate) fn on_caught_up(&mut self, from: NodeId, index: LogIndex, now: Time) -> bool {
         let Some(up) = self.catch_ups.members.get_mut(&from) else { return false };
         if index.0 > 0 && up.in_flight.front().is_some_and(|first| *first <= index) {
@@ -443,7 +458,8 @@ impl RaftGroup {
         false
     }
 
-    /// A read for a member is done. `page` is `None` if the disk failed.
+    /// Handles a finished read of the journal for a lagging member. `page` is `None` if the disk
+    /// failed.
     pub(crate) fn on_catch_up_read(
         &mut self,
         read: ReadId,
@@ -474,7 +490,8 @@ impl RaftGroup {
         }
     }
 
-    /// Sends the intact entries of a page, or decides what to do instead.
+    /// Sends the intact entries in a buffer that was read for a member. If there are none, it
+    /// decides whether to read again, to repair, or to look for a common entry.
     fn send_read(&mut self, node: NodeId, page: Option<Page>, now: Time) -> Option<CatchUpWork> {
         let up = self.catch_ups.members.get_mut(&node)?;
         let journal = &self.log.journal;
@@ -512,7 +529,7 @@ impl RaftGroup {
     }
 }
 
-/// An entry as Raft's log has it.
+/// Describes an entry in the form that Raft's log uses.
 fn described(head: &EntryHead) -> ReadEntry {
     let (position, bytes) = (head.header.position, head.entry_bytes() as u32);
     let place = Descriptor { position, bytes, crc: head.crc };

@@ -23,7 +23,8 @@ pub(super) const LAG_MAX: Duration = Duration::from_secs(30);
 /// resolve to their old addresses for half a minute. Later, the group is taken to have no majority,
 /// which must not keep clients from the other groups.
 const LEADER_WAIT: Duration = Duration::from_secs(60);
-/// A node that hears no leader of group 0 for this long is cut off. Elections take less time.
+/// A node that hears no leader of group 0 for this long counts as isolated from the cluster.
+/// Elections take less time.
 const CUT_OFF_AFTER: Duration = Duration::from_secs(5);
 /// A voter only counts as unreachable once the link to it has been missing for this long. Shorter
 /// gaps are normal when its node has just started or died.
@@ -32,7 +33,7 @@ const UNLINKED_AFTER: Duration = Duration::from_secs(3);
 /// Why a replica doesn't count for its group's majority.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Uncounted {
-    /// The layout gives the group to this node, which hasn't created it yet.
+    /// The cluster's layout assigns the group to this node, which hasn't created it yet.
     Missing,
     Filling,
     Withdrawn,
@@ -100,14 +101,14 @@ impl RaftGroup {
         }
     }
 
-    /// The voters that run, and to which this member has long had no link.
+    /// The voters that are running, but to which this member has had no link for `UNLINKED_AFTER`.
     pub(crate) fn unlinked(&self, now: Time) -> impl Iterator<Item = NodeId> {
         self.log.replica.voters().iter().copied().filter(move |node| {
             self.unlinked_since.get(node).is_some_and(|since| now.since(*since) >= UNLINKED_AFTER)
         })
     }
 
-    /// Notes which voters run that this member doesn't reach.
+    /// Notes which voters are running but can't be reached from this member, and since when.
     pub(crate) fn check_links(&mut self, now: Time, is_unreached: impl Fn(NodeId) -> bool) {
         self.unlinked_since.retain(|node, _| is_unreached(*node));
         for node in self.log.replica.voters().iter().filter(|node| is_unreached(**node)) {
@@ -134,7 +135,7 @@ impl RaftGroup {
         let Some(leader) = heard_leader else {
             let waited = now.since(*self.lag.leaderless_since.get_or_insert(now));
             match self.log.id {
-                // A node that doesn't hear the leader of the catalog's group is cut off from the
+                // A node that doesn't hear the leader of the catalog's group is isolated from the
                 // cluster.
                 CATALOG_GROUP => self.lag.is_in_sync &= waited < CUT_OFF_AFTER,
                 _ => self.lag.is_in_sync |= waited >= LEADER_WAIT,

@@ -1,6 +1,6 @@
 //! Reads the leader's journal for one member, entry after entry. `catch_up` sends the entries as
 //! Raft's messages, and `snapshot_transfer` as parts of a snapshot. The member will apply them, so
-//! only entries that are proven to be genuine are passed on (`lineage`).
+//! only entries that are verified to belong to the log are passed on (`lineage`).
 
 use crate::journal::Journal;
 use crate::journal::format::EntryHead;
@@ -12,8 +12,8 @@ use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, READ_CHUNK_BYTES};
 use hutong_protocol::model::ids::{ReadId, SegmentId};
 use hutong_protocol::model::position::{Chain, Position};
 
-/// How many messages with entries may be on their way to a member. So the other members' live tail
-/// has the disk and the connection to itself most of the time.
+/// The most messages with entries that may be in flight to a lagging member. The limit leaves the
+/// disk and the connection to the replication of new entries most of the time.
 pub const IN_FLIGHT_MAX: usize = 4;
 
 /// Where the journal is read next for a member.
@@ -25,10 +25,11 @@ pub(crate) struct Feed {
     bytes: Option<usize>,
     /// The read that is under way.
     read: Option<ReadId>,
-    /// The place where the next entry wasn't found. It is the end of a segment, or damage.
+    /// The position where the next entry wasn't found, before the search went on in the next
+    /// segment. It is the unused end of a segment, or damage.
     passed: Option<Position>,
     /// Whether the journal position in `passed`, where the next entry was looked for in vain, holds
-    /// an entry that was once cut off.
+    /// an entry that was once truncated.
     left_over: bool,
     /// A read up to this position has failed, so each entry before it is read alone.
     careful_until: Position,
@@ -50,9 +51,10 @@ pub(crate) enum Fed {
     Again,
     /// No intact entry follows at this place.
     Missing { at: Position, left_over: bool },
-    /// The entry that was read follows another entry than the member's last one.
+    /// The entry that was read doesn't chain to the member's last one, so the two journals differ.
     Differs,
-    /// Entries follow at this place, but they may be outdated ones that the disk has returned.
+    /// Entries follow at this place, but they aren't verified. They may be truncated entries that
+    /// are still on disk.
     Unproven(JournalPlace),
 }
 
@@ -88,8 +90,8 @@ impl Feed {
         self.bytes.map(with_next_head).or(whole).unwrap_or(READ_CHUNK_BYTES)
     }
 
-    /// Finds the entries in a page that follow the last `sent` one, up to `until`. There is no page
-    /// if the disk has failed.
+    /// Finds the entries in `page` that follow the last `sent` one, up to `until`. `page` is `None`
+    /// if the read failed.
     pub(crate) fn on_read(
         &mut self,
         judge: &Judge<'_>,

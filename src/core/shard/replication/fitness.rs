@@ -1,4 +1,4 @@
-//! Checks whether the disks of a group's members work. A member whose disk is full or hangs must
+//! Checks the health of the disks of a group's members. A member whose disk is full or hangs must
 //! not lead.
 
 use std::collections::BTreeMap;
@@ -17,17 +17,18 @@ pub(crate) const BALANCE_INTERVAL: Duration = Duration::from_secs(3);
 /// A disk counts as stuck if writes were waiting at this many checks in a row and none of them
 /// finished. The same holds for the reads of consumers.
 const STUCK_CHECKS: u32 = 2;
-/// How long a node counts as unfit to lead after it has said so. It repeats that at each check.
+/// How long a node counts as unable to lead after it has reported a problem with its disk. It
+/// repeats the report at each check.
 const UNFIT_FOR: Duration = Duration::from_secs(10);
 /// How often a node reports that its disk is full. `FULL_FOR` is how long such a report stays
 /// valid, since nodes of some releases only report it at each check of their disks.
 const FULL_INTERVAL: Duration = Duration::from_secs(1);
 const FULL_FOR: Duration = Duration::from_secs(4);
-/// If the leader has committed nothing for this long, the disks of the majority hang, and aren't
-/// full.
+/// If the leader has committed nothing for this long, it assumes that the majority's disks hang,
+/// rather than that they are full.
 const STANDS_STILL: Duration = Duration::from_secs(3);
 
-/// The state of the disks of the nodes that could lead a group.
+/// The disk health of the nodes that could lead a group.
 #[derive(Debug, Default)]
 pub struct Fitness {
     /// How far this node's journal was flushed at the last check.
@@ -100,7 +101,8 @@ impl Fitness {
 }
 
 impl RaftGroup {
-    /// Whether writes were waiting at the last checks and none has finished since, or reads hang.
+    /// Whether the disk hangs: writes were waiting at the last checks and none has finished since,
+    /// or the same is true of reads.
     pub(crate) fn disk_hangs(&self) -> bool {
         let hangs = match self.fitness.trouble {
             Some(DiskFault::Stuck) => self.writes_stand_still(),
@@ -162,15 +164,17 @@ impl RaftGroup {
         self.fitness.pace.check(&self.log, is_stuck, self.following.is_blocked(), now)
     }
 
-    /// Closes the journal's segment, if all members have room for the next one. The next entry then
-    /// begins a new segment. The `filler` makes sure that there is a next entry.
+    /// Closes the journal's current segment early, if all members have room for the next one. The
+    /// next entry then begins a new segment. If no control item is queued, `filler` is queued so
+    /// that there is a next entry.
     pub(crate) fn close_segment(&mut self, filler: ControlItem, now: Time) {
         let log = &mut self.log;
         let is_full = log.space_deadline().is_some() || log.space.refused.is_some();
         let members = log.replica.group_members();
         let mut all = members.voters.iter().chain(&members.learners);
         let are_fit = all.all(|node| self.fitness.is_fit(*node, now));
-        // On a small disk, closing a segment is what makes room again.
+        // Closing a segment early wastes its unused space, so a full disk normally forbids it. But
+        // on a small disk, closing a segment that is due is the only way to free space.
         let is_wasteful = is_full && !log.journal.is_due_to_close();
         if are_fit && !is_wasteful && log.journal.is_ready_to_close() {
             log.journal.close_segment();

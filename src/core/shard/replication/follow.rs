@@ -23,15 +23,15 @@ use hutong_protocol::model::time::Now;
 /// An action that a group asks of its shard, on behalf of Raft.
 #[derive(Debug)]
 pub enum GroupWork {
-    /// Write this page to the vote file, at this place.
+    /// Write this buffer to the vote file, at byte offset `at`.
     WriteVote { at: u64, page: Page },
     /// A message for another member.
     Send(Outgoing),
     /// A member's message was processed.
     Received(ReceivedAnswer),
-    /// An entry of this node's was cut off, and with it an item that somebody waits for.
+    /// An entry was truncated, and with it this control item, for which a request may wait.
     Lost(ControlItem),
-    /// Entries were cut off the journal.
+    /// The journal was truncated.
     Truncated(Truncated),
     /// The journals of two nodes differ. The text says how.
     Differs(String),
@@ -39,7 +39,7 @@ pub enum GroupWork {
     LostEntries(LostEntries),
 }
 
-/// Entries that were cut off because the leader has others in their place.
+/// A range of entries that was truncated, because the leader has other entries in their place.
 #[derive(Clone, Copy, Debug)]
 pub struct Truncated {
     pub at: Position,
@@ -57,14 +57,14 @@ pub struct ReceivedAnswer {
 }
 
 impl ReceivedAnswer {
-    /// The answer that nothing was accepted, in whatever term.
+    /// The answer that no entry was accepted. It names no term.
     pub fn nothing(to: ReplyTo) -> ReceivedAnswer {
         ReceivedAnswer { to, term: Term(0), index: LogIndex(0) }
     }
 }
 
-/// A leader's message that waits for the writer, with the bytes of its entries. A message without
-/// entries only waits for those before it, and was already answered.
+/// A leader's message that waits for its turn to be appended, with the bytes of its entries. A
+/// message without entries was already answered, and only waits to keep its order.
 #[derive(Debug)]
 struct Waiting {
     incoming: Incoming,
@@ -72,7 +72,7 @@ struct Waiting {
     reply: Option<ReplyTo>,
 }
 
-/// Messages and work that are under way with other members.
+/// A member's queue of incoming Raft messages, and the work in progress on them.
 #[derive(Debug, Default)]
 pub struct Following {
     waiting: VecDeque<Waiting>,
@@ -81,13 +81,14 @@ pub struct Following {
     staged: VecDeque<Staged>,
     /// The answer to the message that Raft handled last. It is sent once its entries are appended.
     reply: Option<ReceivedAnswer>,
-    /// A leader's message that hands its lead to this member, until the entries are applied.
+    /// A leader's message that transfers the leadership to this member. It is held until this
+    /// turn's entries are applied.
     handover: Option<Box<Incoming>>,
-    /// Work for which the journal has no room.
+    /// Raft's work that waits for room in the journal.
     blocked: Option<Work>,
-    /// Entries that were just cut off the journal.
+    /// The entries that were just truncated, until the shard is told.
     cut: Option<Truncated>,
-    /// Nothing is accepted any more, because the node stops.
+    /// Whether this member refuses entries because the node is stopping.
     closed: bool,
     /// Set if a message has shown that this member or its leader lacks entries, until the shard has
     /// dealt with that.
@@ -99,7 +100,7 @@ pub struct Following {
 }
 
 impl Following {
-    /// Accepts nothing from now on.
+    /// Refuses all entries from now on, because the node is stopping.
     pub fn close(&mut self) {
         self.closed = true;
     }
@@ -116,9 +117,9 @@ impl Following {
         replies
     }
 
-    /// Whether a message without entries must wait for messages that arrived before it. Raft
-    /// refuses a message that names an entry it doesn't have yet. Then the leader would start again
-    /// behind what is on disk here, although all the entries have arrived.
+    /// Whether a message without entries must wait for the messages that arrived before it. Raft
+    /// rejects a message that names an entry it doesn't have yet. The leader would then resend
+    /// everything after what is on this disk, although all those entries have arrived.
     fn overtakes(&self, incoming: &Incoming) -> bool {
         !self.waiting.is_empty() && incoming.names_entry()
     }
@@ -137,7 +138,7 @@ impl Following {
         self.withdrawn
     }
 
-    /// Whether nothing is accepted any more.
+    /// Whether this member refuses entries because the node is stopping.
     pub fn is_closed(&self) -> bool {
         self.closed
     }
@@ -156,7 +157,8 @@ struct Staged {
 }
 
 impl RaftGroup {
-    /// Handles a message of another member. If it has entries, it waits for the writer.
+    /// Handles a Raft message from another member. One with entries is queued, and answered once
+    /// they are appended. Returns the answer if it can be given at once.
     pub(crate) fn on_peer_message(
         &mut self,
         incoming: Incoming,
@@ -195,11 +197,11 @@ impl RaftGroup {
         self.following.trouble = self.log.replica.step(incoming).err();
     }
 
-    /// Becomes a candidate if the leader has handed over in this turn. Returns whether Raft has got
-    /// the leader's message.
+    /// Starts an election if the leader has transferred its leadership to this member in this turn.
+    /// Returns whether the leader's message was passed to Raft.
     ///
-    /// The turn's entries must be applied first. A busy leader's message arrives together with the
-    /// news of a commit, and Raft doesn't send it again. If this member still may not become a
+    /// The turn's entries must be applied first. A busy leader's message arrives together with a
+    /// new commit index, and Raft doesn't send it again. If this member still may not become a
     /// candidate, the message is dropped, and the leader goes on after its timeout.
     pub(crate) fn accept_handover(&mut self) -> bool {
         let Some(message) = self.following.handover.take() else { return false };
@@ -216,8 +218,8 @@ impl RaftGroup {
         self.log.replica.step_down(self.log.replica.term());
     }
 
-    /// The next thing to do for Raft. Work for which the journal has no room waits, and so do the
-    /// entries of other members behind it.
+    /// Carries out Raft's pending work, and returns the next action for the shard. Work for which
+    /// the journal has no room waits, and so do the messages that are queued behind it.
     pub fn work(
         &mut self,
         now: Now,
@@ -345,7 +347,7 @@ impl RaftGroup {
         Ok(())
     }
 
-    /// Cuts off all entries from `from` on. The first of them begins at `to`.
+    /// Truncates the log from index `from` on. That entry begins at position `to`.
     fn truncate(&mut self, from: LogIndex, to: Position) {
         let last = self.log.last_entry().index;
         let (cut, last_crc) = self.log.cut_entries(from);
@@ -362,8 +364,8 @@ impl RaftGroup {
         self.log.cut_progress(to);
     }
 
-    /// Advances Raft's clock by one tick. It stands still for a follower that may not become a
-    /// candidate now, while the group is being filled, and after this member has withdrawn.
+    /// Advances Raft's clock by one tick. The clock stands still for a follower that may not become
+    /// a candidate now, while a snapshot is installed, and after this member has withdrawn.
     pub fn tick(&mut self) {
         self.fitness.pace.sample(&self.log);
         if let Some(filling) = &mut self.filling {
@@ -384,7 +386,7 @@ impl RaftGroup {
         self.log.applied().index >= self.log.replica.committed().0
     }
 
-    /// Another node can't be reached.
+    /// Notes that another node can't be reached, and forgets its progress.
     pub fn unreachable(&mut self, node: NodeId) {
         self.log.replica.unreachable(node);
         self.catch_ups.forget(node);

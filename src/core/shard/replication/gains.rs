@@ -1,10 +1,13 @@
-//! Makes sure that a member which is behind gains. `member_lags` measures how far behind it is.
+//! Makes sure that a lagging member catches up. `member_lags` measures its lag, and this file
+//! tracks its catch-up rate.
 //!
-//! Reads for a member normally get what producers leave of the leader's disk. If that is less than
-//! producers write, the member never returns, and the group stays one failure from an outage. So a
-//! member that has long lost ground because it waits for this disk *outranks* producers. First, the
-//! disk's budget no longer holds its reads back. If that isn't enough, the group's producers are
-//! slowed until the member gains. A member whose own disk or link is slow slows nobody.
+//! Reads for a member normally get the bandwidth that producers leave of the leader's disk. If that
+//! is less than producers write, the member never catches up, and the group stays one failure from
+//! an outage. So the leader escalates for a member that has long failed to catch up because it
+//! waits for this disk. First, the member *outranks* producers: the disk's budget stops holding its
+//! reads back. If that isn't enough, the group's producers are throttled until the member catches
+//! up. The throttle's rate falls or rises by a fixed factor in each period. A member whose own disk
+//! or link is slow throttles nobody.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,19 +18,19 @@ use hutong_protocol::model::time::Time;
 
 /// A member's progress is judged after each period of this length.
 const PERIOD: Duration = Duration::from_secs(5);
-/// After this time without a gain, the member outranks producers.
+/// A member that has failed to catch up for this long outranks producers.
 const LOSING_MAX: Duration = Duration::from_secs(30);
-/// A member *gains* if its lag shrinks by this many percent of what is written meanwhile. A smaller
-/// gain would take too long.
+/// A member counts as catching up if its lag shrinks by this many percent of what is written
+/// meanwhile. At a lower rate, it would take too long.
 const GAIN_PERCENT: i64 = 10;
 /// Producers are slowed less once the lag shrinks by this many percent of what is written.
 const AMPLE_PERCENT: i64 = 30;
 /// The producers' limit changes by this many percent in a period.
 const STEP_PERCENT: u64 = 15;
-/// Producers keep at least this part of the rate that they had before they were slowed.
+/// Throttled producers keep at least their original rate divided by this number.
 const RATE_DIVISOR_MAX: u64 = 4;
 
-/// The other members of a group that this node leads.
+/// The catch-up rates of the other members of a group that this node leads.
 #[derive(Debug, Default)]
 pub(crate) struct Gains {
     pub(super) members: BTreeMap<NodeId, Gain>,
@@ -35,7 +38,7 @@ pub(crate) struct Gains {
     pub(super) term: Term,
 }
 
-/// One member, at one moment.
+/// One measurement of a member's lag.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sample {
     pub time: Time,
@@ -47,7 +50,7 @@ pub(super) struct Sample {
     pub waits_for_disk: bool,
 }
 
-/// The progress of one member.
+/// The catch-up rate of one member, and what the leader does to help it.
 #[derive(Debug, Default)]
 pub(super) struct Gain {
     /// Where the member's journal was last known to end.
@@ -61,15 +64,17 @@ pub(super) struct Gain {
     samples: u32,
     /// In how many of those samples the member waited for this node's disk.
     waiting_samples: u32,
-    /// By how many bytes a second the lag has shrunk in the last periods.
+    /// By how many bytes a second the lag shrinks, as an exponentially weighted moving average
+    /// (EWMA) over the periods.
     pub bytes_per_second: Option<i64>,
-    /// Since when the member has waited for this node's disk without a gain.
+    /// The sample since which the member has waited for this node's disk, and has failed to catch
+    /// up.
     losing_since: Option<Sample>,
     outranks_producers: bool,
     throttle: Option<Throttle>,
 }
 
-/// The steps that a leader takes for a member that doesn't gain, in their order.
+/// The steps by which a leader escalates for a member that fails to catch up, in their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Help {
     None,
@@ -93,7 +98,7 @@ impl Sample {
 }
 
 impl Gain {
-    /// How far the leader has gone for the member.
+    /// The step of escalation that the leader has reached for this member.
     pub fn help(&self) -> Help {
         match (self.outranks_producers, self.throttle) {
             (false, _) => Help::None,
@@ -102,7 +107,9 @@ impl Gain {
         }
     }
 
-    /// Adds a sample of a member that is being brought up to date.
+    /// Adds a sample of a member that is being brought up to date. At the end of a period, it
+    /// updates the catch-up rate, and escalates or relaxes. The leader's disk counts as the cause
+    /// of the lag if the member waited for it in two thirds of the samples.
     pub fn note(&mut self, now: Sample) {
         let began = *self.began.get_or_insert(now);
         self.samples += 1;
@@ -128,7 +135,8 @@ impl Gain {
             }
             return;
         }
-        // One lucky period doesn't make up for the ground that was lost before it.
+        // Progress is judged since the member began to fall behind, so that one good period doesn't
+        // make up for the earlier ones.
         let since = self.losing_since.unwrap_or(began);
         self.losing_since =
             (is_disk_too_busy && !now.has_gained(&since, GAIN_PERCENT)).then_some(since);
@@ -136,7 +144,7 @@ impl Gain {
             self.losing_since.is_some_and(|since| now.time.since(since.time) >= LOSING_MAX);
     }
 
-    /// Lowers the limit of producers, who have lately written this many bytes a second.
+    /// Lowers the producers' rate limit. They have lately written `produced` bytes a second.
     fn slow_producers(&mut self, produced: u64) {
         if produced > 0 {
             let first = Throttle { rate: produced, rate_min: produced / RATE_DIVISOR_MAX };
@@ -146,7 +154,7 @@ impl Gain {
         }
     }
 
-    /// Raises the limit of producers, and lifts it once they are far below it.
+    /// Raises the producers' rate limit, and lifts it once they write less than half of it.
     fn relieve_producers(&mut self, produced: u64) {
         if let Some(throttle) = &mut self.throttle {
             throttle.rate += throttle.rate * STEP_PERCENT / 100;
@@ -156,12 +164,13 @@ impl Gain {
 }
 
 impl Gains {
-    /// Whether a member has lost ground for so long that its reads come before producers.
+    /// Whether a member has failed to catch up for so long that its reads have priority over
+    /// producers.
     pub fn outrank_producers(&self) -> bool {
         self.members.values().any(|gain| gain.outranks_producers)
     }
 
-    /// Whether producers are slowed until this member gains.
+    /// Whether producers are throttled so that this member can catch up.
     pub fn slow_producers_for(&self, node: NodeId) -> bool {
         self.members.get(&node).is_some_and(|gain| gain.throttle.is_some())
     }

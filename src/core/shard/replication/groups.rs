@@ -1,15 +1,16 @@
-//! The groups of a shard. The node's groups are dealt out to its shards in turn.
+//! The Raft groups of a shard. The node's groups are assigned to its shards round-robin.
 //!
-//! A turn usually has events for one or two groups, and skips the others. Whoever borrows a group
-//! for a change gives it a part in the turn, so no caller has to remember that.
+//! A turn usually has events for one or two groups, and skips the others. Borrowing a group mutably
+//! marks it as changed, like a dirty flag, and the turn then processes it. So no caller has to
+//! remember to do that.
 
 use crate::coordinator::Coordinator;
 use crate::shard::log::request_queue::Backlog;
 use crate::shard::replication::{Activity, RaftGroup};
 use hutong_protocol::model::ids::{CATALOG_GROUP, RaftGroupId, ShardId, shard_of_group};
 
-/// The place of a group among those of its shard. It changes when a group comes or goes, so it must
-/// not outlast a phase of the turn. A `RaftGroupId` does.
+/// The index of a group among those of its shard. It changes when a group is added or removed, so
+/// it must not be kept beyond a phase of the turn. Keep a `RaftGroupId` instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct GroupIndex(usize);
 
@@ -18,7 +19,7 @@ pub struct RaftGroups {
     shard: ShardId,
     shards: u16,
     groups: Vec<RaftGroup>,
-    /// The index of each group in `groups`. The group's id is the place in this list, so that a
+    /// The index of each group in `groups`. This list is indexed by the group's id, so that a
     /// request finds its group without a division.
     places: Vec<Option<u32>>,
 }
@@ -74,17 +75,18 @@ impl RaftGroups {
         &self.groups[index.0]
     }
 
-    /// The group at an index, for a change.
+    /// Borrows the group at an index mutably, and marks it as changed.
     pub(crate) fn at_mut(&mut self, index: GroupIndex) -> &mut RaftGroup {
         changed(&mut self.groups[index.0])
     }
 
-    /// The group at an index, for a change that needs no part in a turn and sets no timer.
+    /// Borrows the group at an index mutably, without marking it as changed. The change must not
+    /// need the turn to process the group, and must set no timer.
     pub(crate) fn at_quietly(&mut self, index: GroupIndex) -> &mut RaftGroup {
         &mut self.groups[index.0]
     }
 
-    /// Whether a group takes its part in this turn. If so, `end_turn` must follow.
+    /// Whether this turn must process a group. If so, `end_turn` must follow.
     pub(crate) fn begin_turn(&mut self, index: GroupIndex) -> bool {
         let group = &mut self.groups[index.0];
         if group.activity == Activity::Turned {
@@ -97,15 +99,17 @@ impl RaftGroups {
         group.activity == Activity::Changed
     }
 
-    /// Ends a group's part of a turn. If it `goes_on`, it takes part in the next turn, too.
+    /// Ends the processing of a group in this turn. If it `goes_on`, the next turn processes it,
+    /// too.
     pub(crate) fn end_turn(&mut self, index: GroupIndex, goes_on: bool) {
         let group = &mut self.groups[index.0];
         group.log.metrics.turns += 1;
         group.activity = if goes_on { Activity::Changed } else { Activity::Turned };
     }
 
-    /// The groups that aren't idle, for a phase that follows their changes. If that phase gives one
-    /// something to append, the group takes part in the next turn.
+    /// The groups that aren't idle, for a phase of the turn that reacts to their changes. They
+    /// aren't marked as changed. But if that phase gives one something to append, the next turn
+    /// processes it.
     pub(crate) fn active(&mut self) -> impl Iterator<Item = &mut RaftGroup> {
         self.groups.iter_mut().filter(|group| !group.is_idle())
     }
@@ -115,7 +119,7 @@ impl RaftGroups {
         self.groups.get(self.index(group)?.0)
     }
 
-    /// A group for a change, if it runs here.
+    /// Borrows a group mutably if it runs here, and marks it as changed.
     pub fn get_mut(&mut self, group: RaftGroupId) -> Option<&mut RaftGroup> {
         let index = self.index(group)?;
         self.groups.get_mut(index.0).map(changed)
@@ -136,7 +140,7 @@ impl RaftGroups {
         self.groups.iter()
     }
 
-    /// All groups in the order of their ids, for a change.
+    /// Borrows all groups mutably in the order of their ids, and marks each as changed.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut RaftGroup> {
         self.groups.iter_mut().map(changed)
     }
@@ -164,7 +168,7 @@ impl RaftGroups {
 }
 
 impl RaftGroups {
-    /// Whether this node leads group 0.
+    /// Whether this node leads group 0, which holds the catalog.
     pub(crate) fn leads_catalog(&self) -> bool {
         self.get(CATALOG_GROUP).is_some_and(|group| group.log.is_serving())
     }

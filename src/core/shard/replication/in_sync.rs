@@ -34,8 +34,8 @@ struct Follower {
 }
 
 impl RaftGroup {
-    /// Called with each tick. Returns the replicas in sync, if this node leads and they have
-    /// changed.
+    /// Updates which followers are in sync, on each tick. Returns the in-sync replicas if this node
+    /// leads and they have changed.
     pub(crate) fn check_followers(
         &mut self,
         now: Time,

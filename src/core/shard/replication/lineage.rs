@@ -1,15 +1,15 @@
-//! Tells the *genuine* entries of a group's log from *stale* ones that the disk returns in their
-//! place.
+//! Verifies that entries read from disk belong to a group's log, and aren't *stale* ones that the
+//! disk returns in their place.
 //!
-//! An entry that was cut off comes back if the disk loses the write that replaced it. It has the
-//! right position and checksum, and follows the entry before it. But its term gives it away, since
-//! the leader of a term makes only one entry for an index, and one record for an offset:
+//! A stale entry was truncated, and reappears because the disk has lost the write that replaced it.
+//! It has the right position and checksum, and chains to the entry before it. But its term reveals
+//! it, since the leader of a term makes only one entry for an index, and one record for an offset:
 //!
 //! - Raft knows the term of each index since the checkpoint from which this node has started.
 //! - Each partition knows the term of each of its records, as its leader epochs.
 //!
-//! That leaves older entries without a record that still exists. Such an entry is genuine if the
-//! chain of checksums leads from it to a genuine one. `repair/trace` finds that out.
+//! That leaves older entries none of whose records still exist. Such an entry is verified if the
+//! checksum chain leads from it to a verified one. `repair/trace` finds that out.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use crate::journal::format::{Entry, EntryHead, EntryHeader, RunKind};
 use crate::shard::log::Log;
 use hutong_protocol::model::position::{LogIndex, Position, Term};
 
-/// How many terms are remembered at most for the entries that a trace has proven.
+/// The most terms that are remembered for the entries that `repair/trace` has verified.
 const TERMS_MAX: usize = 4096;
 
 /// Whether an intact entry belongs to the log.
@@ -25,8 +25,8 @@ const TERMS_MAX: usize = 4096;
 pub(crate) enum Authenticity {
     Genuine,
     Stale,
-    /// The entry's term proves nothing. Only the entries behind it can tell whether it belongs to
-    /// the log.
+    /// The entry's term proves nothing. Only the checksum chain through later entries can tell
+    /// whether it belongs to the log.
     Unproven,
 }
 
@@ -56,14 +56,16 @@ impl Lineage {
     }
 }
 
-/// All that a node knows about the terms in a group's log.
+/// Checks whether entries belong to a group's log, using all that this node knows about the log's
+/// terms.
 pub(crate) struct Judge<'a> {
     pub log: &'a Log,
     pub traced: &'a Lineage,
 }
 
 impl Judge<'_> {
-    /// Judges an intact entry among `bytes`, which lie at position `start`.
+    /// Checks whether an intact entry belongs to the log. The entry is in `bytes`, which begin at
+    /// position `start`.
     pub fn verdict(&self, head: &EntryHead, bytes: &[u8], start: Position) -> Authenticity {
         let EntryHeader { index, term, position, .. } = head.header;
         if self.log.replica.has_had_entry(index, term)
@@ -95,8 +97,8 @@ impl Judge<'_> {
         self.verdict(head, bytes, start) == Authenticity::Stale
     }
 
-    /// How many of these entries are proven to belong to the log. They follow each other from the
-    /// front of `bytes`.
+    /// How many of these consecutive entries, from the first on, are verified to belong to the log.
+    /// They lie at the front of `bytes`. A verified entry also verifies all that chain to it.
     pub fn proven(&self, heads: &[EntryHead], bytes: &[u8]) -> usize {
         let is_genuine = |head: &EntryHead| {
             self.verdict(head, bytes, heads[0].header.position) == Authenticity::Genuine

@@ -11,8 +11,8 @@ use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::Time;
 
-/// A member that is being brought up to date is asked anew now and then, and gets nothing
-/// meanwhile. Only after this time does it count as gone.
+/// How long a lagging member may be sent nothing before its catch-up rate is reset. Short pauses
+/// are normal, since the member is asked again now and then where its journal ends.
 const UNSERVED_MAX: Duration = Duration::from_secs(5);
 
 impl RaftGroup {

@@ -1,22 +1,23 @@
 //! A Raft group as this node sees it: its log, and the work with the group's other members.
 //!
-//! One member leads, and the others follow (`follow`). The leader brings up a follower that is
-//! behind. It sends entries from its journal (`catch_up`), or a snapshot if the journal no longer
-//! has them (`snapshot_transfer`).
+//! One member leads, and the others follow (`follow`). The leader brings a lagging follower up to
+//! date. It sends entries from its journal (`catch_up`), or a snapshot if the journal no longer has
+//! them (`snapshot_transfer`).
 //!
 //! - `groups`: the groups of a shard, and which of them take part in a turn
 //! - `follow`: handles the leader's messages, and carries out what Raft asks for
-//! - `lineage`: tells the entries of the log from stale ones that the disk returns
+//! - `lineage`: the checksum chain, which tells the log's entries from truncated ones that are
+//!   still on disk
 //! - `feed`: reads the journal for a member that is behind
 //! - `catch_up`: the leader sends entries to a follower that needs more than the recent ones
-//! - `member_lags`, `gains`: how far each follower is behind, and what the leader does if one
-//!   loses ground
+//! - `member_lags`, `gains`: each follower's lag and catch-up rate, and what the leader does if one
+//!   keeps falling behind
 //! - `snapshot_transfer/`: the leader sends a snapshot to a follower that needs trimmed entries.
-//!   `send` is the leader's side and `transfers` its state, `fill` is the follower's side,
-//!   and `relief` decides when a snapshot helps a follower with a full disk
+//!   `send` is the leader's side and `transfers` its state, `fill` installs the snapshot on the
+//!   follower, and `relief` decides when a snapshot helps a follower with a full disk
 //! - `counting`: whether this node's replica counts for the majority, and how far it lags
-//! - `fitness`: whether the disks of the members can be written to. A member whose disk can't must
-//!   not lead
+//! - `fitness`: the health of the members' disks. A member that can't write to its disk must not
+//!   lead
 //! - `in_sync`: which followers have caught up, for Kafka's metadata
 //! - `readers`: which followers consumers may read from
 //! - `slow_disk`: whether this node's disk is so much slower than the others that it must not lead
@@ -59,18 +60,19 @@ struct Readers {
     /// The commit index at the last two times it was sampled, the older first.
     committed: [LogIndex; 2],
     next_note: Time,
-    /// Until when the leader takes each follower for alive.
+    /// For each follower, the time until which the leader considers it alive.
     heard_until: BTreeMap<NodeId, Time>,
 }
 
-/// Whether a group needs its part of a turn.
+/// Whether a turn of the shard must process a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Activity {
-    /// It may have changed since its last part.
+    /// The group may have changed since it was last processed.
     Changed,
-    /// It has had its part. The other phases still look at the result, and at responses that wait.
+    /// The group has been processed. The turn's other phases still look at the result, and at its
+    /// waiting responses.
     Turned,
-    /// Nothing has changed, and no request waits in it.
+    /// Nothing has changed, and no request waits in the group.
     Idle,
 }
 
@@ -83,16 +85,17 @@ pub struct RaftGroup {
     /// The old entries that are proven to belong to the log by the chain of checksums.
     pub(crate) lineage: Lineage,
     pub snapshots: Snapshots,
-    /// Which nodes have disks too slow to lead this group. This node may be one of them.
+    /// The health of the members' disks: which nodes have disks too slow to lead this group. This
+    /// node may be one of them.
     pub fitness: Fitness,
     lag: Lag,
     followers: in_sync::Followers,
-    /// Since when this member has had no link to these voters, although they run.
+    /// The voters that are running but have no link to this member, each with the time since when.
     unlinked_since: BTreeMap<NodeId, Time>,
     readers: Readers,
-    /// Set while the group is being filled from a snapshot.
+    /// Set while this member installs a snapshot.
     pub filling: Option<Box<Filling>>,
-    /// At how many checks in a row records were found to lie in segments that don't exist.
+    /// The number of consecutive checks that found records in segments that don't exist.
     pub lacked_segments: u8,
     activity: Activity,
 }
@@ -118,15 +121,15 @@ impl RaftGroup {
         }
     }
 
-    /// Tells whether entries that are read from the disk belong to the group's log.
+    /// A checker that says whether entries read from the disk belong to the group's log.
     pub(crate) fn judge(&self) -> Judge<'_> {
         Judge { log: &self.log, traced: &self.lineage }
     }
 
-    /// A write of the journal is on disk.
+    /// Notes that a write of the journal has reached the disk.
     pub fn on_written(&mut self, write: WriteId, now: Time) {
         match self.is_filling() {
-            // A group that is being filled from a snapshot has no Raft.
+            // Raft doesn't run while a snapshot is installed, so only the journal is told.
             true => {
                 self.log.journal.on_written(write);
             }
@@ -148,14 +151,15 @@ impl RaftGroup {
         self.log.on_segment_created(segment, result, may_be_part, now)
     }
 
-    /// Asks again for a segment that the disk had no space for, and does what frees space.
+    /// Asks again for a segment that the disk had no space for, and takes a checkpoint if that
+    /// frees a segment.
     pub(crate) fn retry_space(&mut self, now: Time) {
         if self.log.retry_space(now) && !self.is_filling() {
             self.log.hurry_checkpoint(now);
         }
     }
 
-    /// Whether this node may keep the group from having a leader, as its disk is full.
+    /// Whether this node's journal is so full that it may keep the group from getting a leader.
     pub(crate) fn has_nothing_left(&self) -> bool {
         !self.is_filling() && self.log.has_nothing_left()
     }
@@ -175,7 +179,8 @@ impl RaftGroup {
         all.any(|node| *node != self.log.replica.node()) || !self.snapshots.is_idle()
     }
 
-    /// Whether all that was appended has been applied, and is on disk.
+    /// Whether every appended entry has been applied and is on disk, and no entry from the leader
+    /// waits for room.
     pub fn is_drained(&self) -> bool {
         self.log.is_drained() && !self.following.is_blocked()
     }
@@ -185,7 +190,8 @@ impl RaftGroup {
         self.activity == Activity::Idle
     }
 
-    /// Whether work waits that the passing of time, or a change outside the group, may let go on.
+    /// Whether the group has pending work that may become possible without a change to the group,
+    /// as when time passes.
     fn has_work_left(&self) -> bool {
         let log = &self.log;
         !log.queue.is_empty()

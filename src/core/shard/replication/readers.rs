@@ -9,12 +9,13 @@ use hutong_protocol::model::time::Time;
 /// How often the leader samples the commit index. Consumers are only sent to a follower that has
 /// reached the sample before the last.
 const NOTE_INTERVAL: Duration = Duration::from_millis(500);
-/// Raft forgets in each election timeout whom it has heard. The next heartbeat comes within this
-/// time.
+/// How long a follower counts as alive after Raft has last heard it. Raft resets its list of heard
+/// followers at each election timeout, and this time bridges the gap until the next heartbeat.
 const HEARD_FOR: Duration = Duration::from_millis(150);
 
 impl RaftGroup {
-    /// Called with each tick. Returns whether the consumers that read here must go to the leader.
+    /// Updates the state for reads from followers, on each tick. Returns true if this node has just
+    /// stopped serving such reads, so that its consumers must go to the leader.
     pub(crate) fn tend_readers(&mut self, now: Time) -> bool {
         let committed = self.log.replica.committed_index();
         if self.readers.next_note <= now {

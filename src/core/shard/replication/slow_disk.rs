@@ -1,12 +1,13 @@
 //! Finds out whether this node's disk is so much slower than the others that it must not lead.
 //!
-//! A leader can only run a limited way ahead of its own disk. From there on, that disk sets the
-//! group's pace. It is to blame if producers wait for it while a majority without it has written
-//! everything. Disks that are equally slow or equally busy don't get there, since the followers
-//! need as long for an entry as the leader does.
+//! A leader can only run a limited way ahead of its own disk. From there on, that disk limits the
+//! group's throughput. The disk is to blame if producers wait for it while a majority of other
+//! nodes has written everything. That doesn't happen if all disks are equally slow or equally busy,
+//! since the followers then need as long for an entry as the leader does.
 //!
-//! A throttled disk may finish its writes in bursts, and seem to hang in between. Its node hands
-//! over before producers have waited. So a disk that stays far behind after a hang is slow, too.
+//! A throttled disk may finish its writes in bursts, and seem to hang in between. Its node then
+//! transfers the leadership before producers have waited, so the first rule never fires. So a disk
+//! that stays far behind after a hang counts as slow, too.
 
 use std::time::Duration;
 
@@ -23,13 +24,14 @@ const BLAME_SLOW: u32 = 100;
 /// A disk is also slow if it stays behind the majority at this many checks after a hang.
 const LATE_CHECKS_SLOW: u32 = 3;
 /// How long a slow disk must keep up before its node leads again. Without load any disk keeps up.
-/// So the time doubles whenever the disk turns out to be still slow.
+/// So this is an exponential backoff: the time doubles whenever the disk turns out to be still
+/// slow.
 const PROBATION_MIN: Duration = Duration::from_secs(30);
 const PROBATION_MAX: Duration = Duration::from_secs(16 * 60);
-/// The doubling starts anew for a disk that wasn't slow for this long.
+/// The backoff is reset for a disk that wasn't slow for this long.
 const FORGET_AFTER: Duration = Duration::from_secs(3600);
 
-/// The pace of this node's disk.
+/// The state for detecting that this node's disk is too slow for a leader.
 #[derive(Debug, Default)]
 pub struct SlowDisk {
     blame: u32,
@@ -40,8 +42,8 @@ pub struct SlowDisk {
     /// Where the journal ended at the last check, and how far it was committed.
     appended: Position,
     committed: Position,
-    /// Set from a hang until the disk has caught up with the majority: at how many checks it took
-    /// writes and was behind.
+    /// The number of checks since a hang at which the disk finished writes, but was still behind
+    /// the majority. `None` if it hasn't hung, or has caught up since.
     late_checks: Option<u32>,
 }
 

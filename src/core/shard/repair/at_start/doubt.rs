@@ -1,9 +1,10 @@
-//! Resolves a *doubt*: damage in the last entries of a journal, of which no later entry proves that
-//! they were on disk.
+//! Resolves a *doubt*: damage in a journal's last entries, where no later entry proves that they
+//! were ever completely on disk.
 //!
-//! Those entries may have been acknowledged, so the group stays closed like for any other damage.
-//! But no other node need have them. So they are cut off once all other voters have said that they
-//! have no intact copy. Nothing is written before the doubt is settled, so it outlives a restart.
+//! Those entries may have been acknowledged, so the group stays closed as for any other damage. But
+//! it is possible that no other node has them. So they are truncated once all other voters have
+//! said that they have no intact copy. Nothing is written before the doubt is resolved, so a
+//! restart finds the same doubt again.
 
 use std::collections::BTreeSet;
 
@@ -46,7 +47,7 @@ impl Doubt {
 }
 
 impl DamageAtStart {
-    /// Asks one more node for the damaged last entries, and cuts them off once no voter is left
+    /// Asks one more node for the damaged last entries, and truncates them once no voter is left
     /// that may have a copy.
     pub(super) fn settle(
         &mut self,

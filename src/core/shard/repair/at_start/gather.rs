@@ -10,11 +10,11 @@ use crate::journal::source::SegmentSource;
 use crate::shard::peers::repair_wire::NotHeld;
 use hutong_protocol::model::position::Position;
 
-/// Consecutive entries with their positions.
+/// A sequence of consecutive entries, each with its position.
 pub(super) type Row = Vec<(Position, Vec<u8>)>;
 
-/// The longest run of entries from the beginning of a damaged range that other nodes have given so
-/// far.
+/// The longest sequence of entries from the beginning of a damaged range that other nodes have
+/// given so far.
 #[derive(Debug, Default)]
 pub struct Gathered {
     /// The intact entry that the gathered entries follow.
@@ -30,7 +30,8 @@ impl DamageAtStart {
         std::mem::take(&mut self.gathered.has_grown)
     }
 
-    /// Fetches entries from the damage on, up to one that an intact entry here follows.
+    /// Fetches the original entries of the damaged range: those that chain from the last believed
+    /// entry to an intact entry on this disk.
     pub(super) fn what_lay_here(
         &mut self,
         source: &mut dyn SegmentSource,

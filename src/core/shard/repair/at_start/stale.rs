@@ -1,10 +1,10 @@
 //! Replaces stale entries at a start without the help of a leader. The group may have no leader
 //! until this node is open.
 //!
-//! An entry is *stale* if it was cut off, and the disk has lost the write that replaced it. It
-//! continues the chain of checksums, so it is believed, and the chain only breaks behind it. If the
-//! entries of another node branch off before it and lead up to an entry here that was never cut
-//! off, then they are what this node had last.
+//! An entry is *stale* if it was truncated, and the disk has lost the write that replaced it. It
+//! continues the checksum chain, so recovery accepts it, and the chain only breaks after it.
+//! Another node's entries may branch off before the stale entry, and chain up to an entry here that
+//! was never truncated. Then those are the entries that this node had last.
 
 use super::gather::Row;
 use super::{Believed, DamageAtStart, OtherNode, Repaired, Write, believed, held};
@@ -30,7 +30,7 @@ impl DamageAtStart {
         }
         let mut row = Row::new();
         let leads_up = self.extend(self.believed[shared - 1], &mut row, source, other)?.is_ok();
-        // With an earlier term, the other node's entries may be the ones that were cut off.
+        // If their term isn't later, the other node's entries may be the ones that were truncated.
         let last = row.last().map(|(position, bytes)| believed(&Entry::of_page(bytes, *position)));
         let last = last.filter(|last| leads_up && last.term > stale_term);
         if !last.is_some_and(|last| self.reaches_term_of_last_cut(last, source)) {
@@ -40,9 +40,10 @@ impl DamageAtStart {
         self.put_row(&row, write)
     }
 
-    /// Whether the chain on this disk leads from `last` to an entry that no leader can have had cut
-    /// off. A later term alone doesn't show that, since a leader also replaces entries with older
-    /// ones. And the vote file only has the position of the last cut.
+    /// Whether the chain on this disk leads from `last` to an entry that can't have been truncated,
+    /// because its term is at least that of the last truncation. A later term than the stale
+    /// entry's isn't enough, since a leader may also replace entries with older ones. And the vote
+    /// file only has the position of the last truncation.
     fn reaches_term_of_last_cut(&self, mut last: Believed, source: &mut dyn SegmentSource) -> bool {
         while self.vote_file.truncation.is_some_and(|cut| last.term < cut.term) {
             match held(source, self.segment_bytes, self.place_behind(&last)) {
@@ -81,7 +82,7 @@ mod tests {
 
     const SEGMENT_BYTES: u64 = 64 << 10;
 
-    /// A journal with entries of these terms. Each fills the disk block that has its index.
+    /// A journal with entries of these terms. Entry n fills disk block n.
     fn journal(terms: &[u64]) -> Disk {
         let mut rig = Rig::with_segments_of(SEGMENT_BYTES);
         for term in terms {
@@ -99,7 +100,7 @@ mod tests {
         disk
     }
 
-    /// A node that isn't open, and so knows of no commit.
+    /// A node that hasn't opened the group, and so doesn't know what is committed.
     struct Waiting(Disk);
 
     impl OtherNode for Waiting {
@@ -121,7 +122,7 @@ mod tests {
         }
     }
 
-    /// Examines a damaged journal that the leader of term 5 has last had cut off, at entry 6.
+    /// Examines a damaged journal whose last truncation was at entry 6, in term 5.
     fn examine(disk: &mut Disk) -> DamageAtStart {
         let mut vote_file = VoteFile::default();
         vote_file.truncation = Some(Truncation { position: Position(6 * 4096), term: Term(5) });
@@ -186,7 +187,7 @@ mod tests {
 
     #[test]
     fn a_node_that_has_missed_a_cut_replaces_no_genuine_entry() {
-        // The entries that were cut off are older than their replacements, or younger.
+        // The truncated entries have an earlier term than their replacements, or a later one.
         for (term, cut_term) in [(3, 2), (2, 3)] {
             let genuine = journal(&[1, term, 4, 4, 4, 5, 5]);
             let cut_off = journal(&[1, cut_term, cut_term, cut_term]);

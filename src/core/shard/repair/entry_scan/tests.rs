@@ -84,7 +84,8 @@ enum Found {
     End,
 }
 
-/// Ends of segments that are full, that have room left, and an entry larger than what is read.
+/// The sizes of entries, in blocks. They give full segments, segments with room left at the end,
+/// and entries that are larger than one read.
 const BLOCKS: &[u64] = &[1, 1, 1, 1, 2, 2, 1, 3, 3, 1, 1, 1, 2];
 
 #[test]
@@ -97,7 +98,8 @@ fn scans_go_from_entry_to_entry_and_over_the_ends_of_segments() {
 fn whatever_has_rotted_of_an_entry_is_found_there_and_nowhere_else() {
     for (entry, blocks) in BLOCKS.iter().enumerate() {
         let last = *blocks as usize * ENTRY_ALIGN_BYTES - 1000;
-        // Magic, checksum, size, position, chain, the first and the last byte of its data.
+        // The bytes to damage: magic, checksum, size, position, previous checksum, and the first
+        // and the last byte of the entry's data.
         for byte in [0, 4, 8, 10, 16, 56, 120, last + 119] {
             let mut rig = Rig::of(BLOCKS);
             rig.rot(entry, byte..byte + 1);

@@ -11,16 +11,18 @@
 //! connection costs only the parts that were on their way. Another leader can send the rest, since
 //! committed bytes are the same everywhere.
 //!
-//! `fill` is the member's side. The member gives up its journal first, and has no Raft until it has
-//! the whole snapshot. The entries that it gave up may have been counted towards a majority, and it
-//! no longer has them. This state must survive a crash. So the checkpoint is replaced by a marker
-//! before anything is removed, and the marker by the new checkpoint once the whole journal is on
-//! disk. A group that opens with a marker waits for a snapshot and starts it from the beginning.
-//! The vote file and the dense files stay as they are. The member fetches the settled records that
-//! it lacks (`settle/repair`) before it writes the checkpoint.
+//! `fill` is the member's side, which installs the snapshot. The member discards its journal first,
+//! and runs no Raft until it has the whole snapshot. The discarded entries may have been counted
+//! towards a majority, so the member must remember their loss even after a crash. So its checkpoint
+//! is replaced by an in-progress file before anything is removed. The new checkpoint replaces that
+//! file once the whole journal is on disk. A group that opens with an in-progress file waits for a
+//! snapshot, and installs it from the beginning. The vote file and the dense files stay as they
+//! are. The member fetches the settled records that it lacks (`settle/repair`) before it writes the
+//! checkpoint.
 //!
-//! `turn/snapshots` is what a shard does for both. `relief` begins a transfer to a member that is
-//! stuck on a full disk. `proofread` keeps a member from giving up an entry's last intact copy.
+//! `turn/snapshots` has the shard's work for both sides. `relief` begins a transfer to a member
+//! that is stuck on a full disk. `proofread` keeps a member from discarding an entry's last intact
+//! copy.
 
 pub mod fill;
 mod proofread;
@@ -34,11 +36,11 @@ use hutong_protocol::model::position::Chain;
 /// Whether a snapshot up to the entry `until` helps a member with this journal, and is safe for it
 /// to take.
 ///
-/// The member gives up its whole journal for the snapshot, including entries that it has
-/// acknowledged. All entries that the snapshot covers are committed. Any committed entry behind it
-/// has at least the term of the snapshot's last entry. So the member loses nothing that counts in
-/// two cases: it has no entry behind the snapshot, or its entries there are of earlier terms. Those
-/// were never committed and never will be.
+/// The member discards its whole journal for the snapshot, including entries that it has
+/// acknowledged. All entries that the snapshot covers are committed. Any later committed entry has
+/// at least the term of the snapshot's last entry. So the member loses no committed entry in two
+/// cases: it has no entry after the snapshot, or its entries there are of earlier terms. Those were
+/// never committed and never will be.
 pub(crate) fn helps(until: &Chain, reach: &Reach) -> bool {
     let loses_nothing = reach.last.index <= until.index || reach.last.term < until.term;
     reach.applied.index < until.index && loses_nothing

@@ -1,4 +1,5 @@
-//! The leader reads the entries that a member would give up for a snapshot, before it offers one.
+//! Before the leader offers a snapshot, it verifies its own copy of the entries that the member
+//! would discard.
 //!
 //! The member may have the last intact copy of an entry that is damaged here. It keeps its journal
 //! until the offer, so the damage can still be repaired from there. A member that has merely fallen
@@ -16,7 +17,7 @@ use hutong_protocol::model::time::Time;
 
 impl RaftGroup {
     /// Notes which members may be offered a snapshot now. For the others, continues to read the
-    /// entries that they would give up, to see that these are intact here.
+    /// entries that they would discard, to verify that these are intact here.
     pub(super) fn proofread(&mut self, now: Time) -> Option<CatchUpWork> {
         let log = &self.log;
         let Snapshots { members, proofread, next_read, .. } = &mut self.snapshots;

@@ -1,8 +1,8 @@
 //! A leader offers a snapshot to a member whose disk is full, once the group has freed some space.
 //!
-//! Such a member can't append the entries that delete records, or is stuck in a snapshot from
-//! before them. A new checkpoint tells it which files can go. The member takes the offer by the
-//! same rules as any other.
+//! Such a member can't append the entries that delete records, or is stuck installing a snapshot
+//! from before those entries. A new checkpoint tells it which files it can remove. The member
+//! accepts the offer by the same rules as any other.
 //!
 //! The member's disk may still be too small. So each further snapshot needs another deletion, and
 //! waits for a backoff unless the group has shrunk by half.
@@ -21,8 +21,8 @@ use hutong_protocol::model::time::Time;
 
 /// How long a member may try to free space by itself.
 const STANDSTILL: Duration = Duration::from_secs(4);
-/// The time between two snapshots for a member with a full disk doubles from `BACKOFF_MIN` to
-/// `BACKOFF_MAX`.
+/// The exponential backoff between two snapshots for a member with a full disk doubles from
+/// `BACKOFF_MIN` to `BACKOFF_MAX`.
 const BACKOFF_MIN: Duration = Duration::from_secs(10);
 const BACKOFF_MAX: Duration = Duration::from_secs(300);
 
@@ -43,7 +43,8 @@ pub(super) struct FullMember {
     peak_bytes: u64,
 }
 
-/// The last entry of a member whose journal doesn't grow, and since when it has stood there.
+/// The last entry of a member whose journal doesn't grow, and since when that has been its last
+/// entry.
 #[derive(Clone, Copy, Debug)]
 struct Standstill {
     last: LogIndex,
@@ -83,7 +84,8 @@ impl Snapshots {
             && self.full.get(&node).is_some_and(|member| member.offered.is_some())
     }
 
-    /// A member has taken an offer.
+    /// Notes that a member has accepted an offer, and so learns of the space that the group has
+    /// freed until then.
     pub(super) fn on_taken(&mut self, node: NodeId) {
         if let Some(member) = self.full.get_mut(&node) {
             member.known = member.offered.take().unwrap_or(member.known);
@@ -92,8 +94,9 @@ impl Snapshots {
 }
 
 impl RaftGroup {
-    /// Prepares a snapshot if the member that reports this standing is stuck on a full disk, and
-    /// may get on with it. Returns a line for the log then.
+    /// Prepares a snapshot for a member that has reported this status, if the member is stuck on a
+    /// full disk and a newer snapshot may free space there. Returns a line for the log in that
+    /// case.
     pub(super) fn relieve(
         &mut self,
         node: NodeId,
@@ -106,7 +109,7 @@ impl RaftGroup {
         let own = self.log.applied();
         let (last, knows, compaction_helps) = match standing {
             // The member lacks a committed entry, so a majority without it has all entries that it
-            // gives up for a snapshot.
+            // discards for a snapshot.
             Standing::Reaches(reach)
                 if reach.last != own
                     && helps(&own, &reach)
@@ -140,8 +143,8 @@ impl RaftGroup {
         self.snapshots.kept = None;
         match standing {
             Standing::Reaches(reach) => self.snapshots.want(node, reach, now),
-            // The member took the offer of its current snapshot, so it has given up nothing behind
-            // that snapshot that anybody relies on.
+            // The member accepted its current snapshot, so it has discarded no later entry that
+            // anybody relies on.
             _ => self.want_anew(node, Some(knows), now),
         }
         self.snapshots.members.get_mut(&node)?.is_told = true;

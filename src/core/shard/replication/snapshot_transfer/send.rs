@@ -19,16 +19,16 @@ use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
 use hutong_protocol::model::time::Time;
 
 impl RaftGroup {
-    /// A member has answered a message. While it is being filled it has no Raft, so Raft would take
-    /// it for dead. A leader that has a majority only with this member must go on leading until the
-    /// member has its snapshot.
+    /// Counts a member's answer as a heartbeat while it installs a snapshot. Such a member sends no
+    /// Raft messages, so Raft would take it for dead. A leader that needs this member for its
+    /// quorum must go on leading until the snapshot is installed.
     pub(crate) fn on_answer(&mut self, from: NodeId, term: Term) {
         if self.snapshots.is_filling(from) {
             self.log.replica.hear(from, term);
         }
     }
 
-    /// How far a member's snapshot is, if it needs one.
+    /// The progress of a member's snapshot, if it needs one.
     pub fn snapshot_progress(&self, node: NodeId) -> Option<SnapshotProgress> {
         let sending = self.snapshots.members.get(&node)?;
         let (start, end) = match sending.stage {
@@ -117,7 +117,8 @@ impl RaftGroup {
         work
     }
 
-    /// A member reports what it has, in answer to an offer or a part, or `unasked`.
+    /// Handles a member's report of its replica status. The report answers an offer or a part of a
+    /// snapshot, unless the member has sent it `unasked`.
     pub(crate) fn on_standing(
         &mut self,
         from: NodeId,
@@ -153,7 +154,7 @@ impl RaftGroup {
             Standing::Empty { term, given_up } => {
                 let offered = self.snapshots.members.get(&from).map(|sending| sending.stage);
                 match offered {
-                    // The member is still giving up its own journal.
+                    // The member is still discarding its own journal.
                     Some(Stage::Offered(since)) if now.since(since) < RETRY_TIMEOUT => {
                         self.snapshots.heard(from, now);
                     }
@@ -199,9 +200,9 @@ impl RaftGroup {
         }
     }
 
-    /// Prepares a snapshot for a member that has lost its vote. The member may have helped to elect
-    /// a later leader, and can't tell. So the snapshot must reach to an entry that is appended from
-    /// now on. Its commit without the member proves that no later leader exists.
+    /// Prepares a snapshot for a member that has lost its vote file. The member may have helped to
+    /// elect a later leader, and can't tell. So the snapshot must include an entry that is appended
+    /// from now on. If that entry is committed without the member, no later leader exists.
     fn want_confirmed(&mut self, from: NodeId, now: Time) {
         let Chain { index: last, end, .. } = self.reach().last;
         let waits = |sending: &&Sending| matches!(sending.stage, Stage::Wanting(_));
@@ -277,8 +278,8 @@ impl RaftGroup {
                 self.snapshots.on_taken(from);
             }
             Stage::Fed(feed) if feed.reading().is_some() => {}
-            // The member has heard nothing for a while and has nothing to do, so the parts on their
-            // way are lost.
+            // The member only reports unasked when it has heard nothing for a while and is idle. So
+            // the parts in flight were lost, and are sent again.
             Stage::Checkpoint { .. } | Stage::Fed(_) | Stage::Sent if unasked => {
                 sending.go_on(filled, at);
             }
@@ -286,8 +287,8 @@ impl RaftGroup {
         }
     }
 
-    /// A member is in the middle of a snapshot that this node didn't begin to send, or has
-    /// forgotten. If the member has the checkpoint, any leader can send the rest.
+    /// Continues a member's snapshot that this node didn't begin to send, or has forgotten. If the
+    /// member has the checkpoint, any leader can send the rest. Otherwise it gets a new snapshot.
     fn take_over(&mut self, from: NodeId, filled: &Filled, at: Position, now: Time) {
         let offer = filled.offer;
         let has_rest = self.log.is_serving()
@@ -295,8 +296,8 @@ impl RaftGroup {
             && at >= self.log.journal.start()
             && offer.until.end <= self.log.applied().end;
         if !has_rest {
-            // The member took the offer, so it has given up nothing behind the snapshot's last
-            // entry that anybody relies on.
+            // The member accepted the offer, so it has discarded no entry after the snapshot's last
+            // one that anybody relies on.
             return self.want_anew(from, Some(offer.until.index), now);
         }
         let mut sending = Sending::new(Stage::Sent, offer, None, now);
@@ -305,7 +306,7 @@ impl RaftGroup {
         self.snapshots.members.insert(from, sending);
     }
 
-    /// A read for a snapshot is done. `page` is `None` if the disk failed.
+    /// Handles a finished read for a snapshot. `page` is `None` if the disk failed.
     pub(crate) fn on_snapshot_read(
         &mut self,
         read: ReadId,
@@ -379,7 +380,7 @@ impl RaftGroup {
         Some(CatchUpWork::Damaged { at, previous_crc })
     }
 
-    /// The damage was repaired, so the transfers that met it go on.
+    /// Resumes the transfers that have met damaged entries, after a repair.
     pub(crate) fn snapshots_repaired(&mut self) {
         if let Some(proofread) = &mut self.snapshots.proofread {
             proofread.not_before = Time(0);

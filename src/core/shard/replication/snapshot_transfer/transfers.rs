@@ -1,4 +1,5 @@
-//! The snapshots that a leader has under way: how far each is, and what it keeps of the journal.
+//! The leader's state of its snapshot transfers: how far each has come, and which part of the
+//! journal it keeps from being trimmed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -18,7 +19,8 @@ use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
 use hutong_protocol::model::time::Time;
 
-/// A member that is silent for this long is given up. The journal kept for it may then be trimmed.
+/// The transfer to a member that is silent for this long is abandoned. The journal kept for it may
+/// then be trimmed.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 
 /// On a full disk, the journal is only kept this long for transfers that stand still. Their members
@@ -44,7 +46,7 @@ pub struct Snapshots {
     /// The term in which this node leads. Reports of members from an earlier term are dropped.
     pub(super) term: Term,
     pub(super) next_read: u64,
-    /// Since when this node's disk is full and no member has taken any entries.
+    /// Since when this node's disk has been full without any transfer making progress.
     pub(super) stuck_since: Option<Time>,
     /// Whether this node's disk has been full for so long, without progress of any transfer, that
     /// the journal is no longer kept for the transfers.
@@ -106,14 +108,14 @@ pub(super) struct Sending {
     /// The position up to which the follower may still have a journal, which it would discard when
     /// it accepts a snapshot.
     pub(super) holds_until: Position,
-    /// Whether this node must still check that its own copy of the entries is intact which the
-    /// member would give up.
+    /// Whether this node must still verify its own copy of the entries that the member would
+    /// discard.
     pub(super) waits_for_reads: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
-    /// Waits for a checkpoint that helps a member with this journal.
+    /// The leader waits for a checkpoint that helps the member, whose journal ends as given.
     Wanting(Reach),
     /// The member was offered the snapshot at this time.
     Offered(Time),
@@ -125,18 +127,18 @@ pub(super) enum Stage {
     Sent,
     /// The member has the snapshot, and catches up on the entries that follow.
     Done,
-    /// The next part can't be read here.
+    /// The next part is damaged on the leader's disk, as found at this time.
     Damaged(Time),
 }
 
-/// How far the leader has found its journal intact.
+/// The progress of the leader's verification of its own journal, before it offers a snapshot.
 #[derive(Debug)]
 pub(super) struct Proofread {
     pub feed: Feed,
     pub last: Option<Chain>,
     /// Where the next entry should lie.
     pub at: Position,
-    /// The entry there is damaged, and is read again at this time, or after a repair.
+    /// If the entry at `at` is damaged, it is read again at this time, or after a repair.
     pub not_before: Time,
 }
 
@@ -160,7 +162,7 @@ impl Sending {
         }
     }
 
-    /// Continues behind what the member has.
+    /// Resumes the transfer after the last part that the member reports to have.
     pub(super) fn go_on(&mut self, filled: &Filled, at: Position) {
         self.in_flight.clear();
         self.sent = filled.last;
@@ -192,7 +194,8 @@ pub(super) fn is_all(offer: &Offer, last: &Chain) -> bool {
 }
 
 impl Snapshots {
-    /// This node no longer leads. Another leader continues the transfers.
+    /// Drops all transfers, because this node's leadership has ended. The next leader continues
+    /// them.
     pub fn clear(&mut self) {
         self.members.clear();
         self.full.clear();
@@ -200,7 +203,8 @@ impl Snapshots {
         self.proofread = None;
     }
 
-    /// This node leads in this term. Returns whether the term is new.
+    /// Notes that this node leads in `term`. Returns whether the term is new, in which case all
+    /// transfers are dropped.
     pub fn lead(&mut self, term: Term) -> bool {
         let is_new = self.term != term;
         if is_new {
@@ -210,7 +214,7 @@ impl Snapshots {
         is_new
     }
 
-    /// A member with this journal needs a snapshot.
+    /// Notes that a member needs a snapshot. `reach` says where its journal ends.
     pub fn want(&mut self, node: NodeId, reach: Reach, now: Time) {
         let stage = Stage::Wanting(reach);
         let known = self.members.get_mut(&node).filter(|sending| sending.stage != Stage::Done);
@@ -232,7 +236,8 @@ impl Snapshots {
         }
     }
 
-    /// A member can't be reached. It may come back with less than it has reported.
+    /// Forgets that an unreachable member waits for a snapshot. It may come back with fewer entries
+    /// than it has reported.
     pub(crate) fn forget_wish(&mut self, node: NodeId) {
         self.members
             .retain(|of, sending| *of != node || !matches!(sending.stage, Stage::Wanting(_)));
@@ -249,8 +254,8 @@ impl Snapshots {
         true
     }
 
-    /// A checkpoint was taken, which needs the journal from `start` on. It is kept if a member
-    /// waits for one.
+    /// Keeps a checkpoint that was just taken, if a member waits for one. The checkpoint needs the
+    /// journal from `start` on.
     pub fn keep(&mut self, start: impl FnOnce() -> Position, until: Chain, checkpoint: &Bytes) {
         let wants = |sending: &Sending| {
             matches!(sending.stage, Stage::Wanting(_)) && !sending.waits_for_reads
@@ -313,7 +318,8 @@ impl Snapshots {
         self.members.get(&node).is_some_and(|sending| sending.stage != Stage::Done)
     }
 
-    /// A member that has its snapshot was heard while it catches up.
+    /// Notes that a member was heard, so that its transfer doesn't time out. It may already have
+    /// its snapshot, and be catching up.
     pub fn heard(&mut self, node: NodeId, now: Time) {
         if let Some(sending) = self.members.get_mut(&node) {
             sending.heard = now;
@@ -323,16 +329,18 @@ impl Snapshots {
         }
     }
 
-    /// A member's next entry is damaged here. If the member has just had a snapshot, the journal is
-    /// no longer kept for it. The other nodes may have trimmed that entry, and then only a newer
-    /// snapshot helps the member, which it gets once this journal is trimmed as well.
+    /// Handles damage in the next entry that a member needs. If the member has just installed a
+    /// snapshot, the journal is no longer kept for it. The other nodes may have trimmed that entry,
+    /// so that it can't be repaired. Then only a newer snapshot helps the member, and it gets one
+    /// once this journal is trimmed as well.
     pub(crate) fn on_damage_behind(&mut self, node: NodeId) {
         if self.members.get(&node).is_some_and(|sending| sending.stage == Stage::Done) {
             self.members.remove(&node);
         }
     }
 
-    /// A member fetches settled records, which may be the rest of its snapshot.
+    /// Notes that a member fetches settled records, which count as part of its snapshot if it is
+    /// installing one.
     pub(crate) fn gives_settled(&mut self, node: NodeId, bytes: usize) {
         self.reads_settled_for = Some(node);
         if let Some(sending) = self.members.get_mut(&node) {
@@ -345,7 +353,8 @@ impl Snapshots {
         self.members.get(&node).is_some_and(|sending| matches!(sending.stage, Stage::Wanting(_)))
     }
 
-    /// Whether this member is receiving a snapshot from here, or only waits for this node's disk.
+    /// Whether this member is installing a snapshot from this node, or only waits for this node to
+    /// verify its journal first.
     pub(super) fn is_filling(&self, node: NodeId) -> bool {
         let member = self.members.get(&node);
         member.is_some_and(|sending| {

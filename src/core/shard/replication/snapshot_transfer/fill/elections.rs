@@ -1,4 +1,4 @@
-//! The part that a member takes in elections while it is being filled.
+//! How a member takes part in elections while it installs a snapshot.
 
 use super::{FillWork, Stage};
 use crate::replica::Incoming;
@@ -10,13 +10,13 @@ impl RaftGroup {
     pub(crate) fn hear_while_filling(&mut self, incoming: &Incoming) {
         let Some(filling) = &mut self.filling else { return };
         if filling.ballot.hear(incoming) {
-            // The member reports to the new leader at once, which must hear of it within an
-            // election timeout.
+            // The member reports to the new leader at once, since that leader must hear from it
+            // within an election timeout.
             filling.heard = Time(0);
         }
-        // The member only votes while the marker on disk says that its journal is given up. The
-        // vote file also tells a start whether the journal has lost entries, so it must not be
-        // written otherwise.
+        // The member only votes while the in-progress file on disk says that its journal is
+        // discarded. A restart also uses the vote file to tell whether the journal has lost
+        // entries, so the vote file must not be written at other times.
         let may_write = filling.marked && filling.stage != Stage::Finishing;
         let takes_part = !self.following.is_closed() && !self.following.is_withdrawn();
         if may_write

@@ -1,6 +1,7 @@
-//! The member's side of a snapshot transfer. A member that waits for a snapshot or receives one is
-//! being *filled*. The *marker* is the file that replaces its checkpoint meanwhile. `parts` checks
-//! and writes what arrives, and `elections` answers candidates.
+//! The member's side of a snapshot transfer, which installs the snapshot. From the time when the
+//! member waits for a snapshot until it has all of it, it runs no Raft. An *in-progress file*
+//! replaces its checkpoint before its journal is discarded. `parts` checks and writes what arrives,
+//! and `elections` answers candidates.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -34,8 +35,8 @@ const NUDGE_INTERVAL: Duration = Duration::from_secs(1);
 /// How long to wait before writing a checkpoint again that could not be written.
 const WRITE_RETRY: Duration = Duration::from_secs(1);
 
-/// A snapshot that has lacked disk space for this long is stuck. Files that it has made needless
-/// are gone by then.
+/// A snapshot that has lacked disk space for this long is stuck. By then, the files that the
+/// snapshot has made obsolete have been removed.
 const STUCK_AFTER: Duration = Duration::from_secs(5);
 
 /// An action that a group asks of its shard while it receives a snapshot.
@@ -59,9 +60,10 @@ pub enum FillWork {
         bytes: Bytes,
     },
     Note(LogLevel, String),
-    /// The old journal is gone.
+    /// The old journal was discarded.
     Cleared,
-    /// The snapshot is stuck on a full disk. Its catalog can tell other groups what was deleted.
+    /// The snapshot is stuck on a full disk. The shard may already use the snapshot's catalog, so
+    /// that other groups learn what was deleted and free space.
     Catalog(Box<Catalog>),
     /// Everything is on disk. The shard can open the group.
     Filled,
@@ -76,14 +78,15 @@ pub(crate) struct WholeSnapshot {
     pub line: String,
 }
 
-/// The state of a group that is being filled by a snapshot.
+/// The state of a member that waits for a snapshot, or installs one.
 #[derive(Debug, Default)]
 pub struct Filling {
     stage: Stage,
-    /// Whether the marker is on disk, which says that the member has given up its journal.
+    /// Whether the in-progress file is on disk, which says that the member has discarded its
+    /// journal.
     marked: bool,
     /// The last discarded entry that anyone may rely on, or `None` if it isn't known. A snapshot
-    /// that reaches it replaces all that was given up.
+    /// that reaches it replaces all that was discarded.
     given_up: Option<GivenUp>,
     offered: Option<Offered>,
     checkpoint: Vec<u8>,
@@ -108,10 +111,11 @@ pub struct Filling {
     full_since: Option<Time>,
     /// Whether it was logged that the disk has no space for the snapshot.
     is_told: bool,
-    /// The node uses the catalog as of this entry already, and can't go back to an older snapshot.
+    /// The shard already uses the catalog as of this entry, so the member can't accept an older
+    /// snapshot.
     published: LogIndex,
     pub(crate) ballot: Ballot,
-    /// An answer that waits for the vote file.
+    /// An answer to a candidate, which is sent once the vote file is written.
     for_candidate: Option<Box<Outgoing>>,
 }
 
@@ -123,7 +127,8 @@ enum Stage {
     Waiting,
     /// The member waits for the end of all reads and writes of its old journal.
     Resting,
-    /// The member waits for the write of the marker, which says that its journal is given up.
+    /// The member waits for the write of the in-progress file, which says that its journal is
+    /// discarded.
     Marking,
     /// The member waits for the parts of the snapshot.
     Taking,
@@ -158,9 +163,9 @@ struct UnansweredPart {
 }
 
 impl Filling {
-    /// The state of a member that waits for a snapshot after a start, and has found these segments
-    /// of the journal that it gave up. With a marker on disk they can be removed at once. Without
-    /// one they stay until a snapshot is offered.
+    /// The state of a member that waits for a snapshot after a restart. `leftovers` are the
+    /// segments of its old journal. With an in-progress file on disk they can be removed at once.
+    /// Without one they stay until a snapshot is offered.
     pub fn found(leftovers: &[SegmentId], marker: Option<&[u8]>) -> Filling {
         let given_up = marker
             .and_then(|marker| Some(GivenUp { index: given_up(marker)?, term: term_of(marker) }));
@@ -168,7 +173,7 @@ impl Filling {
         Filling { leftovers, given_up, marked: marker.is_some(), ..Filling::default() }
     }
 
-    /// Forgets all parts and answers them.
+    /// Drops all parts of the snapshot, and queues the answers to their requests.
     fn drop_parts(&mut self) {
         self.checkpoint = Vec::new();
         self.decoded = None;
@@ -200,21 +205,21 @@ impl Filling {
 }
 
 impl RaftGroup {
-    /// Whether the group is being filled. Meanwhile it has no Raft.
+    /// Whether this member waits for a snapshot or installs one. Meanwhile it runs no Raft.
     pub fn is_filling(&self) -> bool {
         self.filling.is_some()
     }
 
-    /// This member has lost entries that it acknowledged. So it takes no part in the group until a
-    /// snapshot has brought them back, just like a member that has lost its whole journal. Its
-    /// journal stays until a snapshot is offered.
+    /// Makes this member wait for a snapshot, because it has lost entries that it acknowledged. It
+    /// takes no part in the group until a snapshot has brought them back, just like a member that
+    /// has lost its whole journal. Its journal stays until a snapshot is offered.
     pub fn wants_snapshot(&mut self) {
         self.filling = Some(Box::default());
     }
 
-    /// The end of the entries that this disk may have. The segments of a journal that was given up
-    /// may have the last intact copy of an entry, so other nodes can ask for it until a snapshot is
-    /// offered.
+    /// The end of the entries that this disk may have. The segments of a journal that waits to be
+    /// discarded may hold the last intact copy of an entry. So other nodes can ask for their
+    /// entries until a snapshot is offered.
     pub(crate) fn held_end(&self) -> Position {
         let waiting = self.filling.as_ref().filter(|filling| filling.stage == Stage::Waiting);
         match waiting.and_then(|filling| filling.leftovers.last()) {
@@ -253,7 +258,7 @@ impl RaftGroup {
         }
     }
 
-    /// The group's leader offers a snapshot. Returns what can be answered at once.
+    /// Handles the leader's offer of a snapshot. Returns the actions that can be taken at once.
     pub(crate) fn on_offer(
         &mut self,
         from: NodeId,
@@ -336,7 +341,7 @@ impl RaftGroup {
         FillWork::Note(LogLevel::Warn, line)
     }
 
-    /// Takes a turn of a group that is being filled.
+    /// Advances the installation of a snapshot, once in each turn.
     pub fn fill(&mut self, now: Time) -> Vec<FillWork> {
         let mut work = Vec::new();
         match self.filling_mut().stage {
@@ -386,7 +391,7 @@ impl RaftGroup {
         }
     }
 
-    /// Waits until nothing is under way, then writes the marker.
+    /// Waits until the group has no write under way, and then writes the in-progress file.
     fn rest(&mut self, now: Time, work: &mut Vec<FillWork>) {
         let is_closed = self.following.is_closed();
         let filling = self.filling_mut();
@@ -410,7 +415,8 @@ impl RaftGroup {
         work.push(FillWork::WriteCheckpoint { position, bytes: bytes.into() });
     }
 
-    /// Removes the old journal. The marker is on disk, and nothing is under way.
+    /// Removes the old journal. The in-progress file must be on disk, and no write may be under
+    /// way.
     fn clear(&mut self, now: Time, work: &mut Vec<FillWork>) {
         let segment_bytes = self.log.journal.segment_bytes();
         let filling = self.filling_mut();
@@ -442,7 +448,8 @@ impl RaftGroup {
         let until = self.filling_mut().offer().map_or(Position(0), |offer| offer.until.end);
         let lacks_settled = self.log.settled.holds_up_snapshot();
         let filling = self.filling_mut();
-        // The last part is answered once the group is open, unless that may take long.
+        // The last part is only answered once the group is open. But if settled records must be
+        // fetched first, which may take long, it is answered like the others.
         while let Some(UnansweredPart { end, reply }) = filling.unanswered.front().copied()
             && end <= flushed
             && (end < until || lacks_settled)
@@ -467,7 +474,7 @@ impl RaftGroup {
         }
     }
 
-    /// The write of the marker, or of the snapshot's checkpoint, has succeeded or failed.
+    /// Handles the result of writing the in-progress file, or the snapshot's checkpoint.
     pub(crate) fn on_fill_checkpoint(
         &mut self,
         result: Result<(), IoFailure>,
@@ -525,7 +532,8 @@ impl RaftGroup {
         Some(self.standing())
     }
 
-    /// The group leaves this node. Returns the requests that still wait for an answer.
+    /// Abandons the snapshot, because the group leaves this node. Returns the requests that still
+    /// wait for an answer.
     pub(crate) fn give_up_filling(&mut self) -> Vec<ReplyTo> {
         let Some(mut filling) = self.filling.take() else { return Vec::new() };
         filling.drop_parts();

@@ -15,7 +15,7 @@ use hutong_protocol::model::position::{LogIndex, Position};
 use hutong_protocol::model::time::Time;
 
 impl RaftGroup {
-    /// A part of a snapshot has arrived. A later turn answers it, in `fill`.
+    /// Checks and queues a part of a snapshot that has arrived. A later turn answers it, in `fill`.
     pub(crate) fn on_part(
         &mut self,
         head: PartHead,
@@ -73,7 +73,8 @@ impl RaftGroup {
             return Err("it is as of another entry than was said".into());
         }
         self.log.settled.adopt(&decoded.partitions, &decoded.stores.packs);
-        // The rest of the snapshot may need the space of the files that are needless now.
+        // Plans the removal of the dense files that the snapshot has made obsolete, since the rest
+        // of the snapshot may need their space.
         self.log.settled.plan_now();
         let filling = self.filling_mut();
         filling.decoded = Some(decoded);
