@@ -30,7 +30,7 @@ const FAULTS: &str = r#"
 
 #[test]
 fn a_node_comes_back_from_its_bucket_and_names_a_damaged_pack() {
-    let page = [1, 2, 3].map(|number| block("docs/operate/bucket.md", number));
+    let page = [1, 2, 3].map(|number| block("docs/operate/tiered-storage.md", number));
     // A backup only leaves out what a checkpoint knows to be packed.
     let freed = "until [[ -z $(compgen -G 'hutong-data/group-0/dense-*') ]]; do sleep 0.2; done";
     let page =
@@ -494,7 +494,7 @@ fn the_advice_for_a_lost_bucket_keeps_all_records_and_giving_the_bucket_up_ends(
         [[ -s read ]]
         tail -n $(wc -l <read) sent | cmp - read
     "#;
-    let giving_up = block("docs/operate/bucket.md", 4);
+    let giving_up = block("docs/operate/tiered-storage.md", 4);
     run(&format!("{FUNCTIONS}{script}{giving_up}{without}"), &Scratch::new()).ok();
 }
 

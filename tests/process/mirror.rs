@@ -75,9 +75,10 @@ fn wait_for_words(mirror: &Tool, words: &str) {
 fn the_page_on_a_standby_works_as_it_is_written() {
     let mut sites = Sites::with(&["orders", "jobs"]);
     let (east, west) = (sites.source.address(), sites.target.address());
-    let page = include_str!("../../docs/operate/standby.md");
+    let page = include_str!("../../docs/operate/mirror.md");
     let page = page.replace("east:9092", &east).replace("west:9092", &west);
     let commands = page.lines().filter_map(|it| it.strip_prefix("hutong "));
+    let commands = commands.filter(|it| it.starts_with("mirror "));
     let mut commands = commands.map(|it| it.split_once(" --bootstrap ").unwrap());
     let mut next = || commands.next().map(|(line, at)| Tool::start(at, line)).unwrap();
     run(&east, "topic trim orders --before 2 --execute");
@@ -158,7 +159,7 @@ fn a_source_that_has_lost_records_stops_only_their_partitions() {
         socket.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
         socket.read_to_string(&mut page).unwrap();
         let names = page.lines().filter_map(|it| it.strip_prefix("# TYPE ")?.split(' ').next());
-        names.for_each(|it| assert!(include_str!("../../docs/operate/mirror.md").contains(it)));
+        names.for_each(|it| assert!(include_str!("../../docs/reference/backups.md").contains(it)));
         page.contains("hutong_mirror_stopped_partitions{topic=\"other\"} 1\n")
     });
     run(&sites.target.address(), "topic delete other");

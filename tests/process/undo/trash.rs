@@ -56,7 +56,7 @@ fn the_page_of_the_manual_works_as_written() {
     script("hutong cluster backup shop").ok();
     run(at, "topic alter orders --delete-config delete.topic.enable");
     run(at, "topic delete orders --purge");
-    script(&block(PAGE, 8).replace("/mnt/backup/", "")).ok();
+    script(&block("docs/operate/backup.md", 7).replace("/mnt/backup/", "")).ok();
     assert_eq!(sorted_numbers(&consume(at, "orders")), Vec::from_iter(1..=101));
 }
 
