@@ -1,14 +1,15 @@
 //! The memory for disk reads and writes. It is aligned and recycled, and lies in huge pages if the
 //! system has them.
 //!
-//! Each thread has its own pool of *regions*. A buffer takes units of 4 KiB from the first region
-//! that has room, so the last regions drain when less memory is needed. When all memory is in use,
-//! another region is added. One small buffer can keep a region, so its idle pages go back to the
-//! system one by one. It still keeps a huge page. So when the journal cache shrinks, the regions
-//! that are used least *drain*: they get no new buffers, and the cache copies its entries out.
+//! Each thread has its own pool of *arenas*. A buffer takes units of 4 KiB from the first arena
+//! that has room, so the last arenas become empty when less memory is needed. When all memory is in
+//! use, another arena is added. One small buffer can keep an arena alive, so an arena's idle pages
+//! go back to the system one by one. Even so, that buffer keeps a whole huge page. So when the
+//! journal cache shrinks, the arenas that are used least *drain*: they get no new buffers, and the
+//! cache copies its entries out.
 //!
-//! Huge pages matter, because the kernel finds and holds each page of a buffer for each write. They
-//! gain more than buffers that are registered with io_uring, and don't count as locked memory
+//! Huge pages matter, because the kernel looks up and pins each page of a buffer for each write.
+//! They save more than buffers that are registered with io_uring, and don't count as locked memory
 //! (`kernel-notes/004-locked-memory.md`).
 
 use std::cell::{Cell, RefCell};
@@ -19,12 +20,12 @@ use crate::aligned::{AlignedMemory, HUGE_PAGE_BYTES};
 use crate::units::Units;
 use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 
-/// The size of a region. A larger buffer gets a mapping of its own.
+/// The size of an arena. A larger buffer gets a mapping of its own.
 pub const REGION_BYTES: usize = 32 << 20;
 /// A buffer takes a multiple of this many bytes.
 const UNIT_BYTES: usize = ENTRY_ALIGN_BYTES;
 const UNITS_PER_PAGE: usize = HUGE_PAGE_BYTES / UNIT_BYTES;
-/// The number of huge pages in a region.
+/// The number of huge pages in an arena.
 const PAGES: usize = REGION_BYTES / HUGE_PAGE_BYTES;
 /// After how many calls of [`release_idle_memory`] an unused page goes back to the system.
 const IDLE_LOOKS: u8 = 10;
@@ -34,28 +35,28 @@ const RELEASED_PAGES_MAX: usize = 8;
 /// How many huge pages one call of [`release_surplus`] gives back, at most. That takes some
 /// milliseconds.
 const SURPLUS_PAGES_MAX: usize = 128;
-/// The gaps between buffers take about this part of their memory at most.
+/// The gaps between buffers are assumed to take at most the buffers' memory divided by this number.
 const GAPS_DIVISOR: usize = 8;
 
 thread_local! {
     static POOL: RefCell<Pool> = const { RefCell::new(Pool { regions: Vec::new(), reserved: 0 }) };
 }
 
-/// The regions of one thread.
+/// The arenas of one thread.
 struct Pool {
     regions: Vec<Rc<Region>>,
-    /// How many regions the thread expects to need for its journal cache.
+    /// How many arenas the thread expects to need for its journal cache.
     reserved: usize,
 }
 
 impl Pool {
-    /// The pool keeps this many regions, even if they are unused for a moment. The other buffers
-    /// need some, too.
+    /// How many arenas the pool keeps even if they are unused for a moment: those reserved for the
+    /// journal cache, and two for other buffers.
     fn regions_kept(&self) -> usize {
         if self.reserved == 0 { 0 } else { self.reserved + 2 }
     }
 
-    /// How many huge pages take memory.
+    /// How many huge pages are backed by physical memory.
     fn resident_pages(&self) -> usize {
         let resident = |region: &Rc<Region>| {
             region.state.borrow().looks_left.iter().filter(|looks| **looks > 0).count()
@@ -63,8 +64,8 @@ impl Pool {
         self.regions.iter().map(resident).sum()
     }
 
-    /// Removes a region that has drained. Otherwise removes the last unused region, unless it is
-    /// the only unused one or the pool expects to need it. Returns whether one was removed.
+    /// Removes an arena that has drained. Otherwise removes the last unused arena, unless it is the
+    /// only unused one or the pool expects to need it. Returns whether one was removed.
     fn remove_unused(&mut self) -> bool {
         let is_drained = |region: &Rc<Region>| region.is_draining.get() && region.is_unused();
         if let Some(at) = self.regions.iter().position(is_drained) {
@@ -81,7 +82,7 @@ impl Pool {
     }
 }
 
-/// A range of memory that is divided into units.
+/// An arena: a mapping of memory that is divided into units for buffers.
 struct Region {
     memory: AlignedMemory,
     state: RefCell<RegionState>,
@@ -134,8 +135,8 @@ impl Region {
     }
 }
 
-/// A region whose pages the kernel has already provided. One thread makes it for the pool of
-/// another, since the first use of a page can take a millisecond.
+/// An arena whose pages are already faulted in. One thread prepares it for the pool of another,
+/// since the first use of a page can take a millisecond.
 pub struct ReadyRegion(AlignedMemory);
 
 impl std::fmt::Debug for ReadyRegion {
@@ -152,20 +153,20 @@ impl ReadyRegion {
         Some(ReadyRegion(memory))
     }
 
-    /// Adds the region to this thread's pool.
+    /// Adds the arena to this thread's pool.
     pub fn add_to_pool(self) {
         POOL.with_borrow_mut(|pool| pool.regions.push(Region::new(self.0, IDLE_LOOKS)));
     }
 }
 
-/// Says how many regions this thread expects to need for its journal cache. They stay in the pool
+/// Says how many arenas this thread expects to need for its journal cache. They stay in the pool
 /// while old entries are freed and new ones take their place.
 pub fn reserve_regions(count: usize) {
     POOL.with_borrow_mut(|pool| pool.reserved = count);
 }
 
-/// Lets the regions drain that neither the [reserved](reserve_regions) memory nor the buffers in
-/// use need. The owner of a lasting buffer then replaces it if it
+/// Marks the arenas as draining that neither the [reserved](reserve_regions) memory nor the buffers
+/// in use need. The owner of a long-lived buffer must then replace it if it
 /// [drains](DiskBuffer::is_draining).
 pub fn drain_surplus_regions() {
     POOL.with_borrow(|pool| {
@@ -180,8 +181,8 @@ pub fn drain_surplus_regions() {
     });
 }
 
-/// Gives some of the free memory beyond the [reserved](reserve_regions) regions back to the system,
-/// without a wait. Returns whether more may be left.
+/// Gives some of the free memory beyond the [reserved](reserve_regions) arenas back to the system,
+/// without waiting for it to be idle. Returns whether more may be left.
 pub fn release_surplus() -> bool {
     POOL.with_borrow_mut(|pool| {
         let mut released = 0;
@@ -210,7 +211,7 @@ pub fn release_surplus() -> bool {
 pub fn release_idle_memory() {
     let mut released = 0;
     POOL.with_borrow(|pool| {
-        // The spare pages of a busy cache stay ready for the moment when a reader falls behind.
+        // A busy cache keeps its unused pages, so that they are ready when a reader falls behind.
         let pages_kept = if pool.reserved > 1 { pool.regions_kept() * PAGES } else { 0 };
         let released_max = RELEASED_PAGES_MAX.min(pool.resident_pages().saturating_sub(pages_kept));
         for region in &pool.regions {
@@ -261,7 +262,7 @@ impl DiskBuffer {
             if let Some(buffer) = take_from(false) {
                 return buffer;
             }
-            // The region is needed after all.
+            // Only a draining arena has room, so it is needed after all and stops draining.
             if let Some(buffer) = take_from(true) {
                 buffer.region.is_draining.set(false);
                 return buffer;
@@ -272,16 +273,16 @@ impl DiskBuffer {
         })
     }
 
-    /// A buffer that is larger than a region.
+    /// A buffer that is larger than an arena, in a mapping of its own.
     fn of_its_own(bytes: usize) -> DiskBuffer {
         let region = Region::new(AlignedMemory::huge(bytes.next_multiple_of(UNIT_BYTES)), 0);
-        // The region is used only for this buffer, and is dropped with it.
+        // The arena is used only for this buffer, and is dropped with it.
         DiskBuffer { region, at: 0, units: 0, len: bytes }
     }
 
     #[inline]
     fn start(&self) -> *mut u8 {
-        // SAFETY: the buffer's units are within the region.
+        // SAFETY: the buffer's units are within the arena.
         unsafe { self.region.memory.as_ptr().add(self.at as usize * UNIT_BYTES) }
     }
 
@@ -299,7 +300,8 @@ impl DiskBuffer {
         unsafe { std::slice::from_raw_parts_mut(self.start(), self.len) }
     }
 
-    /// Whether the buffer keeps a region that should go back to the system.
+    /// Whether the buffer lies in a draining arena, and so keeps that arena from going back to the
+    /// system.
     pub fn is_draining(&self) -> bool {
         self.region.is_draining.get()
     }
@@ -336,7 +338,7 @@ mod tests {
         POOL.with_borrow(|pool| pool.regions.len())
     }
 
-    /// How many bytes of the pool take memory.
+    /// How many bytes of the pool are backed by physical memory.
     fn resident_bytes() -> usize {
         POOL.with_borrow(Pool::resident_pages) * HUGE_PAGE_BYTES
     }
@@ -371,7 +373,8 @@ mod tests {
     #[test]
     fn small_buffers_that_are_replaced_when_their_regions_drain_keep_no_pages() {
         own_thread(|| {
-            // The pairs leave no gaps, into which the small buffers would gather.
+            // Each pair fills 1 MiB exactly. Otherwise the small buffers would gather in the gaps,
+            // instead of spreading over all pages.
             let pair = |_| (DiskBuffer::take(4096), DiskBuffer::take((1 << 20) - 4096));
             let pairs = (0..500).map(pair);
             let (mut small, large): (Vec<_>, Vec<_>) = pairs.unzip();

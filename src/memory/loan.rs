@@ -1,8 +1,8 @@
 //! Lets another thread read a thread's buffers, without a copy.
 //!
-//! The buffers stay with their thread, in a [`Lender`]. The other thread gets a [`Loan`]. The
-//! lender can recall the loan at any time, so a slow reader keeps no memory that is needed
-//! elsewhere.
+//! The buffers stay with their thread, in a [`Lender`]. The other thread gets a [`Loan`], through
+//! which it borrows them. The lender can recall the buffers at any time, so a slow reader keeps no
+//! memory that is needed elsewhere.
 
 use std::ops::Range;
 use std::rc::Rc;
@@ -26,8 +26,8 @@ struct Shared {
     reading: Mutex<()>,
 }
 
-/// Keeps buffers for as long as another thread may read them. Dropping it ends the loan, and waits
-/// for a read that is under way.
+/// Keeps buffers for as long as another thread may read them. Dropping it recalls the buffers, and
+/// waits for a read that is under way.
 pub struct Lender {
     shared: Arc<Shared>,
     _buffers: Vec<Rc<DiskBuffer>>,
@@ -53,13 +53,13 @@ pub fn lend(ranges: impl IntoIterator<Item = (Rc<DiskBuffer>, Range<usize>)>) ->
 }
 
 impl Lender {
-    /// Lets no further read begin.
+    /// Recalls the buffers, so that no further read can begin.
     pub fn recall(&self) {
         self.shared.is_recalled.store(true, Ordering::SeqCst);
     }
 
-    /// Whether the loan was dropped or recalled, and no read is under way. The lender can then be
-    /// dropped without a wait.
+    /// Whether the borrower has dropped its handle, or the buffers were recalled and no read is
+    /// under way. The lender can then be dropped without a wait.
     pub fn is_over(&self) -> bool {
         let is_idle = || !matches!(self.shared.reading.try_lock(), Err(TryLockError::WouldBlock));
         Arc::strong_count(&self.shared) == 1
@@ -79,7 +79,8 @@ impl Loan {
     /// Reads the lent bytes. Returns `None` if they were recalled.
     pub fn read<T>(&mut self, read: impl FnOnce(Borrowed<'_>) -> T) -> Option<T> {
         let is_recalled = || self.0.is_recalled.load(Ordering::SeqCst);
-        // The first check keeps a recalled loan from taking the lock, for which the lender waits.
+        // This first check keeps the borrower from taking the lock after a recall, since the lender
+        // waits for that lock.
         if is_recalled() {
             return None;
         }
@@ -92,7 +93,7 @@ impl Borrowed<'_> {
     /// The part with this index.
     pub fn part(&self, index: usize) -> &[u8] {
         // SAFETY: this value only exists within `Loan::read`, which holds the lock and has found
-        // the loan not recalled. The lender drops its buffers only after it has had that lock.
+        // the buffers not recalled. The lender drops its buffers only after it has had that lock.
         unsafe { &*self.0[index].0 }
     }
 }

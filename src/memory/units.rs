@@ -1,4 +1,4 @@
-//! Which units of a region are in use, with one bit for each.
+//! A first-fit bitmap allocator for the units of an arena, with one bit for each unit.
 //!
 //! A request gets the first gap that is long enough, and exactly the units that it needs. The
 //! journal cache holds gigabytes of buffers of any size, so rounding them up would waste much.
@@ -7,7 +7,7 @@ use std::ops::Range;
 
 const WORD_BITS: usize = u64::BITS as usize;
 
-/// The units of a region.
+/// The units of an arena.
 #[derive(Clone, Debug)]
 pub(crate) struct Units {
     /// A set bit is a unit in use.
@@ -15,7 +15,7 @@ pub(crate) struct Units {
     in_use: usize,
     /// All units before this one are in use.
     first_free: usize,
-    /// No gap is longer than this. So the search skips a full region at once.
+    /// No gap is longer than this. So the search skips a full arena at once.
     longest_gap: usize,
 }
 
@@ -73,8 +73,8 @@ impl Units {
         self.flip(units);
     }
 
-    /// The first of these units that `is_used`, or else the first free one. If there is none, the
-    /// end of the range.
+    /// The first of these units that is in use if `is_used` is set, and the first free one
+    /// otherwise. If there is none, the end of the range.
     #[inline]
     fn next(&self, units: Range<usize>, is_used: bool) -> usize {
         let mut at = units.start;

@@ -1,8 +1,10 @@
-//! Knows when the oldest record was written that `max.compaction.lag.ms` is waiting for.
+//! Tracks the age of each partition's oldest record that waits for compaction, to enforce
+//! `max.compaction.lag.ms`.
 //!
-//! A block only has the time of its newest record, and so has the index of a journal. So a record's
-//! own time is noted while the record is in a recent entry. If that is too late, as after a
-//! start, the time of the records before it is used. Compaction may then be early, but never late.
+//! A block only stores the time of its newest record, and so does a partition's index of the
+//! journal. So a record's own time is noted while the record is still in the cache's recent
+//! entries. If it has already left them, as after a restart, the time of the records before it is
+//! used. Compaction may then be early, but never late.
 
 use rustc_hash::FxHashMap;
 
@@ -14,7 +16,7 @@ use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::{Offset, Position};
 use hutong_protocol::model::time::Wallclock;
 
-/// One record of each partition, with its time.
+/// The offset and timestamp of the record that was last looked up in each partition.
 #[derive(Debug, Default)]
 pub(super) struct Ages(FxHashMap<PartitionKey, DatedRecord>);
 
@@ -36,7 +38,8 @@ impl Ages {
         if offset >= partition.high_watermark() {
             return None;
         }
-        // A timestamp in the future must not put the deadline off.
+        // The timestamp is capped at the present, so that one in the future doesn't delay
+        // compaction.
         let look_up =
             || DatedRecord { offset, timestamp: written(partition, offset, manifest).min(now.0) };
         let known = self.0.entry(partition.key).or_insert_with(look_up);
@@ -70,7 +73,8 @@ fn written(partition: &Partition, offset: Offset, manifest: &Manifest) -> i64 {
     let blocks = manifest.blocks_from(partition.key, Offset(0));
     let before = &blocks[..blocks.partition_point(|block| block.next <= offset)];
     let Some(last) = before.iter().rfind(|block| block.bytes > 0) else { return i64::MIN };
-    // If that block has a timestamp from the future, the time of its compaction is nearer.
+    // That block may have a timestamp in the future. So the time of its compaction is used if that
+    // is earlier.
     let round = manifest.cleaned(partition.key).and_then(|cleaned| cleaned.rounds.last());
     let round = round.filter(|round| round.until >= last.next);
     round.map_or(last.max_timestamp, |round| last.max_timestamp.min(round.ended_at.0))

@@ -25,8 +25,8 @@ const PASSING_MS_MAX: i64 = 8 * 24 * 3600 * 1000;
 /// Which work the shard allows now. Each value includes the ones before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Allowed {
-    /// Only the work that a snapshot needs. The shard doesn't serve, or the cluster's level is too
-    /// low.
+    /// Only the work that installing a snapshot needs. The shard doesn't serve, or the cluster's
+    /// feature level is too low.
     Filling,
     /// All work that deletes no record.
     Settling,
@@ -38,7 +38,8 @@ pub(crate) enum Allowed {
 pub(crate) struct Context<'a> {
     pub now: Now,
     pub allowed: Allowed,
-    /// The shard's evidence, if the clocks agreed then. Nothing is compacted or freed without it.
+    /// The shard's last barrier proof, if a majority's clocks agreed with it. Nothing is compacted
+    /// or freed without it.
     pub evidence: Option<Evidence<'a>>,
     pub config: &'a ShardConfig,
     /// How many groups share the shard's journal bytes and memory.
@@ -54,7 +55,8 @@ pub(crate) struct Context<'a> {
 }
 
 impl<'a> Context<'a> {
-    /// How many bytes the group's journal keeps.
+    /// The journal's target size in bytes: the group's share of `--journal-bytes`, and at least one
+    /// segment.
     pub fn journal_size(&self) -> u64 {
         let of_shard = self.config.journal_bytes;
         let share = match self.catalog.journals_in_use(self.config.node) {
@@ -115,7 +117,7 @@ impl<'a> Context<'a> {
         self.other_members().is_empty()
     }
 
-    /// The cluster's owner in the bucket, if this node may upload.
+    /// The id under which this cluster owns its objects in the bucket, if this node may upload.
     pub(super) fn bucket_owner(&self) -> Option<u64> {
         if let BucketState::Ready { owner } = self.config.bucket { Some(owner) } else { None }
     }

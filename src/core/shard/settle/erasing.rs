@@ -1,20 +1,21 @@
-//! Takes the values that compaction has removed off the disk.
+//! Erases the values that compaction has removed from the disk.
 //!
 //! An old value may lie in a dense file that has live blocks of other partitions, in the journal,
-//! and in spare files that were segments before. Dense files are always rewritten in the end. The
-//! journal and the spare files are only erased for a deadline (`max.compaction.lag.ms`): the leader
-//! closes its segment, each member settles and removes all segments up to that one, and no file is
-//! used again.
+//! and in recycled segment files. Dense files are always rewritten in the end. The journal and the
+//! recycled segments are only erased for a topic with a *deadline* (`max.compaction.lag.ms`). Then
+//! the leader closes its segment, each member settles and removes all segments up to that one, and
+//! no segment is recycled.
 //!
-//! No compaction reaches the values that a move leaves behind: in its source, or in a cancelled
+//! A move leaves values behind that no compaction reaches: in its source group, or in a cancelled
 //! copy. If they have a deadline, they are erased in the same way, and at once
 //! (`moves::Record::Erase`).
 //!
 //! The dead letters of a topic with a deadline are deleted by retention, and not by compaction.
 //! They are erased in the same way once the log start has passed them.
 //!
-//! A kept segment isn't rewritten if it only has such values among its remains. Those are erased in
-//! spare time once the journal has let go of the segment, and at once after a round.
+//! A kept segment has *dead extents* where records of compacted topics were copied out of it. It
+//! isn't rewritten if its old values are only in those. The extents are erased in the disk's idle
+//! time once the segment has left the journal, and at once after a round of compaction.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -39,16 +40,16 @@ use hutong_protocol::model::ids::{DenseId, PartitionKey};
 use hutong_protocol::model::position::{Offset, Position};
 use hutong_protocol::model::time::Time;
 
-/// The shortest time between two erasures of a journal. Each takes a new segment.
+/// The shortest time between two erasures of a whole journal. Each uses up a new segment.
 const PAUSE_MIN_MS: i64 = 30_000;
-/// How soon a node checks again whether a segment can be closed, or whether the journal's name for
-/// a kept segment is gone.
+/// How soon a node checks again whether a segment can be closed, or whether a kept segment's hard
+/// link in the journal is gone.
 const RECHECK_PAUSE: Duration = Duration::from_secs(1);
 /// A segment stays for this long after it was closed, so that a follower which lags needs no
 /// snapshot.
 const GRACE: Duration = Duration::from_secs(2);
 
-/// Has old values erased from one group's journal and kept segments.
+/// Plans the erasure of old values from one group's journal and kept segments.
 #[derive(Debug, Default)]
 pub(super) struct Eraser {
     /// `None` unless a partition with a deadline has records.
@@ -56,7 +57,7 @@ pub(super) struct Eraser {
     closed: ClosedSegments,
     /// The segments before this position are to be settled and removed now.
     pub erased_until: Position,
-    /// The earliest time for the next job that erases the remains of kept segments.
+    /// The earliest time for the next job that erases the dead extents of kept segments.
     next_job: Time,
     warnings: LogLimiter,
 }
@@ -75,11 +76,12 @@ struct JournalErasure {
     until: Position,
     /// When it was last decided that the whole journal must be trimmed to get rid of old values.
     decided_at: Option<Time>,
-    /// The sum of the offsets up to which all partitions with a deadline were compacted when
-    /// `until` was last set. It changes with each round, and when dead letters expire.
+    /// The sum of the compacted offsets of all partitions with a deadline, when `until` was last
+    /// set. It detects progress: it changes with each round of compaction, and when dead letters
+    /// expire.
     compacted_sum: i128,
-    /// Before this position, the journal may have records that blocks have as well. `None` stands
-    /// for the journal's end.
+    /// Before this position, the journal may still have records that were settled early, and so are
+    /// in blocks as well. `None` stands for the journal's end.
     early_until: Option<Position>,
 }
 
@@ -136,7 +138,8 @@ impl JournalErasure {
 
 impl Eraser {
     /// Arranges for journal segments to be settled and removed, if they may have values that
-    /// compaction has dropped. `last_pass_until` is the position at which the last pass was to end.
+    /// compaction has dropped. `last_pass_until` is the position at which the last settle job was
+    /// to end.
     pub fn erase_journal(&mut self, context: &mut Context<'_>, last_pass_until: Position) {
         if context.allowed < Allowed::Compaction {
             return;
@@ -161,8 +164,9 @@ impl Eraser {
         }
     }
 
-    /// The end of the segments that may have values which compaction has dropped, and an item that
-    /// changes nothing. `None` unless a partition with a deadline has records.
+    /// The end of the segments that may have values which compaction has dropped, and a no-op
+    /// control item with which a new segment can be begun. `None` unless a partition with a
+    /// deadline has records.
     fn compacted_until(
         &mut self,
         context: &Context<'_>,
@@ -200,8 +204,8 @@ impl Eraser {
         Some((erasure.until, filler))
     }
 
-    /// Moves `erased_until` over the segments before `until`, as far as an entry on this disk
-    /// follows them and their grace time is over.
+    /// Advances `erased_until` over the segments before `until`. A segment is only included once an
+    /// applied entry on this disk follows it, and its grace period is over.
     fn let_closed_segments_go(&mut self, context: &mut Context<'_>, until: Position) {
         let (now, segment_bytes) = (context.now.time, context.config.segment_bytes);
         let last_byte = context.applied_on_disk().0.saturating_sub(1);
@@ -219,22 +223,24 @@ impl Eraser {
         }
     }
 
-    /// Notes that dense files get records ahead of time, from an early pass or from another node.
-    /// The journal's segments with these records may stay for long.
+    /// Notes that records were put into dense files while the journal still has them, by an early
+    /// settle job or from another node. The journal's segments with these records may stay for
+    /// long.
     pub fn on_early_blocks(&mut self) {
         if let Some(erasure) = &mut self.journal {
             erasure.early_until = None;
         }
     }
 
-    /// Proposes to erase the remains of kept segments, oldest first.
+    /// Proposes to erase the dead extents of kept segments, oldest first.
     pub fn propose(&self, context: &mut Context<'_>) -> Option<Proposal> {
         let files = Vec::from_iter(unerased(context, Position(u64::MAX)).rev());
         let is_due = !files.is_empty() && context.has_come(self.next_job);
         is_due.then(|| Proposal::start(Task::Erase(Erase::new(files)), false))
     }
 
-    /// A job has tried to erase remains. A file that can't be erased is rewritten instead.
+    /// Handles the result of a job that erases dead extents. A file that can't be erased is
+    /// rewritten instead.
     pub fn on_erased(&mut self, context: &mut Context<'_>, erased: Erased) {
         let now = context.now.time;
         for (id, result) in erased {
@@ -281,7 +287,7 @@ impl Eraser {
         old.filter(|(_, file)| file.class == Class::SegmentWithCompacted).map(|(id, _)| *id)
     }
 
-    /// Whether a dense file must be rewritten, or its remains erased, to meet a topic's
+    /// Whether a dense file must be rewritten, or its dead extents erased, to meet a topic's
     /// `max.compaction.lag.ms`.
     pub fn is_late(&self, context: &Context<'_>) -> bool {
         let compacted = self.journal.as_ref().map(|erasure| erasure.until);
@@ -297,9 +303,9 @@ impl Eraser {
     }
 }
 
-/// The dense files that must be rewritten because compaction has removed values of these partitions
-/// from them: at once if their topic has a deadline, and otherwise before the tombstones of those
-/// values go.
+/// The dense files that must be rewritten because they hold values of these partitions that
+/// compaction has removed. That is due at once if the topic has a deadline, and otherwise before
+/// the tombstones of those values are dropped.
 pub(super) fn outdated_files(
     context: &Context<'_>,
     keys: impl Iterator<Item = PartitionKey>,
@@ -331,8 +337,8 @@ fn partitions_with_deadline<'a>(
     })
 }
 
-/// The end of the segments in which moves have left values with a deadline, and an item that
-/// changes nothing.
+/// The end of the segments in which moves have left values with a deadline, and a no-op control
+/// item with which a new segment can be begun.
 fn left_by_moves(context: &Context<'_>) -> Option<(Position, ControlItem)> {
     let (until, key) = context.group.log.stores.moves.erased().max()?;
     let filler = ControlItem::about_moves(&[moves::Record::Erase(key, until)], None);
@@ -351,15 +357,15 @@ fn has_letters_to_erase(context: &Context<'_>, key: PartitionKey) -> bool {
     context.settings(key).is_some_and(|topic| topic.takes_letters && topic.deadline_ms().is_some())
 }
 
-/// The dense files that still have such letters.
+/// The dense files that still hold expired dead letters which must be erased from the disk.
 fn with_expired_letters(context: &Context<'_>) -> impl Iterator<Item = DenseId> {
     let files = context.group.log.settled.manifest.files().iter();
     let must_go = |key: &PartitionKey| has_letters_to_erase(context, *key);
     files.filter(move |(_, file)| file.expired.iter().any(must_go)).map(|(id, _)| *id)
 }
 
-/// The kept segments with remains that end by `until` and have left the journal, each with its
-/// length.
+/// The kept segments with unerased dead extents that end by `until` and have left the journal, each
+/// with its length.
 fn unerased(
     context: &Context<'_>,
     until: Position,

@@ -36,7 +36,8 @@ pub(super) fn release(
     let Some(oldest) = partition.oldest_position().filter(|oldest| *oldest < next.entry) else {
         return false;
     };
-    // If the first segments of the journal are missing, an operator can still put them back.
+    // No loss is accepted if the journal's first segments are missing, since an operator can still
+    // put them back.
     let lost = if oldest < log.journal.start() { &[] } else { lost };
     let is_lost = |gap: &Range<Offset>| {
         lost.iter().any(|lost| lost.start <= gap.start && gap.end <= lost.end)
@@ -59,10 +60,12 @@ pub(super) fn release(
     true
 }
 
-/// Lets a partition go on at a run behind a damaged entry, if dense files have all earlier records.
+/// Moves a partition's start in the journal to a run after a damaged entry, if dense files have all
+/// earlier records.
 ///
-/// The index may know no place until much later. The records up to there can't all be expected from
-/// other members, since these may be waiting for some of them from this node.
+/// The partition's sparse index may have its next entry only much later. Waiting until other
+/// members have sent all records up to there could deadlock, since they may be waiting for some of
+/// those records from this node.
 pub(super) fn release_behind_damage(
     context: &mut Context<'_>,
     key: PartitionKey,
@@ -74,8 +77,8 @@ pub(super) fn release_behind_damage(
     let blocks = log.settled.manifest.blocks_from(key, partition.journal_from()).iter();
     let earlier = blocks.take_while(|block| block.first < offset);
     let max_timestamp_before = earlier.map(|block| block.max_timestamp).fold(i64::MIN, i64::max);
-    // No record may count twice towards `retention.bytes`. The index lowers this value to the one
-    // that it knows.
+    // `bytes_before` is unknown here, and the index lowers it to the value that it knows. So no
+    // record counts twice towards `retention.bytes`.
     let next = Landmark { offset, entry, bytes_before: u64::MAX, max_timestamp_before };
     release(context, key, next, &[])
 }

@@ -1,4 +1,5 @@
-//! Proposals, and the jobs that are running. A group runs at most one job in each lane.
+//! Proposals for jobs, and the jobs that are running. A group has one *job slot* for each kind of
+//! job, and runs at most one job in each.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,9 +21,9 @@ const NO_ROOM_WAIT: Duration = Duration::from_secs(30);
 /// A request to the scheduler.
 #[must_use]
 pub(super) enum Proposal {
-    /// Start this job. Its lane is free.
+    /// Start this job. Its job slot is free.
     Start(Box<NewJob>),
-    /// Make the running job of this lane urgent, since other work waits for it.
+    /// Make the job that runs in this job slot urgent, since other work waits for it.
     Hurry(Lane),
     /// Fetch these records from another member.
     Fetch(Vec<Wanted>),
@@ -47,11 +48,11 @@ impl Proposal {
     }
 }
 
-/// The running jobs of one group. Only the scheduler changes them.
+/// The job slots of one group, with their running jobs. Only the scheduler changes them.
 #[derive(Debug, Default)]
 pub(super) struct Lanes {
     running: BTreeMap<Lane, Running>,
-    /// After a failure, the lane of rewrites stays free until this time.
+    /// After a failure, no rewrite starts before this time.
     pub rewrites_not_before: Time,
     /// The free disk space that the last rewrite has needed.
     last_needed_bytes: u64,
@@ -107,7 +108,7 @@ impl Lanes {
         context.outputs.push_back(Output::RunJob(job));
     }
 
-    /// Makes the job of a lane urgent, if there is one.
+    /// Makes the job in a job slot urgent, if there is one.
     pub fn hurry(&mut self, context: &mut Context<'_>, lane: Lane) {
         if let Some(job) = self.running.get_mut(&lane).filter(|job| !job.is_urgent) {
             job.is_urgent = true;
@@ -115,20 +116,20 @@ impl Lanes {
         }
     }
 
-    /// Notes that a round of compaction has finished one of its files. From now on it only reads
-    /// the old files in `still_reads`.
+    /// Notes that a round of compaction has finished one of its output files. From now on it only
+    /// reads the old files in `still_reads`.
     pub fn on_piece(&mut self, still_reads: BTreeSet<DenseId>) {
         if let Some(job) = self.running.get_mut(&Lane::Rewrite) {
             job.reads = still_reads;
         }
     }
 
-    /// The job of this lane is over.
+    /// Frees a job slot, since its job is over.
     pub fn on_finished(&mut self, lane: Lane) {
         self.running.remove(&lane);
     }
 
-    /// A rewrite has failed, so the next one waits.
+    /// Delays the next rewrite, since the last one has failed.
     pub fn on_rewrite_failed(&mut self, failure: &IoFailure, now: Time) {
         self.rewrites_not_before = now + PAUSE;
         if *failure == IoFailure::NoSpace {

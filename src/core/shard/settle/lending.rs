@@ -1,5 +1,5 @@
-//! Lends a job those of its records that the journal cache still has, and says which records
-//! wait there for their upload.
+//! Lets a job read its records from the journal cache if they are still there. It also says which
+//! cached records wait for their upload.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -14,8 +14,9 @@ use hutong_protocol::model::position::Position;
 
 /// The blocks of one job get at most this many runs, since the shard lists them in one turn.
 const RUNS_MAX: usize = 1 << 19;
-/// For the same reason, the shard looks up only as many blocks as so many steps of upkeep have
-/// items. A merge of 100,000 partitions has enough blocks to hold the shard up for an election.
+/// The most blocks that the shard looks up for one job, as a multiple of the items in one time
+/// slice. They are looked up in one turn, and a merge of 100,000 partitions has enough blocks to
+/// stall the shard until an election begins.
 const STEPS_MAX: usize = 8;
 
 impl Context<'_> {

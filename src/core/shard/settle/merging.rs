@@ -27,9 +27,11 @@ const LARGE_FILE_BYTES: u64 = 2 << 30;
 /// A file of which less than half is live is rewritten after this time. Often the rest expires
 /// before.
 const SPARSE_WAIT: Duration = Duration::from_secs(30);
-/// On a full disk, a file is rewritten at once if that frees over a thirty-second of it.
+/// On a full disk, a file is rewritten at once if that frees more than its size divided by this
+/// number.
 const FULL_DISK_PART: u64 = 32;
-/// Small runs are always copied out of a kept segment if they are at most an eighth of it.
+/// Small runs are always copied out of a kept segment if their size is at most that of its batches
+/// divided by this number.
 const CHEAP_COPY_PART: u64 = 8;
 /// Copying the small blocks out of a kept segment may be hurried for the sake of
 /// `max.compaction.lag.ms`. The next such copy then waits this many times as long as the hurried
@@ -44,7 +46,7 @@ const GIVING_WAY_MAX: Duration = Duration::from_secs(600);
 pub(super) struct Merger {
     /// For each dense file of which less than half is live, since when that has been so.
     sparse_since: BTreeMap<DenseId, Time>,
-    /// When the running job began, if it thins out a segment.
+    /// When the running job began, if it copies small blocks out of a kept segment.
     thinning_since: Option<Time>,
     next_thinning: Time,
 }
@@ -68,7 +70,7 @@ impl Merger {
         }
     }
 
-    /// Only proposes to rewrite a wasteful file. That frees space for a snapshot.
+    /// Proposes to rewrite a wasteful file, but no other merge. That frees space for a snapshot.
     pub fn propose_shrinking(
         &mut self,
         context: &mut Context<'_>,
@@ -88,7 +90,7 @@ impl Merger {
         }
     }
 
-    /// A job in the lane of rewrites has reported.
+    /// Notes that a job in the job slot for rewrites has reported.
     pub fn on_rewrite_report(&mut self) {
         self.thinning_since = None;
     }
@@ -161,7 +163,8 @@ impl Merger {
     }
 }
 
-/// Whether the small blocks of kept segments take too much memory to wait for spare time.
+/// Whether the small blocks of kept segments take so much memory that copying them can't wait for
+/// the disk's idle time.
 pub(super) fn has_too_many_small_blocks(context: &Context<'_>) -> bool {
     let blocks: u64 = context.group.log.settled.manifest.files().values().map(excess_blocks).sum();
     blocks > KEPT_SMALL_BLOCKS_MAX / context.group_count as u64
@@ -187,8 +190,8 @@ fn frees_over(part: u64, file: &File) -> bool {
     part * bytes.saturating_sub(file.live_bytes) > bytes
 }
 
-/// The oldest thin files of one class and a similar size, if there are enough for a merge. So a
-/// byte is only copied again when its file grows several times over.
+/// The oldest thin files of one class and a similar size, if there are enough for a merge. This is
+/// size-tiered merging: a byte is only copied again when its file grows several times over.
 fn thin_files(context: &Context<'_>, lanes: &Lanes) -> Option<Vec<DenseId>> {
     if context.is_disk_full() {
         return None;

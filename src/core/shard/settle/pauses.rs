@@ -4,12 +4,12 @@ use std::time::Duration;
 
 /// The pause after a job that has failed or achieved nothing.
 pub(super) const PAUSE: Duration = Duration::from_secs(3);
-/// The longest pause between two attempts that a full disk may defeat.
+/// The longest pause between two attempts that may fail on a full disk.
 const BACKOFF_MAX: Duration = Duration::from_secs(24);
 /// The shortest time between two warnings of one kind.
 pub(super) const WARNING_PAUSE: Duration = Duration::from_secs(600);
 
-/// A pause that doubles with each attempt.
+/// An exponential backoff: a pause that doubles with each attempt.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Backoff(Duration);
 

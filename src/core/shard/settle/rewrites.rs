@@ -9,10 +9,11 @@ use crate::shard::settle::context::Context;
 use crate::shard::settle::lanes::{NewJob, Proposal};
 use hutong_protocol::model::ids::PartitionKey;
 
-/// Retention deletes whole blocks. So a block that joins others spans at most an eighth of the time
-/// and of the size that its topic keeps.
+/// Retention deletes whole blocks. So a merged block spans at most its topic's retention time and
+/// retention size divided by this number.
 const BLOCKS_PER_RETENTION: i64 = 8;
-/// Compaction writes files of a quarter of a segment, which is what a full disk keeps in reserve.
+/// Compaction's output files have the size of a segment divided by this number. That is what a full
+/// disk keeps in reserve.
 const PIECES_PER_SEGMENT: u64 = 4;
 
 /// The size of the files that compaction writes.
@@ -20,14 +21,15 @@ pub(super) fn piece_bytes(context: &Context<'_>) -> u64 {
     context.config.segment_bytes / PIECES_PER_SEGMENT
 }
 
-/// These blocks of a partition as the input of a job, with the limits on joining them.
+/// Describes these blocks of a partition as the input of a job, with the limits on merging them.
 pub(super) fn source(context: &Context<'_>, key: PartitionKey, blocks: Vec<Block>) -> Source {
     let topic = context.storage_settings(key);
     let cleaned = context.group.log.settled.manifest.cleaned(key).cloned();
     let is_dirty = cleaned
         .as_ref()
         .is_none_or(|cleaned| blocks.first().is_some_and(|block| block.first >= cleaned.until()));
-    // A dirty block is only compacted once its newest record is as old as the minimum lag.
+    // A block that isn't compacted yet must wait until its newest record is as old as
+    // `min.compaction.lag.ms`. So that lag limits the time span of a merged block, too.
     let min_lag_ms =
         context.compaction(key).map(|rules| rules.min_lag_ms).filter(|ms| *ms > 0 && is_dirty);
     let retention_ms = topic.and_then(|topic| topic.retention_ms);

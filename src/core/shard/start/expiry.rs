@@ -1,5 +1,5 @@
-//! Finds the records and offsets that retention would delete as soon as a restored backup is
-//! started, and holds retention to prevent that.
+//! Finds the records and committed offsets that retention would delete as soon as a restored backup
+//! is started, so that retention can be held to prevent that.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,7 +40,8 @@ impl Expired {
             let (settled, stores) = (&settled, &group.stores);
             let packed_end = settled.packed.end(partition.key);
             let stored = Stored { catalog, topic, number, partition, settled, stores, packed_end };
-            // Finished jobs are no loss, and a hold only puts a loss off.
+            // Records that all queues have finished don't count as a loss. And
+            // `hutong.retention.hold` is ignored, since it only delays a loss.
             let rules = RetentionRules::new(topic, &topic.config, catalog.level(), false);
             let cut = stored.cut(RetentionRules { drops_finished: false, ..rules }, |limit| {
                 let timestamp = limit.ms.map(|ms| now.saturating_sub(ms));

@@ -18,10 +18,10 @@ use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 /// could use up all ids.
 const MADE_UP_FROM: i64 = 1 << 62;
 
-/// Moves the catalog past all that the groups have, and fences all transactional producers.
+/// Advances the catalog's counters past all producer ids and partition keys that the groups have,
+/// and fences all transactional producers.
 ///
-/// # Errors
-/// A sentence, if there are no more producer ids.
+/// An error message, if there are no more producer ids.
 pub(super) fn fence(
     groups: &mut BTreeMap<RaftGroupId, Checkpoint>,
     catalog: &mut Catalog,
@@ -39,7 +39,8 @@ pub(super) fn fence(
         Ok(other) => unreachable!("a block of producer ids is {other:?}"),
         Err(error) => Err(error.to_string()),
     };
-    // Producers that still run may have ids that no journal here has.
+    // A whole block of ids is skipped, since producers that still run may have ids that no journal
+    // here has.
     allocate(PRODUCER_IDS_PER_BLOCK_MAX)?;
     let stores =
         groups.iter_mut().map(|(group, checkpoint)| (*group, &mut checkpoint.stores.transactions));

@@ -1,12 +1,12 @@
 //! Turns the last node of a cluster into a cluster of its own, after all others are gone for good.
 //!
-//! Nobody else can say which entries were committed, so all entries in the node's journals count.
-//! Each group gets a checkpoint after its last entry, with this node as its only member. The
-//! checkpoint of group 0 also has a layout without the other nodes, and `fence` shuts out all
+//! Nobody else can say which entries were committed, so all entries in the node's journals count as
+//! committed. Each group gets a checkpoint after its last entry, with this node as its only member.
+//! The checkpoint of group 0 also has a layout without the other nodes, and `fence` shuts out all
 //! earlier producers. The journals don't change, and the next start is like any other.
 //!
-//! A copy of a node's data directory starts in the same way: it knows nothing of what other nodes
-//! did after it was made. So does a node without others that has lost files.
+//! A copy of a node's data directory starts in the same way, since it knows nothing of what other
+//! nodes did after it was made. So does the only node of a cluster, if it has lost files.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -42,7 +42,8 @@ pub(super) const TERMS_LEFT_OUT: u64 = 1000;
 #[derive(Clone, Copy, Debug)]
 pub struct LastNode<'a> {
     pub node: NodeId,
-    /// The nodes that formed the cluster, its number of groups then, and the level it began at.
+    /// The nodes that formed the cluster. `groups` and `formed_level` are its number of groups and
+    /// its feature level at that time.
     pub formed: &'a [NodeId],
     pub groups: u32,
     pub formed_level: FeatureLevel,
@@ -58,7 +59,7 @@ pub struct Alone {
     pub groups: Vec<GroupAlone>,
     /// The other nodes. Their ids are never used again.
     pub gone: Vec<NodeId>,
-    /// The groups whose files have less than they once had.
+    /// The groups that have lost files, or parts of them.
     pub losses: BTreeMap<RaftGroupId, Loss>,
     pub topics: usize,
     /// Topics with partitions that this node had no copy of. These partitions are empty now.
@@ -68,8 +69,8 @@ pub struct Alone {
     pub emptied_in_part: BTreeMap<String, Vec<i32>>,
     /// The topics and numbers of moved partitions whose copy may not have reached this node whole.
     pub partly_moved: Vec<(String, usize)>,
-    /// How many groups are the coordinators of consumer groups and transactional ids, and those of
-    /// them that this node had no copy of.
+    /// How many Raft groups act as coordinators for consumer groups and transactional ids.
+    /// `emptied_coordinators` are those of which this node had no replica.
     pub coordinators: u32,
     pub emptied_coordinators: Vec<RaftGroupId>,
     /// Whether any partition has a record.
@@ -81,13 +82,13 @@ pub struct Alone {
     pub users: usize,
 }
 
-/// The state with which a group begins.
+/// The files with which a group begins in the new cluster.
 #[derive(Debug)]
 pub struct GroupAlone {
     pub group: RaftGroupId,
     pub vote: Vec<u8>,
     pub checkpoint: Vec<u8>,
-    /// This node had no replica of the group. If there are remains of a journal, they are deleted.
+    /// Whether this node had no replica of the group. Any leftovers of a journal are then deleted.
     pub is_new: bool,
 }
 
@@ -135,8 +136,7 @@ impl LastNode<'_> {
     /// node's data directory, also if that node had no others. `directory` is the copy's own random
     /// number, by which other nodes tell it from the original.
     ///
-    /// # Errors
-    /// A sentence: the files can't be trusted.
+    /// An error message, if the files can't be trusted.
     pub fn copied(
         &self,
         files: &[GroupFiles],
@@ -149,8 +149,7 @@ impl LastNode<'_> {
     /// Returns the state with which the groups of a copied data directory begin, keeping only this
     /// much of the consumers' progress.
     ///
-    /// # Errors
-    /// A sentence: the files can't be trusted.
+    /// An error message, if the files can't be trusted.
     pub fn copied_with(
         &self,
         files: &[GroupFiles],
@@ -177,8 +176,7 @@ impl LastNode<'_> {
     /// Returns the state with which the groups of a whole cluster's backup begin on one node. This
     /// node holds all its groups.
     ///
-    /// # Errors
-    /// If the files can't be trusted, or a partition has moved during their cut.
+    /// If the files can't be trusted, or a partition has moved while the backup point was taken.
     pub fn of_cluster(
         &self,
         files: &[GroupFiles],
@@ -251,7 +249,7 @@ impl LastNode<'_> {
         source: &mut dyn SegmentSource,
         progress: &Progress,
     ) -> Result<Journals, String> {
-        // A group that was still being filled from a snapshot has no usable data.
+        // A group that was still installing a snapshot has no usable data.
         let is_here = |files: &&GroupFiles| {
             files.group == CATALOG_GROUP || !files.checkpoint.as_deref().is_some_and(is_marker)
         };
@@ -351,7 +349,7 @@ impl Alone {
         }
     }
 
-    /// The topics in `emptied`, as a list for people.
+    /// The topics in `emptied`, as a list for a message to the operator.
     pub fn emptied_in_words(&self) -> String {
         let topics = self.emptied.iter().map(|topic| match self.emptied_in_part.get(topic) {
             None => topic.clone(),
@@ -373,8 +371,7 @@ impl Alone {
 /// Moves the catalog in the checkpoint of a backup's group 0 to a new cluster of these nodes, and
 /// returns its layout.
 ///
-/// # Errors
-/// A sentence: the checkpoint has no catalog that fits.
+/// An error message, if the checkpoint has no catalog that fits.
 pub fn restore_catalog(checkpoint: &mut Checkpoint, nodes: &[NodeId]) -> Result<Layout, String> {
     let catalog = checkpoint.catalog.as_mut().ok_or("it has no catalog")?;
     let layout = Box::new(catalog.layout().restored_on(nodes));
@@ -428,8 +425,8 @@ fn apply_entries(
     Ok(())
 }
 
-/// Notes records about transactions that aren't applied to `store` yet. Returns the producer ids
-/// whose transactions they end.
+/// Adds the outcomes in these records about transactions to `ends`. The records must not be applied
+/// to `store` yet. Returns the producer ids whose transactions they end.
 fn note_ends(records: &[u8], store: &transactions::Store, ends: &mut KnownEnds) -> Vec<i64> {
     let mut ended = Vec::new();
     for record in transactions::Record::decode_all(records).flatten() {
@@ -473,7 +470,8 @@ fn hold_offsets(settled: &mut BTreeMap<RaftGroupId, Checkpoint>, catalog: &Catal
     };
     for group in settled.values_mut() {
         let store = &mut group.stores.consumer_groups;
-        // A commit drops the offsets that were staged before it, so all are staged again.
+        // Committing an offset drops the offsets that open transactions have staged before it. So
+        // all staged offsets are staged again afterwards.
         let records = [offsets_past(store, end_of), staged_within(store, end_of)];
         records.into_iter().flatten().for_each(|record| store.apply(record));
     }

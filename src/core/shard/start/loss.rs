@@ -1,9 +1,9 @@
-//! Finds out whether the files of a group have less than they once had: a folder or a file is
-//! missing, empty, or from an older copy than the rest.
+//! Detects that a group has lost files: a folder or a file is missing, empty, or from an older copy
+//! than the rest.
 //!
-//! Two *witnesses* show such a loss. The vote file says how much of the journal was on disk. A copy
-//! of the vote, which lies outside the group's folder, says how far the vote file had come. A
-//! witness may lag behind, but is never ahead. So a crash doesn't look like a loss.
+//! Two records reveal such a loss. The vote file says how much of the journal was on disk. And a
+//! copy of the vote, which lies outside the group's folder, says how recent the vote file must be.
+//! Each may lag behind what it describes, but is never ahead. So a crash doesn't look like a loss.
 
 use std::fmt;
 
@@ -30,7 +30,7 @@ pub enum Loss {
     Tail { end: Position, flushed: Position },
     /// All segments of the journal are lost.
     Journal,
-    /// A checkpoint is lost whose state doesn't follow from the journal.
+    /// The checkpoint is lost, and its state can't be rebuilt from the journal.
     Checkpoint,
 }
 
@@ -55,16 +55,15 @@ impl fmt::Display for Loss {
 
 /// The vote of a group, if its file is whole and as new as the copy.
 ///
-/// # Errors
-/// The last vote that is known. The node may have given later ones.
+/// The last vote that is known, if the file is damaged or outdated. The node may have given later
+/// votes.
 pub(crate) fn vote_of(files: &GroupFiles) -> Result<VoteFile, VoteFile> {
     vote_in(&files.vote, VoteFile::of_copy(&files.vote_copy))
 }
 
 /// The vote in the bytes of a vote file, if these are whole and as new as the copy.
 ///
-/// # Errors
-/// The last vote that is known.
+/// The last vote that is known, if the bytes are damaged or outdated.
 pub fn vote_in(file: &[u8], copy: Option<VoteFile>) -> Result<VoteFile, VoteFile> {
     match VoteFile::decode(file) {
         Ok(own) if copy.is_none_or(|copy| !own.is_older_than(&copy)) => Ok(own),
@@ -78,7 +77,8 @@ pub fn loss_of(files: &GroupFiles, found: &Replayed) -> Option<Loss> {
     let end = found.recovered.tail.append;
     let last_term = found.recovered.last.term;
     let lacks = |flushed| found.recovered.segments.entry_start(end) < flushed;
-    // The segment in which a checkpoint ends is never trimmed.
+    // The segment in which a checkpoint ends is never trimmed. So if there is no segment at all,
+    // the journal is lost.
     let ends_within = !end.0.is_multiple_of(found.recovered.segments.segment_bytes());
     if files.segments.is_empty() && found.applied.index.0 > 0 && ends_within {
         return Some(Loss::Journal);

@@ -1,5 +1,5 @@
-//! Ends the moves of a restored backup, or of the last node of a cluster. Its journals end at
-//! different moments, so the catalog, a move's source and its target may disagree.
+//! Ends the unfinished partition moves in a restored backup, or on the last node of a cluster. The
+//! journals end at different moments, so the catalog, a move's source and its target may disagree.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use hutong_protocol::model::time::Wallclock;
 /// Why a cluster can't begin anew from the journals of a backup or of a node.
 #[derive(Debug, thiserror::Error)]
 pub enum Unusable {
-    /// Another cut may avoid this.
+    /// A partition moved just as the backup point was taken. Another backup may avoid this.
     #[error("partition {number} of topic {topic} moved just as the journals were cut: try again")]
     MovedAtCut { topic: String, number: usize },
     #[error("{0}")]
@@ -32,8 +32,8 @@ impl From<String> for Unusable {
 
 type Groups = BTreeMap<RaftGroupId, Checkpoint>;
 
-/// The topics and numbers of the partitions that have arrived in a group behind the entry that
-/// `last_of` names for it.
+/// The topics and numbers of the partitions that have moved into a group after the entry that
+/// `last_of` returns for that group.
 pub(super) fn arrived_behind(
     catalog: &Catalog,
     last_of: impl Fn(RaftGroupId) -> Option<LogIndex>,
@@ -49,12 +49,11 @@ pub(super) fn arrived_behind(
     late
 }
 
-/// Leaves each partition in one group, and lifts all seals. `until` has the entries up to which a
+/// Leaves each partition in one group, and lifts all fences. `until` has the entries up to which a
 /// backup keeps the consumers' progress, and is empty for the files of a node.
 ///
-/// # Errors
-/// If a partition has arrived after that entry. The backup may then lack its records, or have its
-/// queues from too late a moment.
+/// If a partition has arrived after its group's entry in `until`. The backup may then lack its
+/// records, or have its queues from too late a moment.
 pub(super) fn end_moves(
     groups: &mut Groups,
     catalog: &mut Catalog,
@@ -78,9 +77,10 @@ pub(super) fn end_moves(
     Ok(())
 }
 
-/// Has the transactions aborted that are open in a copy which is the partition, but isn't whole.
-/// That happens if the node has lost the end of the target's journal. Their markers were lost too,
-/// and the target takes no part in them, so nothing else would ever end them.
+/// Arranges the abort of the open transactions in a moved partition whose copy is incomplete,
+/// although the catalog says that the move has finished. That happens if the node has lost the end
+/// of the target's journal. The transactions' markers were lost too, and the target group is no
+/// participant in them, so nothing else would ever end them.
 fn abort_in_partial_copies(group: &mut Checkpoint, catalog: &Catalog) {
     let Checkpoint { partitions, stores, .. } = group;
     let is_partial = |key| stores.moves.is_copying(key) && catalog.stored_partition(key).is_some();
@@ -95,15 +95,15 @@ fn abort_in_partial_copies(group: &mut Checkpoint, catalog: &Catalog) {
             producer: Producer { id: producer_id, epoch: i16::MAX },
             // Transactions count from 1. So `fence` knows of no commit, and has this one aborted.
             number: 0,
-            // The made-up id expires soon after that.
+            // With these times, the made-up transactional id expires soon after the abort.
             since: Wallclock(0),
             timeout_ms: 0,
         }));
     }
 }
 
-/// The command that finishes a move whose adopted copy has more than its source has here. Then this
-/// node has missed the end of the move, or holds no replica of the source.
+/// The command that finishes a move, if the adopted copy has more records than the source partition
+/// on this node. Then this node has missed the end of the move, or holds no replica of the source.
 fn finish(moving: &Move, groups: &Groups, catalog: &Catalog) -> Option<Command> {
     let Move { from, copy, target, attempt, .. } = *moving;
     let (source, target) = (groups.get(&catalog.placement(from)?.group)?, groups.get(&target)?);
@@ -114,7 +114,8 @@ fn finish(moving: &Move, groups: &Groups, catalog: &Catalog) -> Option<Command> 
     };
     let image_end = epochs.end;
     let end_in = |group: &Checkpoint, key| group.partitions.by_key(key).map(Partition::log_end);
-    // Behind the end of the image, a partition that is still sealed only has markers.
+    // A source partition that is still fenced only has transaction markers after the end of its
+    // state snapshot. Those don't count.
     let is_sealed =
         source.stores.moves.seals().get(&from) == Some(&Seal { copy, attempt: adopted });
     let source_end =

@@ -39,7 +39,7 @@ pub struct Opened {
     pub group: RaftGroup,
     /// For group 0, the catalog in its checkpoint.
     pub catalog: Option<Catalog>,
-    /// Lines for the log.
+    /// Lines for the node's log.
     pub notes: Vec<(LogLevel, String)>,
 }
 
@@ -74,12 +74,13 @@ pub(crate) fn open_group(
     Ok(opened)
 }
 
-/// The owner that these files must have.
+/// The Raft group and the cluster to which these files must belong.
 fn owner_in(config: &ShardConfig, files: &GroupFiles) -> Owner {
     Owner { group: files.group, cluster_tag: ClusterTag::of(&config.cluster_id) }
 }
 
-/// The tag for new files. A directory gets them from its first start at a level that has them.
+/// The cluster tag for new files. A data directory writes tags from its first start at a feature
+/// level that has them.
 fn tag_to_write(config: &ShardConfig) -> ClusterTag {
     match config.marked_level >= FeatureLevel::FILE_OWNERS {
         true => ClusterTag::of(&config.cluster_id),
@@ -103,7 +104,8 @@ fn open_journal(
     }
     let found = match replay_group(config.node, config.segment_bytes, files, source) {
         Ok(found) => found,
-        // Without the vote file, the remains of entries that were cut off look like damage.
+        // Without the vote file, the leftovers of truncated entries look like damage. So the group
+        // waits for a snapshot.
         Err(_) if vote_of(files).is_err() && !config.is_alone() => {
             return Ok(open_filling(config, files, LogLevel::Error, &Loss::Vote.to_string()));
         }
@@ -178,7 +180,7 @@ fn open_replayed(
     Opened { group, catalog: found.catalog, notes }
 }
 
-/// Adds the folder and the cure to the reason why a group can't be opened.
+/// Adds the folder's path, and advice for the operator, to the reason why a group can't be opened.
 fn refusal(config: &ShardConfig, group: RaftGroupId, why: &str) -> String {
     let cure = match config.is_alone() {
         true => CURE_ALONE,
@@ -200,8 +202,9 @@ fn is_harmless(config: &ShardConfig, loss: Loss, members: &Members) -> bool {
     }
 }
 
-/// Whether only a lost checkpoint could tell the members. A group that was added has its first ones
-/// there, and a node that was left alone its last ones.
+/// Whether the group's members are unknown because its checkpoint is lost. Only the checkpoint has
+/// the first members of a group that was added after the cluster was formed, and the members of a
+/// node that was made a cluster of its own.
 fn lacks_members(
     config: &ShardConfig,
     group: RaftGroupId,
@@ -273,8 +276,8 @@ fn start_replica(
     })
 }
 
-/// Opens a group that must be filled from a snapshot. Either the node stopped while that was in
-/// progress, which a marker shows, or the group's files are damaged or lost. Only the group's vote
+/// Opens a group that must install a snapshot. Either the node stopped during an installation,
+/// which an in-progress file shows, or the group's files are damaged or lost. Only the group's vote
 /// is kept, unless that is lost, too.
 fn open_filling(config: &ShardConfig, files: &GroupFiles, level: LogLevel, why: &str) -> Opened {
     let marker = files.checkpoint.as_deref().filter(|file| is_marker(file));
@@ -303,8 +306,8 @@ fn open_filling(config: &ShardConfig, files: &GroupFiles, level: LogLevel, why: 
     Opened { group, catalog: None, notes: vec![(level, note)] }
 }
 
-/// Continues with a group that has been filled from a snapshot. It begins after the snapshot's
-/// checkpoint, where there are no entries yet. Returns the checkpoint's catalog.
+/// Resumes a group that has installed a snapshot. It begins after the snapshot's checkpoint, where
+/// there are no entries yet. Returns the checkpoint's catalog.
 pub fn go_on_from(
     config: &ShardConfig,
     group: &mut RaftGroup,
@@ -424,7 +427,8 @@ pub fn damage_at_start(
     files: &GroupFiles,
     source: &mut dyn SegmentSource,
 ) -> Option<DamageAtStart> {
-    // Files of another owner are put back, and not written over.
+    // Files of another group or cluster aren't repaired. The operator must move them back, so they
+    // must not be overwritten.
     owner::check_journal(owner_in(config, files), files, source).ok()?;
     let applied = checkpoint_of(files).ok()?.applied;
     let mut believed = vec![Believed { end: applied.end, term: applied.term, crc: applied.crc }];
@@ -539,7 +543,7 @@ mod tests {
     use hutong_protocol::model::ids::ConnectionId;
     use hutong_protocol::model::position::LogIndex;
 
-    /// A member that has lost its journal and knows of this term.
+    /// A member that has discarded its journal, and knows of this term.
     fn emptied(term: Term) -> RaftGroup {
         let formed = vec![NodeId(0), NodeId(1), NodeId(2)];
         let config = ShardConfig { node: NodeId(1), formed, ..config() };

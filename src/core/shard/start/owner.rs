@@ -1,8 +1,8 @@
 //! Notices files that lie in the folder of another Raft group, or of another cluster.
 //!
-//! An entry names neither its group nor its cluster, and a start only follows the chain of
-//! checksums from the checkpoint on. So each file is asked whose it is. A file that can't say so is
-//! damaged, and is left to the code that handles damage.
+//! An entry names neither its group nor its cluster, and recovery only follows the checksum chain
+//! from the checkpoint on. So the owner in each file's header is checked. A file whose owner can't
+//! be read is damaged, and is left to the code that handles damage.
 
 use crate::dense::Directory;
 use crate::journal::cluster_tag::ClusterTag;
@@ -14,8 +14,7 @@ use crate::shard::log::marker;
 /// Checks that a group's checkpoint and segments belong to `expected`. If that names no cluster,
 /// the files must agree on one.
 ///
-/// # Errors
-/// A sentence that names the first file of another owner.
+/// An error message that names the first file of another owner.
 pub(super) fn check_journal(
     mut expected: Owner,
     files: &GroupFiles,
@@ -36,11 +35,10 @@ pub(super) fn check_journal(
     found.map_or(Ok(()), |found| check(&mut expected, found, "the checkpoint"))
 }
 
-/// Checks that a dense file is of the expected cluster. A file of another group has no directory
-/// that could be read.
+/// Checks that a dense file belongs to the expected cluster. Its group needs no check, since the
+/// directory of another group's file can't be read.
 ///
-/// # Errors
-/// A sentence that names the file.
+/// An error message that names the file.
 pub(super) fn check_dense(mut expected: Owner, directory: &Directory) -> Result<(), String> {
     let found = Owner { cluster_tag: directory.cluster_tag, ..expected };
     check(&mut expected, found, &format!("dense file {}", directory.file))

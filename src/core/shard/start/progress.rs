@@ -1,8 +1,9 @@
 //! Leaves the *progress* of consumers out of the last entries of a backup's journals: committed
 //! offsets, finished records of queues, and the deletion of records that were read.
 //!
-//! The results that belong to it may lie behind the end of another journal; `peers/cut` has the
-//! argument. Without the progress, consumers do that work again, as after a crash of theirs.
+//! The results that consumers have produced for that progress may lie after the end of another
+//! journal in the backup (`peers/cut` explains why). Without the progress, consumers do that work
+//! again, as if they had crashed.
 
 use std::collections::{BTreeSet, VecDeque};
 

@@ -1,8 +1,9 @@
 //! Finds the partitions whose topic was deleted after the end of the catalog's journal.
 //!
-//! A deleted partition gets no marker when its transaction ends. If an older catalog brought it
-//! back with its records, that transaction would stay open for ever, or end like a later one. So it
-//! comes back empty, as it does if its group's checkpoint is from after the deletion.
+//! A deleted partition gets no marker when its transaction ends. If an older catalog brought the
+//! partition back with its records, that transaction would stay open for ever, or would take the
+//! outcome of a later one. So the partition comes back empty, as it does if its group's checkpoint
+//! is from after the deletion.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +11,8 @@ use crate::shard::log::checkpoint::Checkpoint;
 use crate::shard::log::transactions::Edge;
 use hutong_protocol::model::ids::PartitionKey;
 
-/// Follows the transactions of one journal, entry by entry.
+/// Follows the transactions of one journal entry by entry, to find the partitions that got no
+/// marker when their transaction ended.
 #[derive(Debug, Default)]
 pub(super) struct Unmarked {
     /// The partitions that wait for a marker, by producer id.
@@ -19,10 +21,10 @@ pub(super) struct Unmarked {
 }
 
 impl Unmarked {
-    /// Begins with the state before the first entry.
+    /// Begins with the open transactions in a checkpoint.
     pub fn after(checkpoint: &Checkpoint) -> Unmarked {
         let mut unmarked = Unmarked::default();
-        // The transactions in the copy of a moving partition end in its source.
+        // Copies of moving partitions are left out, since the source group ends their transactions.
         let moves = &checkpoint.stores.moves;
         for partition in checkpoint.partitions.iter().filter(|it| !moves.is_copying(it.key)) {
             for (producer_id, _) in partition.open_transactions() {

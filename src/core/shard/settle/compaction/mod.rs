@@ -33,7 +33,8 @@ pub(super) struct Compactor {
     /// The age of each partition's first dirty record.
     dirty: Ages,
     pub tombstones: tombstones::Tombstones,
-    /// Whether a round of compaction could reach a higher offset if the shard had newer evidence.
+    /// Whether a round of compaction could reach a higher offset if the shard had a newer barrier
+    /// proof.
     pub needs_evidence: bool,
 }
 
@@ -41,7 +42,7 @@ pub(super) struct Compactor {
 #[derive(Debug)]
 pub(super) struct DueRound {
     pub key: PartitionKey,
-    /// Whether the partition's deadline has passed.
+    /// Whether the partition's `max.compaction.lag.ms` has passed.
     pub is_late: bool,
     dirty_ppm: u32,
     round: Round,
@@ -59,7 +60,8 @@ pub(super) struct Findings {
     pub needs_pass: bool,
 }
 
-/// Sorts the late rounds to the front, and then those of the dirtiest partitions.
+/// Sorts the rounds that are past their deadline to the front, and then those of the dirtiest
+/// partitions.
 pub(super) fn sort_by_priority(rounds: &mut [DueRound]) {
     rounds.sort_by_key(|due| Reverse((due.is_late, due.dirty_ppm)));
 }
@@ -148,7 +150,8 @@ impl Compactor {
         };
         let (clean, dirty) = blocks.split_at(blocks.partition_point(|block| block.next <= cleaned));
 
-        // A long stop must not put a deadline off.
+        // With a deadline, clock jumps count towards the age, so that a long downtime doesn't delay
+        // compaction.
         let old_until = match rules.has_deadline() {
             true => evidence.ago_with_jumps(rules.min_lag_ms),
             false => evidence.ago(Some(rules.min_lag_ms)),
@@ -167,7 +170,8 @@ impl Compactor {
         let dirty_bytes = u128::from(bytes_of(cleanable));
         let all_bytes = dirty_bytes + u128::from(bytes_of(clean));
         let dirty_ppm = (dirty_bytes * ALL_PPM).div_ceil(all_bytes.max(1));
-        // Later records may have older timestamps than the first dirty one.
+        // All dirty blocks are checked against the deadline, since later records may have older
+        // timestamps than the first dirty one.
         let age = |block: &Block| context.now.wallclock.0.saturating_sub(block.max_timestamp);
         let is_late = is_late
             || cleanable.iter().any(|block| block.bytes > 0 && age(block) > rules.max_lag_ms);
@@ -180,8 +184,9 @@ impl Compactor {
             // compact forever.
             self.tombstones.needed_by_others(key).clamp(cleaned, cleanable_end)
         };
-        // The source of a move has found these records old enough and stable. Their last block may
-        // also have records that are neither, so this round may end within it.
+        // After a move, the records that the source had compacted must be compacted here, too. The
+        // source has already found them old enough and stable. Their last block may also have
+        // records that are neither, so this round may end within that block.
         let owed = log.owed_compaction(partition, context.catalog);
         let owed = owed.filter(|owed| blocks.last().is_some_and(|last| *owed <= last.next));
         let (until, is_late) = (until.max(owed.unwrap_or_default()), is_late || owed.is_some());
@@ -293,9 +298,9 @@ impl AroundLosses {
     }
 }
 
-/// The free disk space in bytes that compaction needs before it begins another file. New files may
-/// free nothing for a while, as long as the old files have other live blocks. So on a full disk
-/// they leave half of the reserve, with which the old files can be rewritten.
+/// The free disk space in bytes that compaction needs before it begins another output file. New
+/// files may free nothing for a while, as long as the old files have other live blocks. So on a
+/// full disk they leave half of the reserve, with which the old files can be rewritten.
 fn piece_room(context: &Context<'_>) -> u64 {
     let reserve = if context.is_disk_full() { context.config.segment_bytes / 2 } else { 0 };
     piece_bytes(context) + reserve

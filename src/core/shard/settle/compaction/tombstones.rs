@@ -1,10 +1,11 @@
-//! Decides when tombstones go: `delete.retention.ms` after *every* member has compacted past them.
+//! Decides when tombstones are dropped: `delete.retention.ms` after *every* member has compacted
+//! past them.
 //!
-//! A consumer may read a value on one node, and go on at another. If that one had dropped the
-//! tombstone alone, the consumer would keep the value forever. The marker of a transaction counts
-//! as a tombstone once its batches are gone.
+//! A consumer may read a value on one node, and continue on another. If the second node had already
+//! dropped the value's tombstone, the consumer would keep the value forever. The marker of a
+//! transaction counts as a tombstone once its batches are gone.
 //!
-//! A tombstone is *ripe* on a node if it could go there without regard to the other members.
+//! A tombstone is *ripe* on a node if that node could drop it, were there no other members.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -24,7 +25,7 @@ use hutong_protocol::model::time::{Time, Wallclock};
 /// How long a member's answer is valid. A repair can undo that member's compaction.
 const ANSWER_LIFE: Duration = Duration::from_secs(15);
 
-/// The questions and answers about tombstones that this member has heard.
+/// What this member has heard from the others about the tombstones that they are ready to drop.
 #[derive(Debug, Default)]
 pub(in crate::shard::settle) struct Tombstones {
     next_question: Time,
@@ -132,13 +133,15 @@ pub(super) fn ripe_here(
     (first < until && !is_last_record).then_some(first..until)
 }
 
-/// The offset before which tombstones are ripe, `age_ms` after their compaction.
+/// The offset before which this node is ready to drop tombstones, `age_ms` after their compaction.
 ///
-/// A deleted value must be gone for good first: no start can settle it from the journal again, and
-/// no older file has it that would be used again after the loss of a newer one.
+/// The deleted value must be gone for good first. So a restart must not be able to settle it from
+/// the journal again. And no older file may hold it, since such a file would be used again if a
+/// newer one is lost.
 ///
-/// Nothing is ripe while the partition moves. A node only copies values once it knows of the move.
-/// So it has never agreed to drop their tombstones, and the copy gets these, too.
+/// No tombstone may be dropped while the partition moves. A node only sends values to the copy once
+/// it knows of the move. So it has never agreed to drop the tombstones of those values, and the
+/// copy gets these tombstones, too.
 fn ripe_before(context: &Context<'_>, partition: &Partition, age_ms: i64) -> Offset {
     if context.catalog.move_from(partition.key).is_some() {
         return Offset(0);
@@ -148,8 +151,8 @@ fn ripe_before(context: &Context<'_>, partition: &Partition, age_ms: i64) -> Off
     settled.manifest.outdated(key).map(|(_, from)| from).fold(until, Offset::min)
 }
 
-/// The offset up to which a partition was compacted `age_ms` before the time of the shard's
-/// evidence. It is 0 without evidence.
+/// The offset up to which a partition was compacted `age_ms` before the time of the shard's barrier
+/// proof. It is 0 without such a proof.
 pub(in crate::shard::settle) fn cleaned_ago(
     context: &Context<'_>,
     key: PartitionKey,

@@ -1,6 +1,7 @@
 //! Decides whether the oldest segment is kept as it is, or its records are copied.
 //!
-//! A copy costs a read and a write, so it must pay: it saves padding, or makes reads cheaper.
+//! A copy costs a read and a write, so it must be worth that: it saves padding, or makes reads
+//! cheaper.
 
 use std::time::Duration;
 
@@ -27,13 +28,14 @@ use hutong_protocol::model::ids::SegmentId;
 use hutong_protocol::model::position::{Offset, Position};
 use hutong_protocol::model::time::Time;
 
-/// Once copies have fallen far behind, no segment is copied for this long.
+/// Once settling has fallen far behind, segments are kept rather than copied for this long.
 const NO_COPIES_FOR: Duration = Duration::from_secs(60);
 /// A segment is kept if records fill this much of it.
 const DENSE_PERCENT: u64 = 50;
-/// The same for a journal that rests. It has time for copies, and should waste little space.
+/// Like `DENSE_PERCENT`, for an idle journal. That has time for copies, and should waste little
+/// space.
 const RESTING_DENSE_PERCENT: u64 = 80;
-/// The same for a segment of small runs.
+/// Like `DENSE_PERCENT`, for a segment of small runs.
 const FULL_PERCENT: u64 = 88;
 
 /// The earlier events that affect whether a segment is kept as a dense file, or copied.
@@ -59,7 +61,8 @@ pub(super) struct Keeping {
 }
 
 impl Choice {
-    /// The journal is so long that the disk's spare time isn't enough for copies.
+    /// Stops copying for a while, since the journal is so long that the disk's idle time isn't
+    /// enough for copies.
     pub fn on_far_behind(&mut self, now: Time) {
         self.no_copies_until = now + NO_COPIES_FOR;
     }
@@ -84,8 +87,8 @@ impl Choice {
         let percent = if is_resting { RESTING_DENSE_PERCENT } else { DENSE_PERCENT };
         let settled = &mut context.group.log.settled;
         // If a topic has `max.compaction.lag.ms`, copying the segment would be urgent, while the
-        // small runs of a kept segment can be copied in spare time. So in that case small runs
-        // count in favour of keeping, too.
+        // small runs of a kept segment can be copied in the disk's idle time. So in that case small
+        // runs count in favour of keeping, too.
         let all_runs = settled.outlines.runs(segment).filter(|_| settled.erasures.has_deadline());
         let all_bytes = all_runs.map(|runs| runs.iter().map(|run| u64::from(run.bytes)).sum());
         let outline = settled.outlines.take(segment);
@@ -190,9 +193,10 @@ impl Keeping {
     }
 }
 
-/// Whether a segment is kept although its runs are small. With so little padding, a copy would only
-/// help consumers that come back later for a few of the partitions. That is worth a second write of
-/// every record only if the records stay for long.
+/// Whether a segment is kept although its runs are small, because it is nearly full and mostly has
+/// records with a short retention. With so little padding, a copy would only help consumers that
+/// come back later for a few of the partitions. That is worth a second write of every record only
+/// if the records stay for long.
 fn is_full_of_passing_records(context: &Context<'_>, runs: &[Run]) -> bool {
     let segment_bytes = context.config.segment_bytes;
     let bytes: u64 = runs.iter().map(|run| u64::from(run.bytes)).sum();
@@ -203,15 +207,17 @@ fn is_full_of_passing_records(context: &Context<'_>, runs: &[Run]) -> bool {
     for run in runs {
         *by_partition.entry(run.key).or_default() += u64::from(run.bytes);
     }
-    // Small blocks would be copied later anyway.
+    // Partitions with few bytes don't count, since their small blocks would be copied out later
+    // anyway.
     by_partition.retain(|key, bytes| {
         *bytes >= SMALL_BLOCK_BYTES && context.class_of(*key) == Class::Passing
     });
     100 * by_partition.values().sum::<u64>() >= DENSE_PERCENT * segment_bytes
 }
 
-/// The size of the small runs that need no copy, since they soon go to the bucket. A pack also
-/// reads the runs between its own. So a copy does pay if the runs of many partitions alternate.
+/// The size of the small runs that need no copy, since they soon go to the bucket. But making a
+/// pack also reads the runs between those that it takes. So if the runs of many partitions
+/// alternate, a copy is worth it, and the result is 0.
 fn bytes_for_packs(context: &Context<'_>, runs: &[Run]) -> u64 {
     if context.bucket_owner().is_none() {
         return 0;
@@ -228,8 +234,8 @@ fn bytes_for_packs(context: &Context<'_>, runs: &[Run]) -> u64 {
     if fit_in_two_packs { small_bytes.values().sum::<usize>() as u64 } else { 0 }
 }
 
-/// Whether records fill this much of the journal. That is the guess for a segment whose runs aren't
-/// known, since it was written before the node started.
+/// Whether records fill at least `percent` of the journal. That is the estimate for a segment whose
+/// runs aren't known, since it was written before the node started.
 fn is_mostly_records(context: &Context<'_>, stretch: Stretch, percent: u64) -> bool {
     let partitions = context.group.log.partitions.iter();
     let record_bytes: u64 = partitions.map(|each| each.journal_bytes_from(Offset(0))).sum();

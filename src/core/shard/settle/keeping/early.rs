@@ -1,6 +1,6 @@
-//! Finds the partitions that must not wait until the journal is full: those that another member
-//! needs settled, compacted ones for which Kafka would begin a new segment now, and those whose
-//! consumers wait for their compaction after a move.
+//! Finds the partitions that must be settled early, before the journal is full. These are
+//! partitions that another member needs settled, compacted ones for which Kafka would begin a new
+//! segment now, and those whose consumers wait for their compaction after a move.
 
 use std::ops::Range;
 
@@ -18,7 +18,7 @@ use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::{LogIndex, Offset};
 use hutong_protocol::model::time::{Now, Time};
 
-/// How long the compacted partitions of a group have waited for a pass.
+/// How long the compacted partitions of a group have waited for a settle job.
 #[derive(Debug, Default)]
 pub(super) struct EarlyPasses {
     waiting: FxHashMap<PartitionKey, Waiting>,
@@ -120,7 +120,8 @@ impl EarlyPasses {
                 || partition.journal_bytes_from(Offset(0)) >= rules.segment_bytes)
     }
 
-    /// A journal's last entry can't be settled. So the leader of a quiet journal appends another.
+    /// Appends a no-op entry if this node leads and the journal is quiet, since a journal's last
+    /// entry can't be settled.
     fn append_filler(&mut self, context: &mut Context<'_>, filler: ControlItem) {
         let log = &mut context.group.log;
         let is_quiet = log.is_drained() && log.queue.is_empty() && log.control.is_empty();

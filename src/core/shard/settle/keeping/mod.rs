@@ -1,12 +1,12 @@
-//! Moves records out of the journal. A job that does so is a *pass*.
+//! Moves records out of the journal into dense files. A job that does so is a *settle job*.
 //!
 //! Records are settled as late as possible, because a record that expires in the journal is never
-//! copied. So a pass normally takes the oldest segment, once the journal is longer than its size.
-//! An *early* pass takes single partitions that compaction or another member needs.
+//! copied. So a settle job normally takes the oldest segment, once the journal exceeds its target
+//! size. An *early* settle job takes single partitions that compaction or another member needs.
 //!
 //! - `choice`: whether the oldest segment is kept as it is, or its records are copied
-//! - `early`: which partitions need an early pass
-//! - `holes`: goes around entries that are damaged in a group's only replica
+//! - `early`: which partitions need an early settle job
+//! - `holes`: skips entries that are damaged in a group's only replica
 
 mod choice;
 mod early;
@@ -33,48 +33,50 @@ use hutong_protocol::model::failure::IoFailure;
 use hutong_protocol::model::position::{Offset, Position};
 use hutong_protocol::model::time::Time;
 
-/// A pass is urgent once its journal has this many times its size. During a shorter burst,
-/// producers have the disk almost to themselves.
+/// A settle job is urgent once its journal has this many times its target size. During a shorter
+/// burst, producers have the disk almost to themselves.
 const URGENT_TIMES: u64 = 4;
 
-/// Proposes the passes of one group.
+/// Proposes the settle jobs of one group.
 #[derive(Debug, Default)]
 pub(super) struct Keeper {
-    /// No pass begins before this time.
+    /// No settle job begins before this time.
     not_before: Time,
     choice: choice::Choice,
     early: early::EarlyPasses,
     holes: holes::Holes,
     last_pass: Option<LastPass>,
     /// The segments that end before this position are settled as on a full disk, because an early
-    /// pass over them has found no room.
+    /// settle job over them has found no room.
     no_room_until: Position,
-    /// The damaged entry at which a pass has stopped, until it is repaired.
+    /// The damaged entry at which a settle job has stopped, until it is repaired.
     stopped_at: Option<JournalPlace>,
-    /// The journal's last entry, if a pass has ended at it. A pass can't settle that entry.
+    /// The journal's last entry, if a settle job has ended at it. No job can settle a journal's
+    /// last entry.
     last_entry: Option<Range<Position>>,
-    /// Whether the pass that has just ended lets at least one partition do without a part of the
+    /// Whether the settle job that has just ended has made at least one partition need less of the
     /// journal.
     has_released: bool,
-    /// The speed in bytes per second of the last pass that copied records, if it has let a
-    /// partition do without a part of the journal.
+    /// The speed in bytes per second of the last settle job that copied records, if it has made a
+    /// partition need less of the journal.
     copy_speed: Option<u64>,
     slow_warnings: LogLimiter,
 }
 
-/// The pass that is running, or that ran last.
+/// The settle job that is running, or that ran last.
 #[derive(Clone, Copy, Debug)]
 struct LastPass {
     stretch: Stretch,
     is_early: bool,
-    /// When the pass began, if it copies records.
+    /// When the job began, if it copies records.
     copy_began: Option<Time>,
 }
 
 /// The segments that other work needs removed, however short the journal is.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct MustGo {
-    /// The end of a segment with a lost entry. No member can catch up while that segment is there.
+    /// The end of a segment with an entry that can't be repaired. No member can catch up while that
+    /// segment is in the journal.
     pub damaged_until: Position,
     /// The end of the segments that may have values which compaction has removed.
     pub erased_until: Position,
@@ -86,22 +88,23 @@ impl MustGo {
     }
 }
 
-/// The facts about a group's partitions that the next pass goes by.
+/// The facts about a group's partitions from which the next settle job is planned.
 #[derive(Debug, Default)]
 pub(super) struct PassNotes {
-    /// The first entry that a partition needs.
+    /// The position of the oldest entry that any partition needs.
     pub oldest: Position,
     /// The position up to which the journal was applied and on disk when the search through the
     /// partitions began.
     pub limit: Position,
-    /// Whether a checkpoint would let tombstones go.
+    /// Whether a new checkpoint would allow tombstones to be dropped.
     pub tombstones_await_checkpoint: bool,
-    /// The partitions, if a review has listed them in steps. Otherwise they are listed on demand.
+    /// The partitions to settle, if a planning pass has listed them in time slices. Otherwise they
+    /// are listed on demand.
     pub settlers: Option<Settlers>,
 }
 
-/// The partitions that the next pass would settle: one list for a pass over the oldest segment, and
-/// one for a pass that settles single partitions early.
+/// The partitions that the next settle job would settle: one list for a job over the oldest
+/// segment, and one for a job that settles single partitions early.
 #[derive(Debug, Default)]
 pub(super) struct Settlers {
     of_segment: Vec<Settler>,
@@ -109,22 +112,22 @@ pub(super) struct Settlers {
 }
 
 impl Keeper {
-    /// The position at which the last pass was to end.
+    /// The position at which the last settle job was to end.
     pub fn last_pass_until(&self) -> Position {
         self.last_pass.map_or(Position(0), |pass| pass.stretch.until)
     }
 
-    /// Whether the last pass was an early one.
+    /// Whether the last settle job was an early one.
     pub fn was_last_pass_early(&self) -> bool {
         self.last_pass.is_some_and(|pass| pass.is_early)
     }
 
-    /// The next pass may begin at this time.
+    /// Sets the earliest time for the next settle job.
     pub fn wait_until(&mut self, time: Time) {
         self.not_before = time;
     }
 
-    /// Adds partitions to the `lists` from which the next pass is planned. `slots` are their
+    /// Adds partitions to the `lists` from which the next settle job is planned. `slots` are their
     /// indexes in the Raft group's table of partitions.
     pub fn list(&mut self, context: &mut Context<'_>, slots: Range<usize>, lists: &mut Settlers) {
         lists.of_segment.extend(all_settlers(context, slots.clone()));
@@ -137,7 +140,7 @@ impl Keeper {
         partitions.filter_map(|partition| settler(context, partition)).collect()
     }
 
-    /// Proposes a pass if one is due, or hurries the running one if it is late.
+    /// Proposes a settle job if one is due, or hurries the running one if it has become urgent.
     pub fn propose(
         &mut self,
         context: &mut Context<'_>,
@@ -179,18 +182,21 @@ impl Keeper {
             (None, false) => all_settlers(context, context.slots()),
         };
         let until = if is_early { limit } else { segment_end };
-        // An early pass frees no segment, and other Raft groups need the reserve to free theirs. So
-        // it only gets the reserve once this journal has given back all segments that it can.
+        // An early settle job frees no segment, and other Raft groups need the disk's reserve to
+        // free theirs. So the job may only use the reserve once this journal has released all
+        // segments that it can.
         let may_use_reserve = !is_early || later_bytes == 0;
         let (stretch, settlers) = self.stretch(context, settlers, until, limit, may_use_reserve)?;
         context.group.log.settled.reading = Some(stretch.from);
         let is_urgent = is_urgent(context);
 
         let is_overlong = later_bytes / JOURNAL_TIMES_MAX > intended_size(context);
-        // Only copies slow the producers. Without hard links, an attempt to keep each segment
-        // would let them go at full speed in between.
+        // Producers are only throttled during jobs that copy. So if the file system refuses to keep
+        // segments (it has no hard links), an overlong journal doesn't try that again. Each attempt
+        // would let producers go at full speed in between.
         let must_slow = is_overlong && self.choice.has_failed;
-        // On a full disk, a copy gives back the padding and all deleted records.
+        // A full disk forces a copy, since that frees the space of the padding and of all deleted
+        // records.
         let must_copy = lacks_room || must_slow || oldest < must_go.damaged_until;
         let is_whole_segment = later_bytes > 0 && stretch.until == segment_end;
         let keeping = if is_early {
@@ -217,8 +223,8 @@ impl Keeper {
         Some(Proposal::start(Task::Settle(copy), is_urgent))
     }
 
-    /// The part of the journal before `until` that a pass reads, and the partitions with records in
-    /// it. `None` if there are none.
+    /// The part of the journal before `until` that a settle job reads, and the partitions with
+    /// records in it. `None` if there are none.
     fn stretch(
         &self,
         context: &Context<'_>,
@@ -257,8 +263,8 @@ impl Keeper {
         }
     }
 
-    /// Notes that the partitions of a finished pass no longer need the journal before the position
-    /// `entry`. Returns false if a snapshot has replaced the journal since the pass began.
+    /// Notes that the partitions of a finished settle job no longer need the journal before the
+    /// position `entry`. Returns false if a snapshot has replaced the journal since the job began.
     pub fn release(
         &mut self,
         context: &mut Context<'_>,
@@ -283,8 +289,9 @@ impl Keeper {
         true
     }
 
-    /// The files of a pass are in the manifest. Returns the position of an entry at which the pass
-    /// has stopped, if the entry is damaged and no repair of it can begin.
+    /// Handles a finished settle job, whose files are already in the manifest. Returns the position
+    /// of an entry at which the job has stopped, if the entry is damaged and no repair of it can
+    /// begin.
     pub fn on_pass(&mut self, context: &mut Context<'_>, pass: &Pass) -> Option<Position> {
         let is_same_journal = self.release(context, &pass.settlers, pass.reached);
         let has_released = std::mem::take(&mut self.has_released);
@@ -316,16 +323,17 @@ impl Keeper {
         is_lost.then_some(at)
     }
 
-    /// An entry was repaired. If a pass has stopped at it, the rest of that pass is checked and
-    /// repaired in one go. A pass and a pause for each entry of a damaged row could take hours.
+    /// Handles the repair of an entry. If a settle job has stopped at it, the rest of that job's
+    /// range is checked and repaired in one go. With many damaged entries in a row, a job and a
+    /// pause for each could take hours.
     pub fn on_repaired(&mut self, context: &mut Context<'_>, at: Position) {
         if let Some(place) = self.stopped_at.take_if(|place| place.at == at) {
             context.repairs.trace(place, self.last_pass_until(), FoundBy::Settling);
         }
     }
 
-    /// The disk had no room for the files of the last pass. Returns whether passes over whole
-    /// segments can take its place, since these may use the reserve.
+    /// Notes that the disk had no room for the files of the last settle job. Returns whether jobs
+    /// over whole segments can take its place, since these may use the disk's reserve.
     pub fn on_no_room(&mut self) -> bool {
         let early = self.last_pass.filter(|pass| !pass.stretch.may_use_reserve);
         if let Some(pass) = early {
@@ -334,14 +342,15 @@ impl Keeper {
         early.is_some()
     }
 
-    /// The last pass couldn't keep its segment, so the next one copies it.
+    /// Notes that the last settle job couldn't keep its segment as a dense file, so that the next
+    /// one copies it.
     pub fn on_unkept(&mut self, context: &mut Context<'_>, failure: Option<IoFailure>) {
         self.choice.on_unkept(context, self.last_pass_until(), failure);
     }
 }
 
-/// How many bytes the journal keeps behind its oldest segment. That is at least a segment, but less
-/// on a small disk, unless the journal's share of `--journal-bytes` is larger.
+/// The journal's target size in bytes, without its oldest segment. That is at least a segment. On a
+/// small disk it is less, unless the journal's share of `--journal-bytes` is larger.
 fn intended_size(context: &Context<'_>) -> u64 {
     let size = context.journal_size();
     match context.group.log.journal.sizes().ahead_max {
@@ -357,16 +366,18 @@ fn all_settlers(context: &Context<'_>, slots: Range<usize>) -> Vec<Settler> {
     partitions.filter_map(|partition| settler(context, partition)).collect()
 }
 
-/// A partition as a pass sees it, if it has records in the journal.
+/// Describes a partition for a settle job, if it has unsettled records in the journal.
 fn settler(context: &Context<'_>, partition: &Partition) -> Option<Settler> {
     let (key, log) = (partition.key, &context.group.log);
     let entries = first_needed(context, partition)?..log.applied().end;
-    // After a crash, blocks may have records that the checkpoint looks for in the journal.
+    // The job begins at the first offset that no block has. After a crash, blocks may already have
+    // records that the checkpoint still expects in the journal.
     let missing = log.settled.manifest.missing(key, partition.journal_from()..Offset(i64::MAX));
     Some(Settler::new(partition, context.class_of(key), entries, missing.first()?.start))
 }
 
-/// Takes a checkpoint if only the last checkpoint keeps a segment or a tombstone from going.
+/// Takes a checkpoint if only the age of the last one keeps a segment from being removed, or a
+/// tombstone from being dropped.
 fn checkpoint_if_it_frees(context: &mut Context<'_>, must_go: MustGo, notes: &PassNotes) {
     if context.group.log.checkpoint.is_writing() {
         return;
@@ -378,7 +389,8 @@ fn checkpoint_if_it_frees(context: &mut Context<'_>, must_go: MustGo, notes: &Pa
     let saved = log.checkpoint.position;
     let frees_settled_segment = log.settled.unsaved().is_some_and(is_before_oldest_segment);
     let frees_what_must_go = saved < must_go.until() && must_go.until() <= notes.oldest;
-    // A journal of offsets, or of records that expire in it, has nothing to settle.
+    // A journal may hold only committed offsets, or records that expire in it. Then nothing is
+    // settled, and only a checkpoint lets it be trimmed.
     let frees_long_journal = is_before_oldest_segment(saved)
         && log.applied().end.0.saturating_sub(saved.0) > size
         && !log.checkpoint.has_failed();

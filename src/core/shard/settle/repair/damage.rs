@@ -7,7 +7,7 @@ use crate::shard::boundary::output::LogLevel;
 use crate::shard::settle::context::Context;
 use hutong_protocol::model::ids::{DenseId, PartitionKey};
 
-/// A block couldn't be read, or its checksum was wrong.
+/// Marks a block as damaged, because it couldn't be read or its checksum was wrong.
 pub(crate) fn on_rotten(context: &mut Context<'_>, key: PartitionKey, block: &Block) {
     let settled = &mut context.group.log.settled;
     if !settled.manifest.set_flaw(key, block, Flaw::Rotten) {
@@ -28,8 +28,9 @@ pub(crate) fn on_rotten(context: &mut Context<'_>, key: PartitionKey, block: &Bl
     }
 }
 
-/// Some bytes of a file can't be read, so the file is rewritten. That finds its damaged blocks, and
-/// also gets rid of a bad sector between them. Returns whether the damage is new.
+/// Marks a file for a rewrite, because some of its bytes can't be read. The rewrite finds its
+/// damaged blocks, and also gets rid of a bad sector between them. Returns whether the damage is
+/// new.
 pub(crate) fn on_unreadable(context: &mut Context<'_>, file: DenseId) -> bool {
     let settled = &mut context.group.log.settled;
     let file = settled.manifest.file_mut(file);

@@ -1,4 +1,4 @@
-//! Gives settled records to a member that lacks them.
+//! Sends settled records to a member that lacks them.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -21,7 +21,7 @@ use hutong_protocol::limits::{
 use hutong_protocol::model::ids::{NodeId, PartitionKey};
 use hutong_protocol::model::position::Offset;
 
-/// Answers the other members' questions for records, one at a time.
+/// Answers the other members' requests for records, one at a time.
 #[derive(Debug, Default)]
 pub(in crate::shard::settle) struct Giver {
     waiting: VecDeque<Question>,
@@ -47,7 +47,8 @@ struct PendingAnswer {
 }
 
 impl Giver {
-    /// Another member asks for records.
+    /// Queues another member's request for records, and starts reading for it if no other is being
+    /// answered.
     pub fn on_question(
         &mut self,
         context: &mut Context<'_>,
@@ -63,7 +64,7 @@ impl Giver {
         if self.current.is_some() { None } else { self.read_next(context) }
     }
 
-    /// A job has read the blocks of the current answer.
+    /// Sends the current answer once a job has read its blocks, and begins the next one.
     pub fn on_given(&mut self, context: &mut Context<'_>, given: Given) -> Option<Proposal> {
         context.group.snapshots.reads_settled_for = None;
         if let Some(PendingAnswer { reply, done, next }) = self.current.take() {
@@ -84,7 +85,8 @@ impl Giver {
         let mut bytes = 0;
         let deletions = PendingDeletions::for_member(context, from);
         'ranges: for (key, offsets) in wanted {
-            // Records that are still in the journal here are given when the member asks again.
+            // Records that are still in the journal here are settled first, and sent when the
+            // member asks again.
             context.group.log.urge_settling(key, offsets.end);
             for (parcel, block) in empty_parcels(context, from, key, offsets.clone()) {
                 if bytes >= SETTLED_ANSWER_BYTES || parcels.len() == SETTLED_QUESTION_ITEMS_MAX {
@@ -122,7 +124,8 @@ fn empty_parcels(
         Some(partition) => partition.log_start().clamp(offsets.start, offsets.end),
         None => offsets.start,
     };
-    // The member will learn from its own journal that these records were deleted.
+    // Deleted records are sent as an empty range. The member will learn from its own journal that
+    // they were deleted.
     let deleted = Parcel {
         key,
         offsets: offsets.start..deleted_end,
@@ -131,7 +134,8 @@ fn empty_parcels(
         dropped: Offset(0),
         batches: Bytes::new(),
     };
-    // The leader knows which records are in the bucket, and only asks for those if they are lost.
+    // Other askers are only told which records are in the bucket. But the leader knows that, and
+    // only asks for such records if the bucket has lost them. So it gets the blocks on this disk.
     let is_rescue = log.replica.leader() == Some(asker);
     let packed_end = if is_rescue { deleted_end } else { log.stores.packs.end(key) };
     let packed = Parcel::packed(key, deleted_end..packed_end.clamp(deleted_end, offsets.end));

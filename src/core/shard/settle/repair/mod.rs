@@ -1,13 +1,13 @@
 //! Finds damaged blocks, and gets the settled records that this member lacks from the others.
 //!
-//! - `damage`: notes a damaged block or file, whoever has found it
+//! - `damage`: marks a damaged block or file in the manifest, for any reader that finds one
 //! - `scrub`: searches the dense files for damage
 //! - `pull`: fetches missing records from another member
-//! - `visit`: the questions to one member, and the records that it has given
-//! - `wrecks`: saves the intact batches of damaged blocks
+//! - `visit`: a repair session: the requests to one member, and the records that it has sent
+//! - `wrecks`: salvages the intact batches of damaged blocks
 //! - `refetch`: frees space for a snapshot that doesn't fit on the disk
 //! - `give`: answers the questions of a member that lacks records
-//! - `pending_deletions`: lets a snapshot end without records that the leader has deleted
+//! - `pending_deletions`: lets a snapshot finish without records that the leader has deleted
 
 pub(super) mod damage;
 mod give;
@@ -32,13 +32,14 @@ pub(super) struct Repairer {
 }
 
 impl Repairer {
-    /// Asks another member for the records of a file, if it may have compacted them further.
+    /// Asks another member for the records of one of this node's files, in case that member has
+    /// compacted them further.
     pub fn refetch(&mut self, context: &mut Context<'_>) -> Option<Proposal> {
         let (file, wanted) = self.refetch.next_file(context)?;
         self.pull.visit(context, wanted, Some(file))
     }
 
-    /// The records that another member has given are on disk, or have met this failure.
+    /// Handles the result of the job that writes another member's records to disk.
     pub fn on_stored(&mut self, context: &mut Context<'_>, failure: Option<&IoFailure>) {
         if self.pull.on_stored(context, failure) == pull::Purpose::Refetch && failure.is_none() {
             self.refetch.on_stored();

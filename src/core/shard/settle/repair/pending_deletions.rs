@@ -1,13 +1,14 @@
-//! Lets a snapshot end without records whose deletion the leader has yet to commit again.
+//! Lets a snapshot finish without records that the leader has already deleted, by an entry that it
+//! must commit again after a restart.
 //!
 //! A node removes dense files as soon as it applies the entry that deletes their records. After a
 //! restart it only knows the commit of its last checkpoint, which may be older. Its snapshot is as
 //! of that checkpoint, so the receiver asks for the removed records. If the leader needs that
 //! receiver for a majority, each would wait for the other.
 //!
-//! So the leader names the records that it lacks and that its journal deletes. The receiver goes on
-//! without them, but still counts them as missing. If the entry is never committed, they are
-//! fetched like any lost records.
+//! So the leader names the records that it lacks and that an unapplied entry in its journal
+//! deletes. The receiver finishes the snapshot without them, but still counts them as missing. If
+//! the entry is never committed, they are fetched like any lost records.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -51,7 +52,8 @@ impl PendingDeletions {
         PendingDeletions(deleted_until)
     }
 
-    /// A parcel for each part of these offsets that this node lacks and is about to delete.
+    /// A batch range that announces a pending deletion, for each part of these offsets that this
+    /// node lacks and is about to delete.
     pub fn parcels(
         &self,
         context: &Context<'_>,

@@ -1,11 +1,12 @@
 //! Fetches settled records that this node lacks from the other members, by their offsets.
 //!
-//! It is the same work whether a block has rotted, a file is lost, a snapshot has left a gap, or a
-//! damaged entry is in no other journal any more. A visit asks one member for everything that is
-//! missing, and ends with one new file.
+//! The work is the same whether a block is damaged, a file is lost, a snapshot has left a gap, or a
+//! damaged entry is in no other journal any more. A *repair session* asks one member for everything
+//! that is missing, and ends with one new dense file.
 //!
-//! If the member's block is damaged too, it gives the batches that look intact. This node tries to
-//! repair its own block with them (`wrecks`), and then has the records for the member.
+//! If the member's block is damaged too, it sends the batches that look intact. This node tries to
+//! repair its own block with them (`wrecks`), and can then send the member its missing records in
+//! turn.
 
 use std::time::Duration;
 
@@ -37,17 +38,18 @@ const RETRY_PAUSE: Duration = Duration::from_millis(300);
 /// One group's search for missing records.
 #[derive(Debug, Default)]
 pub(in crate::shard::settle) struct Pull {
-    /// No visit begins before this time.
+    /// No repair session begins before this time.
     not_before: Time,
     visit: Option<Visit>,
     /// How often the timeout has been doubled.
     doublings: u32,
-    /// Set while a job stores the parcels of a visit.
+    /// Set while a job stores the batch ranges that a repair session has fetched.
     storing: Option<Purpose>,
     /// The pause before a snapshot's records are fetched again, after the disk had no room for
     /// them.
     backoff: Backoff,
-    /// How many visits have brought nothing. The members take turns by this count.
+    /// How many repair sessions have brought nothing. This count chooses the next member to ask,
+    /// round-robin.
     vain_visits: usize,
     /// Whether the last fruitless attempt to fetch missing records has completed a turn through all
     /// members of the Raft group.
@@ -61,12 +63,12 @@ pub(in crate::shard::settle) struct Pull {
     /// scheduler clears the flag.
     pub has_bypassed_entry: bool,
     replacing: Replacing,
-    /// The records that the leader is about to delete, as the last visit has heard.
+    /// The records that the leader is about to delete, according to the last repair session.
     being_deleted: Vec<Wanted>,
     salvaged: Salvaged,
     /// Unreadable files whose records are all in other files. The scheduler removes them.
     pub replaced_files: Vec<DenseId>,
-    /// Whether the log says that records are missing.
+    /// Whether it was logged that records are missing.
     has_logged_loss: bool,
 }
 
@@ -82,18 +84,19 @@ pub(super) enum Purpose {
 }
 
 impl Pull {
-    /// Whether a visit is under way.
+    /// Whether a repair session is under way.
     pub fn is_asking(&self) -> bool {
         self.visit.is_some()
     }
 
-    /// Whether the running rewrite stores parcels.
+    /// Whether the running rewrite stores records that were fetched from another member.
     pub fn is_storing(&self) -> bool {
         self.storing.is_some()
     }
 
-    /// The repair of a journal entry has succeeded or failed. After a failure, the entry's records
-    /// are fetched by their offsets: the other nodes may have settled and trimmed its segment.
+    /// Handles the outcome of the repair of a journal entry. After a failure, the entry's records
+    /// are fetched by their offsets, since the other nodes may have settled and trimmed its
+    /// segment.
     pub fn on_journal_repair(
         &mut self,
         context: &mut Context<'_>,
@@ -128,8 +131,8 @@ impl Pull {
         }
         let has_others = !context.is_only_member();
         if lanes.is_running(Lane::Rewrite) {
-            // The repair needs the lane of rewrites, so the job in it is hurried. Left to the
-            // disk's spare time, that job could put the repair off for hours.
+            // The repair needs the job slot for rewrites, so the job in that slot is hurried. If it
+            // only ran in the disk's idle time, it could delay the repair for hours.
             return has_others.then_some(Proposal::Hurry(Lane::Rewrite));
         }
         if !context.has_come(self.not_before) {
@@ -146,7 +149,8 @@ impl Pull {
         let has_asked_all = std::mem::take(&mut self.has_asked_all);
         let mut wanted = self.find_missing(context);
         if !has_others || has_asked_all {
-            // The others may lack just those batches of a damaged block that are intact here.
+            // No other member has the records, so the intact batches of this node's damaged blocks
+            // are salvaged. The others may lack just those batches.
             let wrecks = self.salvaged.next_wrecks(context, &wanted);
             if !wrecks.is_empty() {
                 return self.store(context, Vec::new(), Vec::new(), &wrecks, Purpose::Repair);
@@ -159,7 +163,7 @@ impl Pull {
         self.visit(context, wanted, None)
     }
 
-    /// Begins to ask a member for these records.
+    /// Begins a repair session, which asks a member for these records.
     pub fn visit(
         &mut self,
         context: &mut Context<'_>,
@@ -169,7 +173,8 @@ impl Pull {
         if wanted.is_empty() {
             return None;
         }
-        // The members that a snapshot names may all have been replaced since. Its sender is there.
+        // The sender of a snapshot is asked, too, since the members that the snapshot names may all
+        // have been replaced since.
         let mut members = Vec::from_iter(context.group.snapshot_sender());
         members.extend(context.other_members());
         let member = members[self.vain_visits % members.len()];
@@ -177,7 +182,8 @@ impl Pull {
         self.ask(context, Visit::new(member, wanted, refetches))
     }
 
-    /// Lists the missing records, and logs when some begin to be missing and when none are.
+    /// Lists the missing records. It logs when records first go missing, and when none are missing
+    /// any more.
     fn find_missing(&mut self, context: &mut Context<'_>) -> Vec<Wanted> {
         let mut wanted = Vec::new();
         for partition in context.partitions().iter() {
@@ -228,7 +234,8 @@ impl Pull {
         wanted
     }
 
-    /// Sends the next question of a visit.
+    /// Sends the next request of a repair session, or ends the session if the member can't be
+    /// reached.
     fn ask(&mut self, context: &mut Context<'_>, mut visit: Visit) -> Option<Proposal> {
         let deadline = context.now.time + ANSWER_TIMEOUT * (1 << self.doublings);
         if !visit.ask(context, deadline) {
@@ -238,7 +245,8 @@ impl Pull {
         None
     }
 
-    /// A member has answered the question with this number.
+    /// Handles a member's answer to the request with this number, and continues or ends the repair
+    /// session.
     pub fn on_answer(
         &mut self,
         context: &mut Context<'_>,
@@ -262,8 +270,8 @@ impl Pull {
         self.being_deleted = being_deleted;
         let purpose = match refetches {
             None => Purpose::Repair,
-            // Refetched records are only stored if they replace the whole old file. A part of it
-            // would take the disk's reserve, and free nothing.
+            // Refetched records are only stored if they replace the whole old file. A partial
+            // replacement would use the disk's reserve, and free nothing.
             Some(file) if wanted.is_empty() && refetch::pays(context, file, &parcels) => {
                 Purpose::Refetch
             }
@@ -277,7 +285,7 @@ impl Pull {
     }
 
     /// Proposes to write a dense file with the records from another node (`parcels`), and with the
-    /// batches that can be saved from this node's damaged blocks (`wrecks`).
+    /// batches that can be salvaged from this node's damaged blocks (`wrecks`).
     fn store(
         &mut self,
         context: &mut Context<'_>,
@@ -303,26 +311,28 @@ impl Pull {
         Some(Proposal::start(Task::Store(store), true))
     }
 
-    /// A visit has brought no records, so the next one goes to another member.
+    /// Notes that a repair session has brought no records, so that the next one asks another
+    /// member.
     pub fn on_vain_visit(&mut self, context: &mut Context<'_>) {
         self.vain_visits += 1;
         self.has_asked_all = self.vain_visits.is_multiple_of(context.other_members().len() + 1);
         self.not_before = context.now.time + if self.has_asked_all { PAUSE } else { RETRY_PAUSE };
-        // Other jobs can use the lane of rewrites until the next replica is asked for records.
+        // Other jobs can use the job slot for rewrites until the next member is asked for records.
         context.group.log.settled.plan_now();
     }
 
-    /// The disk may have room again, so the next visit doesn't wait for its whole backoff.
+    /// Shortens the backoff before the next repair session, since the disk may have room again.
     pub fn on_room(&mut self, now: Time) {
         self.not_before = self.not_before.min(now + PAUSE);
     }
 
-    /// Another job has failed to write a file, so the next visit waits as well.
+    /// Delays the next repair session, since another job has failed to write a file.
     pub fn on_other_failure(&mut self, now: Time) {
         self.not_before = self.not_before.max(now + PAUSE);
     }
 
-    /// The parcels of a visit are on disk, or have met this failure. Returns what they were for.
+    /// Handles the result of the job that stores the records of a repair session. Returns why they
+    /// were fetched.
     pub(super) fn on_stored(
         &mut self,
         context: &mut Context<'_>,
@@ -341,7 +351,7 @@ impl Pull {
             }
             Some(_) => {
                 self.not_before = now + PAUSE;
-                // The job has failed, so the batches that it saved from damaged blocks are in no
+                // The job has failed, so the batches that it salvaged from damaged blocks are in no
                 // file. These blocks must be tried again.
                 self.salvaged = Salvaged::default();
             }
@@ -368,8 +378,8 @@ fn log_loss(context: &mut Context<'_>, (key, offsets): &Wanted) {
     context.log(level, &line);
 }
 
-/// The state of a partition's compaction once it has these parcels. `None` if it was never
-/// compacted, here or on the member that gave them.
+/// The state of a partition's compaction once these fetched batch ranges are stored. `None` if it
+/// was never compacted, here or on the member that sent them.
 fn cleaned_with(context: &Context<'_>, parcels: &[Parcel]) -> Option<(PartitionKey, Cleaned)> {
     let key = parcels[0].key;
     let own = context.group.log.settled.manifest.cleaned(key);
@@ -383,7 +393,8 @@ fn cleaned_with(context: &Context<'_>, parcels: &[Parcel]) -> Option<(PartitionK
         if offsets.start < cleaned.until() {
             let until = cleaned.until().min(*purged);
             cleaned.rounds = vec![FinishedRound { until, ended_at: context.now.wallclock }];
-            // The member may have kept tombstones that were gone here.
+            // The member may have kept tombstones that this node had dropped, so the partition may
+            // have tombstones at any offset again.
             cleaned.tombstone = Some(Offset(0));
         }
     }

@@ -1,8 +1,9 @@
 //! Frees space for a snapshot that doesn't fit on the disk.
 //!
-//! A group that is being filled doesn't compact. But the other members may have compacted the
-//! records of one of its files since. So it *refetches* those records, and keeps them if they have
-//! become smaller. The old file only goes when its replacement is on this disk.
+//! A group doesn't compact while it installs a snapshot. But the other members may have compacted
+//! the records of one of this node's files since. So this node *refetches* those records, and keeps
+//! them if they have become smaller. The old file is only removed once its replacement is on this
+//! disk.
 
 use crate::dense::Block;
 use crate::dense::jobs::copy::Parcel;
@@ -12,7 +13,7 @@ use crate::shard::settle::pauses::Backoff;
 use hutong_protocol::model::ids::DenseId;
 use hutong_protocol::model::time::Time;
 
-/// Chooses the files to refetch. They take turns.
+/// Chooses the files to refetch, round-robin.
 #[derive(Debug, Default)]
 pub(super) struct Refetch {
     /// The search for the next dense file to replace with another node's records begins at this
@@ -45,8 +46,9 @@ impl Refetch {
     }
 }
 
-/// The offsets of a file's blocks of compacted topics. Blocks behind a flaw in another file are
-/// left out: a restart only finds stale blocks if they are replaced in the order of their offsets.
+/// The offsets of a file's blocks of compacted topics. Blocks that follow a damaged or stale block
+/// of another file are left out: a restart only finds stale blocks if they are replaced in the
+/// order of their offsets.
 fn compacted_in(context: &Context<'_>, file: DenseId) -> Vec<Wanted> {
     let manifest = &context.group.log.settled.manifest;
     let mut wanted = Vec::new();
@@ -60,7 +62,8 @@ fn compacted_in(context: &Context<'_>, file: DenseId) -> Vec<Wanted> {
     wanted
 }
 
-/// Whether these parcels are a quarter smaller than the blocks of the file that they would replace.
+/// Whether these fetched batch ranges are more than a quarter smaller than the blocks of the file
+/// that they would replace.
 pub(super) fn pays(context: &Context<'_>, file: DenseId, parcels: &[Parcel]) -> bool {
     let mut old_bytes = 0;
     let mut new_bytes = 0;

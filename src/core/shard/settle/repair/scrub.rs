@@ -1,8 +1,9 @@
 //! Reads all dense files in turn, so that damage is found while another member still has a copy.
 //!
-//! Consumers, copies and uploads take new records from the journal cache, so nobody else may ever
-//! read a new file. A round can take days. So files that were made since the round began get every
-//! second turn, and don't wait for the pause between two rounds.
+//! Consumers, copies and uploads take new records from the journal cache, so the scrub may be the
+//! only reader of a new file. A round over all files can take days. So files that were made since
+//! the round began are checked alternately with the others, and don't wait for the pause between
+//! two rounds.
 
 use std::ops::Bound::{Excluded, Unbounded};
 use std::time::Duration;
@@ -38,7 +39,8 @@ pub(in crate::shard::settle) struct Scrub {
     round_pause: Duration,
     next_round: Time,
     not_before: Time,
-    /// How often damaged blocks were read again. The damaged files take turns by this count.
+    /// How often damaged blocks were read again. This count chooses the next damaged file,
+    /// round-robin.
     rechecks: usize,
     next_recheck: Time,
 }
@@ -59,7 +61,8 @@ impl Scrub {
         if self.unchecked.is_empty() && context.now.time >= self.next_round {
             self.unchecked.extend(files.keys());
             self.newest_known = *self.unchecked.last()?;
-            // Each start begins elsewhere, so that all files get their turn.
+            // Begins at a random file, so that frequent restarts don't leave the last files
+            // unchecked.
             self.unchecked.rotate_left(context.config.seed as usize % count);
         }
         let new = files.range((Excluded(self.newest_known), Unbounded)).next().map(|(id, _)| *id);
@@ -93,7 +96,8 @@ impl Scrub {
         Some(check(context, id, |block| manifest.flaw(block).is_some()))
     }
 
-    /// A job has checked a file.
+    /// Records the damage that a job's check of a file has found, or clears it if the blocks were
+    /// read intact.
     pub fn on_checked(&self, context: &mut Context<'_>, checked: &Checked) {
         let Checked { file: id, rotten, is_frail, has_bad_sector } = checked;
         let Some(file) = context.group.log.settled.manifest.file_mut(*id) else { return };

@@ -1,5 +1,6 @@
-//! A *visit* asks one member for missing records, question by question, and gathers its parcels.
-//! It refuses a parcel that could bring a deleted or aborted value back.
+//! A *repair session* asks one member for missing records, in as many requests as needed, and
+//! gathers the batch ranges that it sends. It refuses a range that could bring a deleted or aborted
+//! value back.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,25 +16,25 @@ use hutong_protocol::model::time::Time;
 /// For each partition whose blocks may be stale, the offset up to which it is fetched again.
 pub(super) type Replacing = BTreeMap<PartitionKey, Offset>;
 
-/// A visit that is under way.
+/// A repair session that is under way.
 #[derive(Debug)]
 pub(super) struct Visit {
     pub member: NodeId,
     /// The ranges that the member hasn't answered for yet.
     pub wanted: VecDeque<Wanted>,
-    /// The number of the last question. It is the time of that question, so that a late answer to
-    /// an earlier visit is told apart.
+    /// The number of the last request. It is the time of that request, so that a late answer to an
+    /// earlier session can't be mistaken for the awaited one.
     pub number: u64,
     /// Until when the answer is awaited.
     pub deadline: Time,
     pub parcels: Vec<Parcel>,
     parcel_bytes: usize,
-    /// Batches from the member's damaged blocks.
+    /// Salvaged batches: those that look intact in the member's damaged blocks.
     pub spares: Vec<Parcel>,
     spare_bytes: usize,
     /// The records that the member lacks too, and is about to delete.
     pub being_deleted: Vec<Wanted>,
-    /// The file that the parcels should replace, if the visit is a refetch.
+    /// The file that the fetched records should replace, if this session is a refetch.
     pub refetches: Option<DenseId>,
 }
 
@@ -79,8 +80,8 @@ impl Visit {
         is_plan_valid && self.parcel_bytes < memory_bytes(context) && !self.wanted.is_empty()
     }
 
-    /// Keeps a parcel, unless it could bring a deleted or aborted value back. Returns false if it
-    /// shows that more is missing than the visit asks for.
+    /// Keeps a fetched batch range, unless it could bring a deleted or aborted value back. Returns
+    /// false if the range shows that more is missing than this session asks for.
     fn take(
         &mut self,
         context: &mut Context<'_>,
@@ -123,7 +124,8 @@ impl Visit {
             parcel.dropped = parcel.dropped.max(forgotten);
         }
         if parcel.dropped > own.purged().max(replaced_until) {
-            // The member has dropped tombstones of values that this node may still have.
+            // The member has dropped tombstones of values that this node may still have. So this
+            // node's blocks up to there are stale, and must be fetched again.
             replacing.insert(key, parcel.dropped);
             let mut stale = settled.manifest.blocks_from(key, Offset(0)).to_vec();
             stale.retain(|block| block.first < parcel.dropped);
@@ -142,7 +144,8 @@ impl Visit {
     }
 }
 
-/// How many bytes of parcels a visit gathers, and as many of spares.
+/// The most bytes of batch ranges that a repair session gathers. It may gather as many bytes of
+/// salvaged batches.
 fn memory_bytes(context: &Context<'_>) -> usize {
     context.config.memory.settled_gather / context.group_count
 }

@@ -1,5 +1,6 @@
-//! Chooses the *wrecks*: damaged blocks from which a job saves the batches that it can prove intact
-//! (`dense/repair`). *Spares* are the batches that look intact in another member's damaged block.
+//! Chooses the damaged blocks from which a job salvages the batches that it can prove intact
+//! (`dense/repair`). The job may also use *salvaged batches* from another member: those that look
+//! intact in that member's damaged block.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -15,18 +16,18 @@ use hutong_protocol::kafka::record_batch;
 use hutong_protocol::model::ids::{DenseId, PartitionKey};
 use hutong_protocol::model::position::Offset;
 
-/// How many damaged blocks one job tries to save without batches from another node. The job holds
-/// all these blocks in memory.
+/// How many damaged blocks one job tries to salvage without batches from another node. The job
+/// holds all these blocks in memory.
 const WRECKS_MAX: usize = 8;
 
-/// The damaged blocks that a job has already tried to save without batches from another node, each
-/// as its file and its address in that file.
+/// The damaged blocks that a job has already tried to salvage without batches from another node,
+/// each as its file and its address in that file.
 #[derive(Debug, Default)]
 pub(super) struct Salvaged(BTreeSet<(DenseId, u64)>);
 
 impl Salvaged {
-    /// Returns a few damaged blocks that hold `missing` records, so that a job saves their intact
-    /// batches. Blocks that an earlier call has returned are skipped.
+    /// Returns a few damaged blocks that hold `missing` records, so that a job salvages their
+    /// intact batches. Blocks that an earlier call has returned are skipped.
     pub fn next_wrecks(
         &mut self,
         context: &Context<'_>,
@@ -67,9 +68,9 @@ pub(super) fn of_spares(context: &Context<'_>, spares: &[Parcel]) -> Vec<(Partit
     wrecks
 }
 
-/// Adds an empty element to `parcels` for each offset range of the damaged blocks (`wrecks`) that
-/// no fetched records replace. Returns the index of each added element, with the block from which
-/// the job fills it.
+/// Adds an empty batch range to `parcels` for each offset range of the damaged blocks (`wrecks`)
+/// that no fetched records replace. Returns the index of each added range, with the block from
+/// which the job fills it.
 pub(super) fn add_parcels(
     context: &Context<'_>,
     parcels: &mut Vec<Parcel>,
@@ -98,7 +99,7 @@ pub(super) fn add_parcels(
     starts.filter_map(|(index, start)| Some((index, *added.get(&start)?))).collect()
 }
 
-/// The parts of a partition's offsets that none of these parcels has.
+/// The parts of a partition's `offsets` that none of these batch ranges covers.
 fn uncovered(parcels: &[Parcel], key: PartitionKey, offsets: Range<Offset>) -> Vec<Range<Offset>> {
     let mut left = vec![offsets];
     for Parcel { offsets: taken, .. } in parcels.iter().filter(|parcel| parcel.key == key) {

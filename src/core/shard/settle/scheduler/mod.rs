@@ -1,8 +1,8 @@
 //! Decides which work on a group's dense files goes first, and starts its jobs.
 //!
-//! | lane | its jobs, by priority |
+//! | job slot | its jobs, by priority |
 //! |---|---|
-//! | settle | the keeper's passes |
+//! | settle | the settle jobs, which move records out of the journal |
 //! | rewrite | fetched records, then the scrub, compaction, merges and erasures in turn |
 //! | pack | lost records, then the maintenance of old packs, then new packs |
 //! | answer | reading the blocks that another member has asked for |
@@ -10,8 +10,8 @@
 //! The six kinds of work don't know each other. If one needs a fact of another, the scheduler
 //! passes it on.
 //!
-//! - `review`: plans in steps, for a group with too many partitions for one turn
-//! - `reports`: takes in the results of jobs
+//! - `review`: plans in time slices, for a group with too many partitions for one turn
+//! - `reports`: processes the results of jobs
 
 mod reports;
 mod review;
@@ -36,7 +36,7 @@ use crate::shard::settle::tiering::{Tiering, TieringNotes, has_bucket};
 use hutong_protocol::model::ids::{DenseId, NodeId};
 use hutong_protocol::model::position::{Offset, Position};
 
-/// The kinds of work that take turns in the lane of rewrites.
+/// The kinds of work that share the job slot for rewrites, round-robin.
 const REWRITE_TURNS: [RewriteTurn; 4] =
     [RewriteTurn::Scrub, RewriteTurn::Compaction, RewriteTurn::Merge, RewriteTurn::Erasure];
 
@@ -64,11 +64,11 @@ pub(crate) struct Scheduler {
     rewrite_turn: usize,
     /// Files without live blocks. They are removed once no job reads them.
     dead_files: Vec<DenseId>,
-    /// The reports that aren't taken in yet, oldest first.
+    /// The reports of jobs that aren't processed yet, oldest first.
     reports: VecDeque<Report>,
     review: Option<review::Review>,
-    /// Whether the partitions must be gone through once more to plan jobs, after any search that is
-    /// under way.
+    /// Whether another planning pass over the partitions is needed, after the one that may be under
+    /// way.
     wants_review: bool,
     failure_warnings: LogLimiter,
 }
@@ -84,12 +84,12 @@ impl Scheduler {
         self.wants_review || self.review.is_some() || !self.reports.is_empty()
     }
 
-    /// Whether compaction could go further with newer evidence.
+    /// Whether compaction could go further with a newer barrier proof.
     pub fn needs_evidence(&self) -> bool {
         self.compactor.needs_evidence
     }
 
-    /// New evidence has come. Returns whether compaction has waited for it.
+    /// Notes that the shard has a new barrier proof. Returns whether compaction has waited for it.
     pub fn on_evidence(&mut self) -> bool {
         std::mem::take(&mut self.compactor.needs_evidence)
     }
@@ -156,8 +156,9 @@ impl Scheduler {
         }
     }
 
-    /// Whether a rewrite could start. None does during a visit to another member: the visit needs
-    /// the lane for its records, and a merge would hide the flaws that it finds in old blocks.
+    /// Whether a rewrite could start. None does during a repair session with another member. The
+    /// session needs the job slot to store its records, and a merge would hide the flaws that the
+    /// session finds in old blocks.
     fn is_rewrite_lane_free(&self) -> bool {
         !self.lanes.is_running(Lane::Rewrite) && !self.repairer.pull.is_asking()
     }
@@ -166,14 +167,14 @@ impl Scheduler {
         let proposal = self.repairer.pull.propose(context, &self.lanes);
         self.accept(context, proposal);
         if std::mem::take(&mut self.repairer.pull.has_bypassed_entry) {
-            // The next pass may start at once after an unrepairable journal entry was skipped. The
-            // next entry may be lost, too, and a pause for each would add up to hours.
+            // The next settle job may start at once after an unrepairable journal entry was
+            // skipped. The next entry may be lost, too, and a pause for each would add up to hours.
             self.keeper.wait_until(context.now.time);
         }
     }
 
-    /// Frees space for a snapshot that doesn't fit on the disk. A group that is being filled
-    /// doesn't settle or compact, but it rewrites wasteful files, and refetches compacted ones.
+    /// Frees space for a snapshot that doesn't fit on the disk. A group doesn't settle or compact
+    /// while it installs a snapshot, but it rewrites wasteful files, and refetches compacted ones.
     fn make_room_for_snapshot(&mut self, context: &mut Context<'_>) {
         if context.group.snapshot().is_none() {
             return;
@@ -224,7 +225,7 @@ impl Scheduler {
 
     /// Finds the partitions that are due for compaction, among those at the indexes `slots`. If
     /// `max.compaction.lag.ms` has passed for records that are still in the journal, the running
-    /// pass is hurried.
+    /// settle job is hurried.
     fn check_compaction(
         &mut self,
         context: &mut Context<'_>,
@@ -237,8 +238,8 @@ impl Scheduler {
         findings
     }
 
-    /// Starts the next job in the lane of rewrites, and hurries the lane if it can't wait for the
-    /// disk's spare time. The `outdated` files have values that compaction has removed.
+    /// Starts the next job in the job slot for rewrites, and hurries that slot's job if it can't
+    /// wait for the disk's idle time. The `outdated` files have values that compaction has removed.
     fn plan_rewrite(
         &mut self,
         context: &mut Context<'_>,
@@ -313,7 +314,7 @@ impl Scheduler {
         }
     }
 
-    /// Another member has answered the question with this number.
+    /// Passes another member's answer to the work that has sent the request with this number.
     pub fn on_answer(
         &mut self,
         context: &mut Context<'_>,
@@ -332,7 +333,7 @@ impl Scheduler {
         }
     }
 
-    /// The repair of a journal entry has succeeded or failed.
+    /// Passes on the outcome of the repair of a journal entry.
     pub fn on_journal_repair(
         &mut self,
         context: &mut Context<'_>,
@@ -345,12 +346,13 @@ impl Scheduler {
         }
     }
 
-    /// The journal has got another segment, so the disk has room.
+    /// Notes that the journal has got another segment, which shows that the disk has room.
     pub fn on_journal_grown(&mut self, context: &Context<'_>) {
         self.repairer.pull.on_room(context.now.time);
     }
 
-    /// The disk is 80 % full, so records must go to the bucket and leave the disk early.
+    /// Handles a report that the disk is 80 % full: records must go to the bucket and leave the
+    /// disk early.
     pub fn on_short_disk(&mut self, context: &mut Context<'_>) {
         self.tiering.on_short_disk(context);
         self.lanes.hurry(context, Lane::Pack);
@@ -361,7 +363,8 @@ fn all_outdated_files(context: &Context<'_>) -> BTreeSet<DenseId> {
     outdated_files(context, context.group.log.settled.manifest.with_outdated())
 }
 
-/// A backup pins the journal and all files. That ends when its time is up, or the disk is full.
+/// Ends a backup's pin on the journal and the dense files, once the pin has expired or the disk is
+/// full.
 fn end_backups_pin(context: &mut Context<'_>) {
     if let Some(until) = context.group.log.settled.pinned_until
         && (context.has_come(until) || context.is_disk_full())

@@ -1,7 +1,7 @@
-//! Takes in the reports of jobs, and hands each to the kind of work that has proposed the job.
+//! Processes the reports of jobs, and hands each to the kind of work that has proposed the job.
 //!
-//! A report about many partitions takes several steps. Meanwhile its job counts as running, and
-//! nothing is planned.
+//! A report about many partitions takes several time slices. Meanwhile its job counts as running,
+//! and nothing is planned.
 
 use std::mem::take;
 
@@ -20,8 +20,9 @@ impl Scheduler {
         if matches!(report.lane, Lane::Answer | Lane::Pack) {
             return self.finish(context, report);
         }
-        // Except for a compaction, a merge or a check, a job's outcome changes which records a pass
-        // must copy. So the facts gathered so far for planning the next jobs are dropped.
+        // Except for a compaction, a merge or a check, a job's outcome changes which records a
+        // settle job must copy. So the facts gathered so far for planning the next jobs are
+        // dropped.
         if !matches!(report.outcome, Ok(Done::Compacted { .. } | Done::Merged | Done::Checked(_))) {
             self.review = None;
         }
@@ -29,7 +30,8 @@ impl Scheduler {
         self.take_in_report(context);
     }
 
-    /// Takes in a step of the oldest report: first its files, and then the partitions of its pass.
+    /// Processes one time slice of the oldest report: first its files, and then the partitions of a
+    /// settle job.
     pub(super) fn take_in_report(&mut self, context: &mut Context<'_>) {
         let Some(mut report) = self.reports.pop_front() else { return };
         let items = context.config.step_items;
@@ -110,7 +112,7 @@ impl Scheduler {
         }
     }
 
-    /// A job couldn't make its file.
+    /// Handles a job that couldn't write its file, and delays the next one of its kind.
     fn on_failure(&mut self, context: &mut Context<'_>, lane: Lane, failure: &IoFailure) {
         let now = context.now.time;
         if lane == Lane::Settle {
@@ -139,7 +141,8 @@ fn list_in_manifest(context: &mut Context<'_>, file: Directory) {
     let mut keys = Vec::from_iter(file.blocks.iter().map(|(key, _)| *key));
     keys.dedup();
     context.group.log.settled.manifest.add(file);
-    // The job may have begun before a snapshot arrived, which lists fewer aborted transactions.
+    // The job may have begun before a snapshot arrived, which lists fewer aborted transactions. So
+    // the new blocks are marked as stale if they may hold records of the unlisted ones.
     for key in keys {
         let forgotten = context.forgotten(key);
         context.group.log.settled.distrust(key, forgotten);

@@ -1,8 +1,8 @@
 //! Plans the work of a group with too many partitions for one turn.
 //!
-//! A *review* goes through the partitions in steps, and notes what the plan needs to know of them.
-//! These notes may be outdated when the jobs begin, just as if the jobs had waited for a thread.
-//! Only rounds of compaction are checked again.
+//! A *planning pass* goes through the partitions in time slices, and notes the facts that the plan
+//! needs. These notes may be outdated when the jobs begin, just as if the jobs had waited for a
+//! thread. Only rounds of compaction are checked again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -20,12 +20,12 @@ use crate::shard::settle::tiering::TieringNotes;
 use hutong_protocol::model::ids::{DenseId, PartitionKey};
 use hutong_protocol::model::position::Position;
 
-/// The notes of a review that is under way.
+/// The notes of a planning pass that is under way.
 #[derive(Debug, Default)]
 pub(super) struct Review {
-    /// The index in the Raft group's table of partitions at which the next step begins.
+    /// The index in the Raft group's table of partitions at which the next time slice begins.
     next_slot: usize,
-    /// The facts gathered for planning the next pass. `None` once that pass is planned.
+    /// The facts gathered for planning the next settle job. `None` once that job is planned.
     for_pass: Option<PassNotes>,
     for_tiering: TieringNotes,
     /// The partitions whose tombstones only wait for other members.
@@ -51,7 +51,8 @@ impl Review {
 }
 
 impl Scheduler {
-    /// Goes on with work that was too much for one turn: a report, or else a review.
+    /// Does one time slice of work that was too much for one turn: of a job's report, or else of a
+    /// planning pass.
     pub fn step(&mut self, context: &mut Context<'_>) {
         if !self.reports.is_empty() {
             return self.take_in_report(context);
@@ -59,7 +60,8 @@ impl Scheduler {
         if self.review.is_none() && std::mem::take(&mut self.wants_review) {
             self.review = Some(Review::begin(context));
         }
-        // A snapshot replaces the partitions, and the new ones have no `reviewed_oldest`.
+        // The planning pass is dropped if a snapshot has replaced the partitions. That shows in
+        // `reviewed_oldest`, which the new ones don't have.
         let is_valid = context.group.log.partitions.reviewed_oldest.is_some()
             && context.allowed >= Allowed::Settling
             && !(context.group.following.is_closed() || context.group.is_filling());
@@ -118,8 +120,8 @@ impl Scheduler {
         }
     }
 
-    /// Plans the jobs on dense files, once `review` has the facts of all partitions. Only the pass
-    /// is planned separately.
+    /// Plans the jobs on dense files, once `review` has the facts of all partitions. Only the
+    /// settle job is planned separately.
     fn end_review(&mut self, context: &mut Context<'_>, review: Review) {
         let log = &mut context.group.log;
         log.settled.waits = review.waits;

@@ -1,12 +1,12 @@
-//! The evidence that a block needs before it leaves this disk: its packs are in the bucket.
+//! Confirms that a block's packs are in the bucket, before the block leaves this disk.
 //!
 //! A *check* reads the last byte that the blocks of a pack need. That fails if the object is gone,
-//! too short, archived or locked away. Each member checks a pack when it hears of it, and again,
+//! too short, archived or not accessible. Each member checks a pack when it hears of it, and again,
 //! thoroughly, just before it frees blocks. The first check is enough if the disk fills up during
 //! an outage of the bucket.
 //!
-//! A pack only counts as lost once two checks have missed it. A member that wakes from a pause
-//! doesn't know yet that its group has dropped a pack. It learns that between the two checks.
+//! A pack only counts as lost once two checks have found it missing. A member that resumes after a
+//! pause may not know yet that its group has dropped a pack. It learns that between the two checks.
 //!
 //! The *local list* says which packs have the records that are also on this disk.
 
@@ -23,7 +23,7 @@ use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::Time;
 
-/// How many checks a group has under way.
+/// The most checks that a group has under way.
 const CHECKS_MAX: usize = 8;
 /// The pause before a pack that was missing is checked again.
 const MISSING_PAUSE: Duration = Duration::from_secs(30);
@@ -46,7 +46,7 @@ pub(super) struct Checks {
     /// The numbers of the packs that are being checked in the bucket, and whether each check is
     /// thorough.
     asked: BTreeMap<u32, bool>,
-    /// The packs that their last check has missed.
+    /// The packs that their last check has found missing.
     missed: BTreeSet<u32>,
     /// Whether a block on this disk has been uploaded, but is missing from the list that says which
     /// pack has it.
@@ -86,8 +86,8 @@ impl Checks {
         all_have_passed && unlisted.is_empty()
     }
 
-    /// An object is lost. If it `is_first_missing`, others may have gone with it, so all packs are
-    /// checked again.
+    /// Forgets the passed check of a lost object. If it `is_first_missing`, others may have gone
+    /// with it, so all packs are checked again.
     pub fn on_lost(&mut self, number: u32, is_first_missing: bool) {
         self.passed.remove(&number);
         if is_first_missing {
@@ -134,7 +134,8 @@ impl Checks {
                 && !self.failed.contains_key(&number)
                 && !self.asked.contains_key(&number)
             {
-                // Only a thorough check may clear a suspicion, since the others don't see rot.
+                // Only a thorough check may clear a pack that was missing or damaged, since the
+                // others don't detect corruption.
                 let is_suspect = self.missed.contains(&number) || packed.lost.contains_key(&number);
                 let is_thorough = is_suspect || self.passed.contains_key(&number);
                 self.asked.insert(number, is_thorough);
@@ -143,8 +144,9 @@ impl Checks {
         }
     }
 
-    /// A check is over. Returns false if there is nothing to report: the check was sent to an
-    /// earlier bucket, it is the first that misses its pack, or the pack may have been dropped.
+    /// Records the result of a check. Returns false if there is nothing to report: the check was
+    /// sent to an earlier bucket, it is the first to find its pack missing, or the pack may have
+    /// been dropped.
     pub fn on_checked(
         &mut self,
         context: &mut Context<'_>,

@@ -1,6 +1,6 @@
-//! Chooses the records of the next pack: the settled blocks behind each partition's packed records,
-//! oldest file first. It goes by offsets, so it doesn't matter that an earlier leader had other
-//! files.
+//! Chooses the records of the next pack: the settled blocks that follow each partition's records in
+//! the bucket, oldest file first. The choice is made by offsets, so it doesn't matter that an
+//! earlier leader had other files.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -29,7 +29,8 @@ pub(super) struct Choice {
     waiting: FxHashMap<PartitionKey, Waiting>,
 }
 
-/// A partition's records before `end` have been settled, but not packed, from the time `since` on.
+/// A partition's records before `end` have been settled, and have waited for their upload since the
+/// time `since`.
 #[derive(Clone, Copy, Debug)]
 struct Waiting {
     end: Offset,
@@ -198,10 +199,12 @@ struct DiskOrder {
 }
 
 impl DiskOrder {
-    /// The order of a block, if the pack has `taken` these earlier blocks of its partition.
+    /// The sort key of a block. `taken` are the earlier blocks of its partition that are already in
+    /// the pack.
     ///
-    /// A block of a kept segment is scattered. The blocks of one partition divide such a file about
-    /// evenly. Their timestamps would be a worse guess, since producers choose them.
+    /// A block of a kept segment is scattered over its file. So its place is estimated, on the
+    /// assumption that the blocks of one partition divide the file evenly. Their timestamps would
+    /// be a worse guess, since producers choose them.
     fn of(context: &Context<'_>, key: PartitionKey, block: &Block, taken: &[Block]) -> DiskOrder {
         if !block.is_scattered() {
             return DiskOrder { file: block.file, within_file: block.at };

@@ -1,6 +1,7 @@
-//! Takes the blocks off this disk whose records are in the bucket: when they pass
-//! `local.retention.*`, or earlier if the disk is *short*, which means 80 % full. Either needs
-//! `checks` of their packs. The copy of a moving partition gives way first (`moving/room`).
+//! Removes blocks from this disk once their records are in the bucket. That happens when they pass
+//! `local.retention.*`, or earlier if the disk is *short* of space, which means 80 % full. In both
+//! cases their packs must first pass the `checks`. The blocks of a moving partition's copy are
+//! removed first (`moving/room`).
 
 use std::ops::Range;
 use std::time::Duration;
@@ -27,20 +28,22 @@ use hutong_protocol::model::time::Time;
 const CHECK_LIFE: Duration = Duration::from_secs(5);
 /// How long uploaded records leave the disk early, after a report that the disk is 80 % full.
 const SHORT_FOR: Duration = Duration::from_secs(10);
-/// With each report that the disk is 80 % full, another sixteenth of the dense files lose their
-/// uploaded blocks, oldest first.
+/// With each report that the disk is 80 % full, the uploaded blocks of more dense files are
+/// removed, oldest first. It takes this many reports to reach all files.
 const SHORT_STEPS: usize = 16;
 /// The pause between two checkpoints for new packs, if the copy of a move waits for them.
 const COPY_CHECKPOINT_PAUSE: Duration = Duration::from_millis(200);
-/// A topic with at most this local retention, by time or by size, is about to leave the disk.
+/// A topic's blocks count as leaving the disk soon if its local retention is at most this time, or
+/// this size.
 const SOON_MS: i64 = 3_600_000;
 const SOON_BYTES: u64 = 1 << 30;
 
 /// Frees one member's disk.
 #[derive(Debug, Default)]
 pub(super) struct Freeing {
-    /// An earlier packed end of each partition. If the timestamps of the records before it lie in
-    /// the future, the time of their upload is used as their age.
+    /// For each partition, an earlier offset up to which it was in the bucket, with the time of
+    /// that upload. Records before it whose timestamps lie in the future age from that time
+    /// instead.
     earlier_ends: FxHashMap<PartitionKey, End>,
     short_until: Time,
     /// While the disk is 80 % full, uploaded blocks are removed from the dense files with lower
@@ -50,7 +53,8 @@ pub(super) struct Freeing {
     checkpointed_at: Option<Time>,
 }
 
-/// Whether a partition's settled blocks leave the disk so soon that no copy for faster reads pays.
+/// Whether a partition's settled blocks leave the disk so soon that copying them for faster reads
+/// isn't worth it.
 pub(in crate::shard::settle) fn leaves_disk_soon(context: &Context<'_>, key: PartitionKey) -> bool {
     context.storage_settings(key).map(|topic| topic.tiering).is_some_and(|tiering| {
         tiering.packs()
@@ -60,7 +64,7 @@ pub(in crate::shard::settle) fn leaves_disk_soon(context: &Context<'_>, key: Par
 }
 
 impl Freeing {
-    /// Whether the disk is short or full.
+    /// Whether the disk is full, or was lately reported to be 80 % full.
     pub fn is_disk_short(&self, context: &Context<'_>) -> bool {
         context.now.time < self.short_until || context.is_disk_full()
     }
@@ -124,7 +128,8 @@ impl Freeing {
             };
             let Some(&packed_end) = log.settled.packed.saved.ends.get(&key) else { continue };
             if has_flaws {
-                // Nobody repairs a packed block, and its flaw would keep its file as it is.
+                // A damaged block whose records are in the bucket is forgotten. Nothing would
+                // repair it, and its flaw would keep its file from being rewritten.
                 for flawed in log.settled.manifest.missing(key, Offset(0)..packed_end.next) {
                     log.settled.manifest.forget(key, flawed);
                 }
@@ -170,7 +175,8 @@ impl Freeing {
         if earlier_end.next < oldest.next {
             *earlier_end = packed_end;
         }
-        // A copy grows far between two confirmations, and has only records that are older.
+        // The barrier proof's end offset doesn't limit the copy of a moving partition. A copy grows
+        // far between two proofs, and its records were written earlier, at the source.
         let confirmed_end = if is_copy { until } else { evidence.end(log, partition) };
         let may_expire_until = confirmed_end.min(first_unfinished(log, key));
         let mut bytes_behind =

@@ -1,8 +1,9 @@
 //! Fills the two lists of packed blocks from the indexes in the bucket.
 //!
-//! The whole list is kept by the leader, and by a follower whose consumers ask for packed records.
-//! Every member keeps the local list. That only gets the newest indexes, until it has all blocks
-//! of this disk.
+//! The *whole list* names the pack of every block in the bucket. It is kept by the leader, and by a
+//! follower whose consumers ask for packed records. The *local list* only covers the records that
+//! are also on this disk, and every member keeps it. It is filled from the newest index backwards,
+//! until it has all blocks of this disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,7 +17,7 @@ use crate::shard::settle::context::Context;
 use crate::shard::settle::pauses::PAUSE;
 use hutong_protocol::model::time::Time;
 
-/// How many indexes a group reads at a time.
+/// The most indexes that a group reads at a time.
 const READS_MAX: usize = 4;
 /// How long a member keeps the whole list after it was last needed.
 const KEPT_FOR: Duration = Duration::from_secs(600);
@@ -70,7 +71,7 @@ impl Loading {
         }
     }
 
-    /// The read of an object is over. Returns whether it was a read of an index.
+    /// Notes that the read of an object has ended. Returns whether it was a read of an index.
     pub fn end_read(&mut self, number: u32) -> bool {
         self.asked.remove(&number)
     }

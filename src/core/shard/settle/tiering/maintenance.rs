@@ -20,8 +20,8 @@ use crate::shard::settle::tiering::uploads::{PackBlocks, PackOf, Uploads, append
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::time::{Time, Wallclock};
 
-/// A sparse pack is rewritten after a seventh of `hutong.bucket.erase.ms`, so after a day by
-/// default. Often its other records expire before.
+/// A sparse pack is rewritten after `hutong.bucket.erase.ms` divided by this number, so after a day
+/// by default. Often its other records expire before.
 const SPARSE_WAITS_PER_SWEEP: i64 = 7;
 /// The shortest pause before a lost pack is read again, in case it was put back.
 const LOST_PACK_PAUSE_MIN: Duration = Duration::from_secs(30);
@@ -57,13 +57,13 @@ impl Maintenance {
         self.old_pack.is_some()
     }
 
-    /// Has a lost index written anew.
+    /// Schedules the rewrite of a lost index.
     pub fn renew_index(&mut self, number: u32) {
         self.indexes_to_renew.insert(number);
     }
 
-    /// These blocks are uploaded again, since their packs are lost. The indexes that name the lost
-    /// packs are written anew, because a node of the previous release would prefer them.
+    /// Schedules the rewrite of the indexes that name lost packs, whose `rescued` blocks are being
+    /// uploaded again. Otherwise a node of the previous release would prefer the lost packs.
     pub fn renew_indexes_of(&mut self, context: &Context<'_>, rescued: &PackBlocks) {
         let log = &context.group.log;
         let Some(list) = &log.settled.packed.list else { return };
@@ -163,7 +163,7 @@ impl Maintenance {
 
     /// Begins the first of these that is due:
     ///
-    /// 1. An index of the newest packs, whose blocks the checkpoint lists so far.
+    /// 1. An index of the newest packs, whose blocks are so far only listed in the checkpoint.
     /// 2. The rewrite of an old pack that has been read. Only this needs a job.
     /// 3. The rewrite of an index.
     /// 4. The read of the next pack to rewrite.
@@ -219,7 +219,8 @@ impl Maintenance {
         wanted().find(|number| !lost.contains_key(number)).or_else(|| wanted().find(has_paused))
     }
 
-    /// The read of a pack that is to be rewritten has brought these bytes, or has failed.
+    /// Keeps the bytes of a pack that was read to be rewritten. `bytes` is `None` if the read
+    /// failed.
     pub fn on_old_pack(
         &mut self,
         context: &mut Context<'_>,

@@ -4,14 +4,14 @@
 //! The leader's work:
 //!
 //! - `choice`: which records go into the next pack
-//! - `uploads`: the objects on their way, and their records for the journal
+//! - `uploads`: the uploads in flight, and the journal records that announce them
 //! - `maintenance`: drops packs, and rewrites packs and indexes that have deleted records
 //! - `rescue`: uploads the records of lost objects again
 //!
 //! Every member's work:
 //!
 //! - `freeing`: which packed records leave this disk
-//! - `checks`: the evidence that their packs are in the bucket
+//! - `checks`: confirms that their packs are in the bucket
 //! - `loading`: fills the lists of packed blocks from the indexes
 
 mod checks;
@@ -46,14 +46,15 @@ pub(super) use freeing::leaves_disk_soon;
 
 /// How many lost objects of a group the log names.
 const NAMED_MAX: usize = 100;
-/// The rescue begins this long after an object was found lost, so that it sees other losses, too.
+/// The upload of lost records begins this long after an object was found lost, so that it covers
+/// other losses, too.
 const RESCUE_DELAY: Duration = Duration::from_millis(30);
 
 /// Proposes the packs of one group, and frees its disk of packed records.
 #[derive(Debug, Default)]
 pub(crate) struct Tiering {
     /// The Raft term in which this node leads, as of the last check. The next four fields hold the
-    /// leader's work on the bucket, which is given up when that term ends.
+    /// leader's work on the bucket, which is abandoned when that term ends.
     term: Option<Term>,
     choice: choice::Choice,
     uploads: uploads::Uploads,
@@ -76,7 +77,8 @@ impl Tiering {
         self.maintenance.has_old_pack() || self.uploads.has_maintenance()
     }
 
-    /// Whether this node leads the group. The work of an earlier term is given up.
+    /// Whether this node leads the group. If the term has changed, the leader's work of the earlier
+    /// term is abandoned.
     fn check_term(&mut self, context: &Context<'_>) -> bool {
         let log = &context.group.log;
         let leads = log.is_serving() && log.replica.is_leader() && context.group.is_current();
@@ -171,7 +173,8 @@ impl Tiering {
         }
     }
 
-    /// Begins the next upload that brings no new records, and proposes its job if it needs one.
+    /// Starts the next rewrite of a pack, or the upload of an index. Returns the proposal for its
+    /// job, if it needs one.
     pub(super) fn propose_maintenance(
         &mut self,
         context: &mut Context<'_>,
@@ -202,13 +205,14 @@ impl Tiering {
         self.uploads.make_pack(context, blocks, uploads::PackOf::NewRecords, is_disk_short)
     }
 
-    /// A job has made a pack.
+    /// Uploads a pack that a job has made.
     pub(super) fn on_packed(&mut self, context: &mut Context<'_>, file: Directory, bytes: Bytes) {
         self.check_term(context);
         self.uploads.on_packed(context, file, bytes);
     }
 
-    /// A job has met a damaged block, on the disk or in the old pack that it was to rewrite.
+    /// Handles a job that couldn't make its pack. It may have met a damaged block, on the disk or
+    /// in the old pack that it was to rewrite.
     pub(super) fn on_pack_failed(&mut self, context: &mut Context<'_>, stop: Stop) {
         self.check_term(context);
         let old_pack = self.uploads.on_pack_failed(context);
@@ -219,7 +223,7 @@ impl Tiering {
         }
     }
 
-    /// The disk is 80 % full.
+    /// Handles a report that the disk is 80 % full.
     pub(super) fn on_short_disk(&mut self, context: &mut Context<'_>) {
         self.freeing.on_short_disk(context);
     }
@@ -237,7 +241,7 @@ impl Tiering {
         self.loading.go_on(context, is_needed, local_lacks_block);
     }
 
-    /// An upload is over.
+    /// Handles the result of an upload.
     pub fn on_put(
         &mut self,
         context: &mut Context<'_>,
@@ -251,7 +255,7 @@ impl Tiering {
         }
     }
 
-    /// A whole object was read: an index, or a pack that is to be rewritten.
+    /// Handles the result of reading a whole object: an index, or a pack that is to be rewritten.
     pub fn on_object(
         &mut self,
         context: &mut Context<'_>,
@@ -273,7 +277,7 @@ impl Tiering {
         }
     }
 
-    /// The check of a pack is over.
+    /// Handles the result of checking that a pack is in the bucket, and sends the next checks.
     pub fn on_pack_checked(
         &mut self,
         context: &mut Context<'_>,
@@ -289,7 +293,7 @@ impl Tiering {
         self.checks.send(context);
     }
 
-    /// The state of the node's bucket has changed.
+    /// Handles a change in the state of the node's bucket.
     pub fn on_bucket_state(&mut self, context: &mut Context<'_>) {
         if context.config.bucket == BucketState::Unproven {
             // The checks that packs exist are forgotten, since the bucket's address may lead to a
@@ -299,7 +303,7 @@ impl Tiering {
         context.group.log.settled.plan_now();
     }
 
-    /// A read of the object with this number has failed.
+    /// Handles a failed read of the object with this number.
     pub fn on_failure(&mut self, context: &mut Context<'_>, number: u32, failure: &ObjectFailure) {
         match failure {
             ObjectFailure::Missing => self.on_lost(context, number, Loss::Missing),
@@ -307,7 +311,7 @@ impl Tiering {
         }
     }
 
-    /// An object is missing or damaged.
+    /// Notes that an object is missing or damaged, and plans to upload its records again.
     pub fn on_lost(&mut self, context: &mut Context<'_>, number: u32, loss: Loss) {
         let (log, now) = (&mut context.group.log, context.now.time);
         let Some(name) = log.stores.packs.name(log.id, number) else { return };
@@ -339,7 +343,8 @@ impl Tiering {
     }
 }
 
-/// On a full disk, the journal's reserve is kept for the records of new packs, which make room.
+/// Whether the journal has room for records about the maintenance of packs. On a full disk, its
+/// reserve is kept for the records of new packs, which free space.
 fn has_room_for_maintenance(context: &Context<'_>) -> bool {
     !context.group.log.refuses_decisions()
 }

@@ -1,8 +1,8 @@
 //! The leader uploads the records of lost objects again, from whichever member still has them.
 //!
-//! It goes by offsets. So it doesn't matter which other records a lost pack had, or that its index
-//! is lost with it. A lost object stays in the group's state until all its records are in other
-//! packs, or are deleted.
+//! Lost records are identified by their offsets. So it doesn't matter which other records a lost
+//! pack had, or that its index is lost with it. A lost object stays in the group's state until all
+//! its records are in other packs, or are deleted.
 
 use std::time::Duration;
 
@@ -16,7 +16,8 @@ use crate::shard::settle::pauses::PAUSE;
 use crate::shard::settle::tiering::uploads::{PackBlocks, append};
 use hutong_protocol::model::time::Time;
 
-/// The pause between two searches after all members were asked in vain. One may have been down.
+/// The pause between two searches after no member had the records. The search is repeated because a
+/// member may have been down.
 const VAIN_PAUSE: Duration = Duration::from_secs(30);
 /// How many ranges of lost records the log names.
 const NAMED_MAX: usize = 128;

@@ -1,4 +1,4 @@
-//! The objects that a leader has on their way to the bucket.
+//! The uploads to the bucket that a leader has in flight.
 //!
 //! Once an object is stored, the leader appends a record about it to the journal. These records
 //! keep the order of the objects' numbers, and are appended in the term of the upload. So a deposed
@@ -38,8 +38,8 @@ pub(super) struct Uploads {
     /// The random part of the uploaded objects' names. It changes after a failure, so that no name
     /// is sent twice.
     token: Option<u64>,
-    /// Numbers aren't used again, not even in a later term. So the report of a job that was given
-    /// up fits no upload.
+    /// The number of the next object. Numbers aren't used again, not even in a later term. So the
+    /// report of an abandoned job matches no upload.
     next_number: u32,
     /// After a failure, no upload begins before this time.
     pub not_before: Time,
@@ -81,12 +81,14 @@ impl Uploads {
         self.uploads.is_empty()
     }
 
-    /// Whether an upload is under way that brings no new records.
+    /// Whether an upload is under way that only replaces or indexes records which were uploaded
+    /// before.
     pub fn has_maintenance(&self) -> bool {
         self.uploads.iter().any(|upload| upload.ends.is_empty())
     }
 
-    /// The offset up to which the uploads pack a partition, or 0.
+    /// The offset up to which a partition is in the bucket once the uploads in flight are done. It
+    /// is 0 if none has its records.
     pub fn end(&self, key: PartitionKey) -> Offset {
         let newest = self.uploads.iter().rev().find_map(|upload| upload.ends.get(&key));
         newest.copied().unwrap_or_default()
@@ -99,7 +101,7 @@ impl Uploads {
             && !lanes.is_running(Lane::Pack)
     }
 
-    /// Gives up all uploads to the bucket, because this node's term as leader is over.
+    /// Abandons all uploads to the bucket, because this node's term as leader is over.
     pub fn give_up_all(&mut self) {
         *self = Uploads { next_number: self.next_number, ..Uploads::default() };
     }
@@ -155,7 +157,7 @@ impl Uploads {
         context.ask_bucket(BucketRequest::Put { name, bytes: encode_index(name, packs).into() });
     }
 
-    /// A job has made a pack, which is sent now.
+    /// Sends a pack that a job has made to the bucket.
     pub fn on_packed(&mut self, context: &mut Context<'_>, file: Directory, bytes: Bytes) {
         let pack = Pack::new(file.file.0, file.blocks);
         let upload = self.uploads.iter_mut().find(|upload| upload.name.number == pack.number);
@@ -166,7 +168,8 @@ impl Uploads {
         context.ask_bucket(BucketRequest::Put { name, bytes });
     }
 
-    /// A job couldn't make its pack. Returns the number of the pack that it was to replace.
+    /// Abandons the upload whose job couldn't make its pack, and all later ones. Returns the number
+    /// of the pack that it was to replace.
     pub fn on_pack_failed(&mut self, context: &mut Context<'_>) -> Option<u32> {
         let failed = self.uploads.iter().find(|upload| matches!(upload.stage, Stage::Making))?;
         let Upload { name, replaces, .. } = *failed;
@@ -174,7 +177,8 @@ impl Uploads {
         replaces
     }
 
-    /// The bucket has stored an object, or has failed to. Returns whether the upload was awaited.
+    /// Handles the bucket's answer to an upload. Returns false if that upload was already
+    /// abandoned.
     pub fn on_put(&mut self, context: &mut Context<'_>, name: Name, is_stored: bool) -> bool {
         let Some(upload) = self.uploads.iter_mut().find(|upload| upload.name == name) else {
             return false;
@@ -190,7 +194,7 @@ impl Uploads {
         true
     }
 
-    /// Gives up this upload and all later ones, which would leave a gap without it. Their records
+    /// Abandons this upload and all later ones, which would leave a gap without it. Their records
     /// are uploaded again under new names.
     fn give_up_from(&mut self, context: &mut Context<'_>, name: Name) {
         self.uploads.retain(|upload| upload.name.number < name.number);
@@ -199,8 +203,8 @@ impl Uploads {
         context.group.log.settled.plan_by(self.not_before);
     }
 
-    /// Appends the records of the stored objects, and forgets the uploads whose records are
-    /// applied.
+    /// Appends a journal record for each stored object, and forgets the uploads whose journal
+    /// records are applied.
     pub fn record_stored(&mut self, context: &mut Context<'_>) {
         let first_unapplied = context.group.log.stores.packs.next;
         self.uploads.retain(|upload| upload.name.number >= first_unapplied);
