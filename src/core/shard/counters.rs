@@ -9,7 +9,7 @@ use hutong_protocol::kafka::api::APIS;
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::response_errors::ErrorCodes;
 
-/// Counters and histograms of one group.
+/// Counters and histograms of one Raft group.
 #[derive(Debug, Default)]
 pub struct GroupMetrics {
     /// How many journal entries were appended.
@@ -24,32 +24,33 @@ pub struct GroupMetrics {
     pub record_bytes: u64,
     /// How many requests weren't done before their deadline.
     pub expired: u64,
-    /// In how many turns of its shard the group has taken part.
+    /// How many turns of the shard have processed this group. A turn skips idle groups.
     pub turns: u64,
     /// How long batches spent in each stage, in nanoseconds.
     pub stages: Stages,
-    /// How many batches of the current entry have waited equally long in the queue, and aren't in
-    /// the histogram yet.
+    /// How many consecutive batches of the current entry have the same waiting time in the request
+    /// queue, and aren't in the histogram yet. They are recorded with one call, which is cheaper.
     alike_batches: u64,
     /// How many nanoseconds each batch that `alike_batches` counts has waited in the request queue.
     alike_nanos: u64,
 }
 
-/// How long each stage took, with one histogram in nanoseconds for each.
+/// How long produce requests spent in each stage, with one histogram in nanoseconds per stage.
 #[derive(Clone, Debug)]
 pub struct Stages {
     /// From the request queue to the journal cache.
     pub queue: Histogram<u64>,
-    /// From the journal cache to this disk.
+    /// From the journal cache to this node's disk.
     pub flush: Histogram<u64>,
-    /// From this disk until the entry is on the disks of a majority and applied.
+    /// From this node's disk until the entry is on the disks of a majority and applied.
     pub commit: Histogram<u64>,
     /// From the request queue to the response.
     pub total: Histogram<u64>,
 }
 
 /// A histogram of durations from 100 ns to a minute, in nanoseconds, exact to 1 %. Longer durations
-/// count as a minute. It takes 24 KiB, so it is small enough to be copied for each request.
+/// count as a minute. It takes 24 KiB, so it is small enough to be copied for each scrape of the
+/// metrics.
 pub fn durations() -> Histogram<u64> {
     histogram(100, 60_000_000_000)
 }
@@ -95,8 +96,8 @@ impl GroupMetrics {
         self.batches += u64::from(batches);
     }
 
-    /// Counts a batch that left the queue. Batches that were read together have waited equally
-    /// long, and are recorded at once.
+    /// Counts a batch that has waited `nanos` in the request queue. Batches that were read from the
+    /// socket together have waited equally long, so they enter the histogram with one call.
     #[inline]
     pub(crate) fn queue_stage(&mut self, nanos: u64) {
         if self.alike_batches > 0 && self.alike_nanos != nanos {
@@ -106,7 +107,7 @@ impl GroupMetrics {
         self.alike_nanos = nanos;
     }
 
-    /// Records the last batches of an entry.
+    /// Adds the batches that `queue_stage` has counted, but not yet recorded, to the histogram.
     pub(crate) fn end_of_entry(&mut self) {
         let count = std::mem::take(&mut self.alike_batches);
         let nanos = std::mem::take(&mut self.alike_nanos);
@@ -150,7 +151,7 @@ fn record(histogram: &mut Histogram<u64>, took: Duration, count: u64) {
 pub(crate) struct ShardMetrics {
     /// How many connections were closed because their clients sent something invalid.
     pub bad_requests: u64,
-    /// How many Produce requests were answered because their level was reached.
+    /// How many Produce requests were answered because their ack level was reached.
     pub released: u64,
     pub access: AccessMetrics,
 }
@@ -163,7 +164,7 @@ pub struct AccessMetrics {
     /// Logins on connections that had a session already.
     pub logins_repeated: u64,
     pub logins_failed: u64,
-    /// How often a client lacked a right.
+    /// How often a client was denied an operation for lack of permission.
     pub denials: u64,
     /// How many connections were closed because their address was over a limit.
     pub connections_refused: u64,
@@ -197,12 +198,12 @@ pub struct FetchMetrics {
     pub sessions: usize,
     /// How many partitions the fetch sessions have together.
     pub session_partitions: usize,
-    /// How many fetch sessions have lost their place.
+    /// How many fetch sessions were evicted from the session cache.
     pub session_evictions: u64,
 }
 
-/// Requests, responses and errors of each API. To count a request or a response is an addition in a
-/// flat table. Only errors need a search.
+/// Requests, responses and errors of each Kafka API. Counting a request or a response is just an
+/// addition in an array. Only errors need a map lookup.
 #[derive(Debug)]
 pub struct Traffic {
     apis: [ApiTraffic; APIS.len()],

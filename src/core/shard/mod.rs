@@ -83,7 +83,7 @@ pub struct Shard {
     produce: ProduceState,
     fetches: Fetches,
     repairs: Repairs,
-    /// The work on each group's dense files.
+    /// The scheduler of each Raft group's jobs on dense files.
     settling: BTreeMap<RaftGroupId, settle::Scheduler>,
     admin_requests: AdminRequests,
     producer_ids: ProducerIds,
@@ -110,13 +110,13 @@ pub struct Shard {
     /// When this shard next reports the sizes of its groups.
     next_report: Time,
     traffic: PartitionTraffic,
-    /// When other nodes are next told about this one.
+    /// When this node next sends gossip to the other nodes.
     next_news: Time,
     steps: turn::steps::Steps,
     random: Random,
     metrics: ShardMetrics,
-    /// Events for the next turn, with the times at which they came. Connections keep their own
-    /// events.
+    /// Events for the next turn, with their arrival times. The events of connections aren't here:
+    /// each connection queues its own.
     inputs: VecDeque<(Now, Input)>,
     outputs: VecDeque<Output>,
     workspace: Workspace,
@@ -134,7 +134,7 @@ pub struct Shard {
     events: Vec<(GroupIndex, LogEvent)>,
     intake: Intake,
     state: State,
-    /// This turn left work for another one, which should follow at once.
+    /// Whether this turn has left work undone. The next turn is then due at once.
     again: bool,
 }
 
@@ -232,8 +232,8 @@ impl Shard {
         })
     }
 
-    /// Queues one event for the next turn. Connections keep their own events, and all others wait
-    /// in `inputs`.
+    /// Queues one event for the next turn. An event of a connection is queued at that connection,
+    /// and all other events in `inputs`.
     pub fn handle(&mut self, now: Now, input: Input) {
         match input {
             Input::ConnectionOpened { connection, .. } if connection.0 & DIALED_CONNECTION != 0 => {
@@ -290,7 +290,7 @@ impl Shard {
         &self.groups
     }
 
-    /// The number of produce responses that were sent because their level was reached.
+    /// The number of produce responses that were sent because their ack level was reached.
     pub fn released(&self) -> u64 {
         self.metrics.released
     }

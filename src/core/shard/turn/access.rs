@@ -1,4 +1,4 @@
-//! The part of a turn that lets clients in, and follows the changes of users, ACLs and quotas.
+//! The part of a turn that admits clients, and applies changes of users, ACLs and quotas.
 
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ pub(crate) struct AccessUpkeep {
     first_user_from: Time,
     /// Whether the last proposal for `--bootstrap-user` was to turn ACLs on.
     has_proposed_acls: bool,
-    /// When there is something to do without an event.
+    /// The earliest timer of the sessions, the quotas and the audit log.
     pub deadline: Option<Time>,
     pub login_checks: Checks,
     pub reported: Reported,
@@ -66,7 +66,7 @@ impl Shard {
         }
     }
 
-    /// Reports a TLS handshake that has failed for the client's certificate.
+    /// Writes to the audit log that a TLS handshake has failed because of the client's certificate.
     pub(crate) fn on_certificate_refused(&mut self, connection: ConnectionId, why: &str, now: Now) {
         if let Some(client) = self.sessions.client(connection).cloned() {
             self.login(now).audit.certificate_refused(&client, why);
@@ -102,8 +102,11 @@ impl Shard {
         false
     }
 
-    /// Checks a frame of a client that hasn't logged in or may have a quota, and all frames while
-    /// this node is out of date. Returns whether it may be handled.
+    /// Applies the checks for logins, quotas and a stale catalog to a frame. Returns whether the
+    /// frame may be handled.
+    ///
+    /// It is only called if the client hasn't logged in, may have a quota, or if this node's
+    /// catalog is out of date.
     #[inline(never)]
     pub(crate) fn inspect(&mut self, now: Now, request_id: RequestId, frame: &[u8]) -> bool {
         let connection = request_id.connection;
@@ -155,7 +158,7 @@ impl Shard {
         self.control.changes.author = None;
     }
 
-    /// Reports that the client of a connection lacks a right.
+    /// Writes to the audit log that the client of a connection was denied an action.
     pub(crate) fn report_denial(
         &mut self,
         connection: ConnectionId,
@@ -168,7 +171,7 @@ impl Shard {
         }
     }
 
-    /// Does what is due about sessions, quotas and the audit log.
+    /// Runs the pending work on sessions, quotas and the audit log, if there is any.
     #[inline]
     pub(crate) fn tend_access(&mut self, now: Now) {
         let is_idle = self.access.followed == Some(self.control.catalog.access().version)
@@ -243,8 +246,8 @@ impl Shard {
         }
     }
 
-    /// Whether ACLs are on in a cluster of several nodes. Only the catalog's shard tells, once its
-    /// catalog is complete.
+    /// Whether ACLs are on in a cluster of several nodes. `None` on all shards but shard 0, and
+    /// until the catalog is complete.
     pub fn has_acls_and_other_nodes(&self) -> Option<bool> {
         let catalog = &self.control.catalog;
         (self.config.shard == CATALOG_SHARD && self.control.has_catalog())
@@ -288,8 +291,8 @@ impl Shard {
             return;
         }
         let Some(user) = &self.config.access.first_user else { return };
-        // ACLs come first, so nobody can log in while they are off. Releases before level 6 know
-        // both commands.
+        // ACLs are turned on before the user is created, so that nobody can log in while ACLs are
+        // off. These are two separate commands, which releases before level 6 know, too.
         self.access.has_proposed_acls = self.config.access.must_enable_acls(&self.control.catalog);
         let command = Command::Access(match self.access.has_proposed_acls {
             true => AccessChange::Settings {
@@ -314,7 +317,8 @@ impl Shard {
         self.propose_for_option("--bootstrap-user", command, waiter, now);
     }
 
-    /// Proposes what an option of the node asks for. The audit log names the option as its author.
+    /// Proposes a catalog command on behalf of one of the node's options. The audit log names the
+    /// option as the command's author.
     pub(super) fn propose_for_option(
         &mut self,
         option: &str,
@@ -331,7 +335,7 @@ impl Shard {
         self.again = true;
     }
 
-    /// The proposal for `--bootstrap-user` that was made at this time was carried out or refused.
+    /// Handles the result of the command for `--bootstrap-user` that was proposed at the time `at`.
     pub(crate) fn on_first_user(&mut self, at: Time, result: &Result<Applied, CatalogError>) {
         if result.is_err() {
             self.access.first_user_from = at + FIRST_USER_PAUSE;

@@ -18,7 +18,7 @@ impl Shard {
             match event {
                 LogEvent::Committed { partition, bytes } => {
                     self.fetches.on_committed(partition, bytes);
-                    // The excerpts of a copy are no traffic of its clients.
+                    // Batches that a move copies into this group don't count as client traffic.
                     if self.traffic.is_on()
                         && !self.groups.at(index).log.stores.moves.is_copying(partition)
                     {

@@ -1,8 +1,8 @@
-//! The *balancer*: the leader of group 0 takes traffic off shards that stay overloaded.
+//! The load *balancer*: the leader of group 0 takes traffic off shards that stay overloaded.
 //!
-//! `cluster/traffic_window` finds these shards. Another leader is the cheapest remedy, and
-//! `metadata/layout/overload` plans those. If no leader helps, `metadata/relief` plans moves of
-//! partitions. The results are ordinary commands, like those of an operator.
+//! `cluster/traffic_window` finds these shards. Moving a group's leadership is the cheapest remedy,
+//! and `metadata/layout/overload` plans such moves. If that doesn't help, `metadata/relief` plans
+//! moves of partitions. Both plans are ordinary catalog commands, like those of an operator.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -25,21 +25,24 @@ use hutong_protocol::model::time::{Now, Time};
 #[derive(Debug, Default)]
 pub(crate) struct Balancer {
     window: TrafficWindow,
-    /// Since when the balancer can't work. It is `Time::NEVER` once the reason is logged.
+    /// Since when the balancer has been unable to measure the traffic. It is `Time::NEVER` once the
+    /// reason is logged.
     paused_at: Option<Time>,
-    /// Until when the reports may count the copy of a move as traffic.
+    /// Until this time, the reported traffic may include batches that a partition's move has
+    /// copied, so the balancer ignores the reports.
     copies_count_until: Time,
     /// The moves of each proposed command that waits for its result, by the command's number.
     proposed: BTreeMap<usize, Vec<BalancerMove>>,
     /// The last moves that this node has decided, the oldest first.
     pub moves: VecDeque<BalancerMove>,
-    /// How many leaders and partitions this node has had moved since the process began.
+    /// How many leaders and partitions this node's balancer has moved since the process began.
     pub leader_count: u64,
     pub partition_count: u64,
 }
 
 impl Balancer {
-    /// A partition is moving. It may arrive before the balancer next measures.
+    /// Notes that a partition is moving, and discards the traffic measured so far. The move may
+    /// finish before the next measurement, which would then take the copied bytes for load.
     pub(super) fn on_copy(&mut self, now: Time) {
         self.copies_count_until = now + REPORT_LIFE;
         self.window.clear();
@@ -110,7 +113,8 @@ impl Shard {
         }
     }
 
-    /// Counts the traffic of partitions just while the balancer may move them.
+    /// Turns the counting of traffic per partition on if the balancer may move partitions, and off
+    /// otherwise.
     pub(super) fn follow_balance_mode(&mut self) {
         let has_other_shards = self.config.shards > 1 || self.cluster.has_others();
         self.traffic.switch(has_other_shards && self.balance_mode() == BalanceMode::All);
@@ -142,7 +146,8 @@ impl Shard {
     /// Where the journal of each group ends.
     ///
     /// # Errors
-    /// Why the present traffic says nothing about the layout, as the end of a sentence.
+    /// The reason why the present traffic can't be used to judge the layout. It follows the word
+    /// "while" in the log.
     fn journal_ends(&self, now: Time) -> Result<Vec<Position>, String> {
         let (layout, overview) = (self.control.catalog.layout(), &self.cluster.overview);
         if now < self.balancer.copies_count_until || self.control.catalog.moves().len() > 0 {
@@ -167,7 +172,7 @@ impl Shard {
         layout.group_ids().map(end_of).collect()
     }
 
-    /// `None` if no other leader helps.
+    /// Plans to move leaderships away from the overloaded shards. `None` if no such move helps.
     fn plan_leaders(&self, overloads: &[Overload], loads: &Loads, now: Now) -> Option<Plan> {
         let layout = Some(self.control.catalog.layout()).filter(|_| self.cluster.has_others())?;
         let may_move = |group, _, to| self.is_fit(group, to);
@@ -228,7 +233,7 @@ impl Shard {
         }
     }
 
-    /// Whether a node's replica of a group may get more work.
+    /// Whether a node's replica of a group may get more work: it is in sync, and has disk space.
     fn is_fit(&self, group: RaftGroupId, node: NodeId) -> bool {
         self.cluster.is_in_sync(group, node) && self.has_space(node)
     }

@@ -1,4 +1,4 @@
-//! The part of a shard's turn that takes in the events of the bucket.
+//! The part of a shard's turn that handles events from the bucket (tiered storage).
 
 use crate::packs::Record;
 use crate::shard::Shard;
@@ -76,8 +76,8 @@ impl Shard {
         }
     }
 
-    /// Loads the list of the blocks in the bucket for each group whose consumers have just needed
-    /// it, or keeps that list in memory for longer.
+    /// For each group whose consumers have just asked for tiered records: loads the list of the
+    /// group's blocks in the bucket, or keeps the loaded list in memory for longer.
     #[inline]
     pub(super) fn load_pack_lists(&mut self, now: Now) {
         while !self.fetches.cold.groups.is_empty()

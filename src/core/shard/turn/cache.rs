@@ -1,7 +1,9 @@
-//! Keeps the older entries of a shard's journals within the memory that the node gives the shard.
+//! Eviction from the journal cache: keeps the *older* entries of a shard's journals, which precede
+//! the recent ones, within the memory that the node gives the shard.
 //!
-//! Entries that nobody wants leave at once (`cache_needs`). The journals share the memory. If it is
-//! short, entries go first that nobody is known to need, and then the oldest entry of all journals.
+//! Entries that no reader wants are evicted at once (`cache_needs`). The journals share the memory.
+//! If it runs short, the entries without a known need are evicted first, and then the oldest
+//! entries of all journals.
 
 use std::time::Duration;
 
@@ -22,15 +24,16 @@ const STEP_BYTES: usize = 64 << 20;
 const ENTRY_STEP_BYTES: usize = 16 << 10;
 /// A journal evicts up to this many entries before the ages of all journals are compared again.
 const ENTRIES_IN_A_ROW: usize = 16;
-/// One turn looks at this many bytes of entries at most, to move them out of draining regions.
+/// One turn examines at most this many bytes of entries, to copy them out of the memory arenas that
+/// are being freed.
 const MOVED_BYTES_MAX: usize = 16 << 20;
-/// How often the cache is checked for the end of loans to jobs.
+/// How often to check whether jobs have returned the cached entries that they have borrowed.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// Responses and jobs may still hold evicted entries when the limit is lowered. So the surplus
-/// regions are drained once more after this time.
+/// When the limit is lowered, responses and jobs may still hold evicted entries, which keeps their
+/// arenas in use. So the surplus arenas are drained a second time after this delay.
 const DRAIN_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
-/// The limit of a shard's older entries, and when they are next compared with it.
+/// The memory limit for a shard's older entries, and the state of enforcing it.
 #[derive(Debug)]
 pub(crate) struct CacheUpkeep {
     pub limit: CacheLimit,
@@ -38,9 +41,10 @@ pub(crate) struct CacheUpkeep {
     needs: Needs,
     /// The limit at the last check.
     checked_bytes: usize,
-    /// When the surplus regions are drained, the latest time first.
+    /// The times at which the surplus arenas will be drained, the latest time first.
     drains: Vec<Time>,
-    /// The journals whose entries must still be moved out of draining regions, and from where.
+    /// The journals whose entries must still be copied out of draining arenas, each with the
+    /// position at which to continue.
     unmoved: Vec<(RaftGroupId, Position)>,
     /// When the shard was opened, with an empty cache.
     began: Time,
@@ -60,12 +64,13 @@ impl CacheUpkeep {
         }
     }
 
-    /// The limit, or what is in the cache, has changed.
+    /// Makes the next eviction check due at once, because the limit or the cache's contents
+    /// changed.
     pub fn check_now(&mut self) {
         self.due = Some(Time(0));
     }
 
-    /// Entries have left the recent ones of a journal.
+    /// Schedules a check, because a journal has evicted entries from its recent ones.
     #[inline]
     pub fn on_evicted(&mut self) {
         if self.limit.bytes > 0 {
@@ -97,8 +102,8 @@ impl Shard {
         self.cache.due = [review, next_step, loans].into_iter().flatten().min();
     }
 
-    /// Takes the next step of a round of `cache_needs`, if it may begin. Returns when one is due at
-    /// the latest.
+    /// Runs the next time slice of the scan in `cache_needs`, unless it is too early. Returns the
+    /// deadline for the slice after that, or `None` if no scan is needed.
     fn review_cache(&mut self, now: Now) -> Option<Time> {
         let has_age = self.cache.limit.age.is_some();
         let has_older = self.groups.iter().any(|group| group.log.journal.older_start().is_some());
@@ -135,7 +140,8 @@ impl Shard {
         }
     }
 
-    /// Returns false if more must be evicted in the next turn.
+    /// Evicts older entries that are unwanted or over the limit, up to `STEP_BYTES`. Returns false
+    /// if more must be evicted in the next turn.
     fn evict_older(&mut self, now: Time) -> bool {
         let CacheLimit { bytes: bytes_max, age } = self.cache.limit;
         let oldest = |journal: &Journal| {
@@ -170,8 +176,9 @@ impl Shard {
         false
     }
 
-    /// Moves the entries out of the regions that go back to the system. The entries of a quiet
-    /// journal outlive their neighbours, and each would keep a huge page. Returns when to go on.
+    /// Copies entries out of the arenas that are returned to the operating system. The entries of a
+    /// quiet journal stay longer than their neighbours in memory, and each would pin a huge page.
+    /// Returns when to call this function again.
     fn drain_regions(&mut self, now: Time) -> Option<Time> {
         let CacheUpkeep { drains, unmoved, .. } = &mut self.cache;
         if unmoved.is_empty() && drains.pop_if(|due| *due <= now).is_some() {

@@ -1,18 +1,18 @@
-//! Finds out which entries of the journal cache somebody still needs.
+//! Finds out which entries of the journal cache are still needed, so that the rest can be evicted.
 //!
-//! A *round* goes through the partitions of all groups, in steps. Its result for each journal is a
-//! position, so nothing is noted for single entries or records. A wrong result only costs memory,
-//! or a read from the disk.
+//! A *round* scans the partitions of all groups, in time slices. For each journal, it finds the
+//! position of the first needed entry, so nothing is tracked for single entries or records. A wrong
+//! result only costs memory, or a read from the disk.
 //!
-//! | who | needs the entries from |
+//! | user | first needed entry |
 //! |---|---|
 //! | a consumer, a mirror, a queue or a move | a little before its next record |
-//! | a member of the group | the end of its journal |
-//! | the bucket | the first record that isn't uploaded |
-//! | a first consumer that may come | some seconds ago, in spare memory |
-//! | the copies of small runs | the journal's start, in spare memory |
+//! | a follower | the end of the follower's journal |
+//! | tiered storage | the first record that isn't uploaded |
+//! | a first consumer that may yet connect | some seconds back, if memory is free |
+//! | settle jobs that will copy small runs | the journal's start, if memory is free |
 //!
-//! A cache whose size an option has set keeps all records that aren't deleted.
+//! If an option sets the size of the cache, the cache keeps all records that aren't deleted.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -32,73 +32,76 @@ use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::Time;
 
-/// The pauses between two steps of a round, and at least between two rounds.
+/// The pause between two time slices of a round. `ROUND_PAUSE` is the least pause between rounds.
 const STEP_PAUSE: Duration = Duration::from_millis(20);
 const ROUND_PAUSE: Duration = Duration::from_millis(250);
-/// While nothing is written, a round begins this often: if older entries wait for their readers,
-/// and otherwise.
+/// The interval between rounds while nothing is written, if older entries wait for their readers.
+/// `IDLE_INTERVAL` applies if no entries wait.
 const WAITING_INTERVAL: Duration = Duration::from_secs(1);
 const IDLE_INTERVAL: Duration = Duration::from_secs(5);
-/// Entries stay this far before the last reader, in time and at most in bytes. A consumer that
-/// restarts goes back to its committed offset.
+/// Entries stay cached for this long behind the slowest reader, up to `REPEAT_BYTES_MAX`. A
+/// consumer that restarts goes back to its committed offset, and reads them again.
 const REPEAT_TIME: Duration = Duration::from_secs(2);
 const REPEAT_BYTES_MAX: u64 = 96 << 20;
-/// Records without a reader stay this long, if they are at least this part of the recent records.
+/// Records of partitions without a reader stay cached this long, in case a consumer connects. This
+/// only applies if they make up at least `1 / UNREAD_DIVISOR` of the recent records.
 const UNREAD_TIME: Duration = Duration::from_secs(15);
 const UNREAD_DIVISOR: u64 = 4;
-/// No first consumer is expected any more once such records have been written for this long.
+/// After records without a reader have been written for this long, no consumer is expected any
+/// more.
 const UNREAD_PATIENCE: Duration = Duration::from_secs(45);
-/// A journal that is written anew in less time leaves its disk little time for copies. Most of its
-/// segments are kept as they are, so its entries don't wait for a copy.
+/// If a journal turns over in less than this time, the disk has little time left for copying.
+/// Settling then keeps most segments as they are, so no entries are cached for a copy.
 const COPIED_JOURNAL_TIME_MIN: Duration = Duration::from_secs(25);
-/// Small runs are usually copied if records fill less of the journal than this.
+/// Settling usually copies small runs if records fill less than this percentage of the journal.
 const COPIED_BELOW_PERCENT: u64 = 88;
-/// Entries go on waiting for their copy for this long after the load has changed.
+/// After the load stops looking as if settling will copy it, entries stay cached for this long.
 const COPY_PATIENCE: Duration = Duration::from_secs(1);
-/// A cache of a given size frees deleted records once its journal has been quiet for the first
-/// time. While the journal is written, they stay for the second, since new entries would take
-/// their memory again at once.
+/// A cache of a fixed size evicts deleted records once its journal has had no writes for
+/// `QUIET_TIME`. While the journal is being written, they stay for `DELETED_TIME`, since new
+/// entries would allocate the freed memory again at once.
 const QUIET_TIME: Duration = Duration::from_secs(5);
 const DELETED_TIME: Duration = Duration::from_secs(60);
-/// A position behind all entries.
+/// A position after all entries. It is the neutral value in a search for the lowest position.
 const NOWHERE: Position = Position(u64::MAX);
 
-/// The rounds of a shard.
+/// The state of a shard's scan for needed entries.
 #[derive(Debug, Default)]
 pub(super) struct Needs {
-    /// The next step isn't taken before this time.
+    /// The next time slice doesn't run before this time.
     pub not_before: Time,
-    /// The group that the running round has come to.
+    /// The scan of the group that the running round has reached. `None` between rounds.
     visit: Option<Visit>,
     histories: BTreeMap<RaftGroupId, History>,
 }
 
-/// What a round has found in a group's partitions so far.
+/// The results of scanning one group's partitions, so far.
 #[derive(Debug)]
 struct Visit {
     group: RaftGroupId,
-    /// The next partition.
+    /// The slot of the next partition to scan.
     slot: usize,
-    /// Whether the last partitions were named.
+    /// Whether `next_slots` has returned the group's last partitions.
     is_over: bool,
-    /// Whether this node has lost the lead since the last round.
+    /// Whether this node has lost the group's leadership since the last round.
     is_deposed: bool,
     has_readers: bool,
-    /// The end of the applied entries when the visit began. It can't judge later ones.
+    /// The end of the applied entries when the scan began. The scan says nothing about later ones.
     end: Position,
-    /// The first cached record that isn't deleted, that a reader needs, and that waits for its
-    /// upload.
+    /// The positions of the first cached record that isn't deleted (`first_live`), that a reader
+    /// needs (`first_to_read`), and that isn't uploaded yet (`first_to_upload`).
     first_live: Position,
     first_to_read: Position,
     first_to_upload: Option<Position>,
-    /// The size of the recent records: all, those without a reader, and those in small runs.
+    /// The size of all recent records. The next two fields count those in partitions without a
+    /// reader, and those in small runs.
     recent_bytes: u64,
     unread_bytes: u64,
     small_bytes: u64,
     recent_runs: usize,
 }
 
-/// What earlier rounds have found in a group.
+/// The state that a group's scans carry from one round to the next.
 #[derive(Debug, Default)]
 struct History {
     leads: bool,
@@ -106,20 +109,20 @@ struct History {
     heard: BTreeMap<NodeId, Time>,
     /// Since when records without a reader have been written.
     unread_since: Option<Time>,
-    /// Until when the entries wait for their copy.
+    /// Until when entries stay cached so that settling can copy them from memory.
     copied_until: Time,
 }
 
 impl Needs {
-    /// When the next step is due at the latest. `are_entries_waiting` says whether older entries
-    /// wait for their readers.
+    /// When the next time slice is due at the latest. `are_entries_waiting` says whether older
+    /// entries wait for their readers.
     pub fn deadline(&self, are_entries_waiting: bool) -> Time {
         let interval = if are_entries_waiting { WAITING_INTERVAL } else { IDLE_INTERVAL };
         if self.visit.is_some() { self.not_before } else { self.not_before + interval }
     }
 
-    /// The next partitions of the round, which are charged to the step's `budget`. Begins a round
-    /// if none runs. `None` if the step or the round is over.
+    /// Returns the next partitions to scan, and subtracts their number from the time slice's
+    /// `budget`. Begins a round if none runs. `None` if the budget is spent or the round is over.
     pub fn next_slots(
         &mut self,
         groups: &RaftGroups,
@@ -149,7 +152,7 @@ impl Needs {
         self.visit.is_some()
     }
 
-    /// Begins to visit the next group in the order of their ids, if there is one.
+    /// Begins to scan the next group in the order of their ids, if there is one.
     fn visit_next(&mut self, groups: &RaftGroups) {
         let last = self.visit.take().map(|visit| visit.group);
         let later = groups.iter().filter(|group| Some(group.log.id) > last);
@@ -173,7 +176,7 @@ impl Needs {
         });
     }
 
-    /// Reviews the partitions that `next_slots` has named.
+    /// Scans the partitions that `next_slots` has returned for their first needed records.
     pub fn review(
         &mut self,
         log: &Log,
@@ -208,8 +211,9 @@ impl Needs {
         }
     }
 
-    /// Notes the first record of these partitions that waits for its upload. After a group's last
-    /// partitions, returns which of its entries are wanted. Its journal keeps `size` bytes.
+    /// Notes `to_upload`, the first record of the scanned partitions that isn't uploaded yet. If
+    /// these were the group's last partitions, returns which of its entries should stay cached.
+    /// `size` is how many bytes the journal keeps before they are settled.
     pub fn conclude(
         &mut self,
         group: &RaftGroup,
@@ -256,8 +260,9 @@ impl Visit {
 }
 
 impl History {
-    /// The first entry that another member lacks. A member that this leader has never heard of may
-    /// lack all. One that has been away for the cache's `age` doesn't count.
+    /// On a leader: the position of the first entry that another member lacks. A member whose
+    /// progress is unknown may lack all entries. A member that has been silent for `age` is
+    /// ignored.
     fn first_for_members(
         &mut self,
         group: &RaftGroup,
@@ -279,8 +284,8 @@ impl History {
         ends.min()
     }
 
-    /// The first entry that waits for a consumer which hasn't come yet. `None` if none is expected,
-    /// even for the entries to come.
+    /// The position from which entries stay cached for a consumer that hasn't connected yet. `None`
+    /// if no such consumer is expected, not even for future entries.
     fn first_unread(&mut self, visit: &Visit, journal: &Journal, now: Time) -> Option<Position> {
         let is_unread = visit.unread_bytes * UNREAD_DIVISOR >= visit.recent_bytes;
         let is_brisk = journal.recent_time(now) < UNREAD_TIME;
@@ -294,9 +299,9 @@ impl History {
         }
     }
 
-    /// The first entry that waits for its copy into a dense file. A pass takes a segment when the
-    /// journal has grown to `size` behind it, and copies it if its runs are tiny, or small with
-    /// much padding.
+    /// The position from which entries stay cached, so that settling can copy them into a dense
+    /// file without reading the disk. A settle job takes a segment once `size` bytes follow it in
+    /// the journal. It copies the segment if the runs are tiny, or small with much padding.
     fn first_to_copy(
         &mut self,
         visit: &Visit,
@@ -314,7 +319,7 @@ impl History {
         if 2 * visit.small_bytes > visit.recent_bytes
             && (is_padded || is_tiny)
             && (COPIED_JOURNAL_TIME_MIN.as_millis()..age.as_millis()).contains(&until_copy_ms)
-            // Otherwise the copies have fallen far behind.
+            // If the journal is longer than this, settling is far behind, and caching won't help.
             && length / 2 <= size + journal.segment_bytes()
         {
             self.copied_until = now + COPY_PATIENCE;

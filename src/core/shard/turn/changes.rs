@@ -1,5 +1,5 @@
-//! Decides on an operator's change of the layout. `metadata/layout` computes it, from what this
-//! shard knows of the groups' members, their loads and the nodes' disks.
+//! Checks an operator's change of the layout. `metadata/layout` computes the new layout, from what
+//! this shard knows of the groups' members, their loads and the nodes' disks.
 
 use std::collections::BTreeSet;
 
@@ -52,8 +52,8 @@ impl Shard {
         self.all_led(catalog.layout(), next)
     }
 
-    /// Returns the next layout if each group that it takes a node from has a leader, because the
-    /// leader moves the group to its new members.
+    /// Returns `next` if each group that loses a node in it has a leader. A leader is needed to
+    /// move the group to its new members.
     ///
     /// A new group has no leader until a majority of its first members runs. If some of them
     /// dropped the group before they have created it, it would never get one.
@@ -69,7 +69,8 @@ impl Shard {
         }
     }
 
-    /// The loads of all groups, with the pins and the disks that limit where replicas may go.
+    /// The loads of all groups, with the limits on where replicas may go: the groups with pinned
+    /// partitions, and the use of each node's disk.
     pub fn loads_for_replicas(&self) -> Loads {
         let catalog = &self.control.catalog;
         let mut loads = Loads { pinned: catalog.pinned_groups(), ..self.loads() };
@@ -99,9 +100,10 @@ impl Shard {
         GroupState { topics: names(topics), deleted: names(deleted), voters }
     }
 
-    /// For a group that has had no leader since this node's start: the dead nodes that are being
-    /// removed, if the group must still lie on them. That is so if it was moving, and its planned
-    /// nodes run, since they would otherwise have elected a leader.
+    /// Infers the voters of a group that has had no leader since this node's start. Returns the
+    /// dead nodes that are being removed, if the group must still depend on them. That is the case
+    /// if the group was moving to other nodes and all of those run, since they would otherwise have
+    /// elected a leader.
     fn missing_voters(&self, group: RaftGroupId) -> Vec<NodeId> {
         let layout = self.control.catalog.layout();
         let place = &layout.groups[group.0 as usize];
@@ -113,11 +115,13 @@ impl Shard {
         dead.filter(|_| waits_for_others).collect()
     }
 
-    /// Checks that the leader of each group has told members without a node. Silence is no evidence
-    /// for that, since a group has no leader just when its only replica is away.
+    /// Checks that the leader of each group has reported a list of members without `node`. A
+    /// missing report proves nothing: if `node` is down and is the group's only replica, there is
+    /// no leader to report that.
     fn check_left(&self, node: NodeId) -> Result<(), String> {
         let layout = self.control.catalog.layout();
-        // Group 0 is the last that a node leaves, so another one says more.
+        // Group 0 is checked last. A node leaves it after all others, so an error that names
+        // another group is more useful.
         let groups = Vec::from_iter(layout.group_ids().filter(|id| !layout.is_given_up(*id)));
         for group in groups.into_iter().rev() {
             let has_node = self.cluster.members_of(group).map(|members| members.has(node));
@@ -134,8 +138,8 @@ impl Shard {
         Ok(())
     }
 
-    /// Checks a balance that its sender has planned itself. The sender may not know of a
-    /// new pin, or be of a release that knows neither pins nor disks.
+    /// Checks a balanced layout that the admin client has planned itself. The client may not know
+    /// of a newly pinned partition, or be of a release that considers neither pins nor disk space.
     fn check_balance(&self, next: &Layout) -> Result<(), String> {
         let (layout, own) = (self.control.catalog.layout(), self.loads_for_replicas());
         if let Some(group) = layout.taken_by(next).find(|group| own.pinned.contains(group)) {

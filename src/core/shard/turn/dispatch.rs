@@ -1,4 +1,4 @@
-//! The handler of each API except Produce.
+//! Dispatches each Kafka request, except Produce, to the handler of its API.
 
 use crate::shard::Shard;
 use crate::shard::clients::fetch::list_offsets;
@@ -8,7 +8,7 @@ use hutong_protocol::kafka::share::Flags;
 use hutong_protocol::model::time::Now;
 
 impl Shard {
-    /// Gives a request to its handler. An API without a handler doesn't compile.
+    /// Passes a request to its handler. The `match` is exhaustive, so each API must have a handler.
     pub(super) fn dispatch(&mut self, now: Now, attempt: Attempt<'_>, request: Request) {
         let time = now.time;
         let Attempt { ticket, frame, .. } = attempt;

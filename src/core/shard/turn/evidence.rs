@@ -1,5 +1,6 @@
-//! Gets the evidence that deletions need, which is a majority's confirmation that this shard's
-//! catalog is current. Then begins the work that waits for it.
+//! Drives the read barrier that deletions must pass (`log/evidence`). A majority of group 0
+//! confirms that this shard's catalog is current, which gives the shard a *barrier proof*. The work
+//! that has waited for the proof then begins.
 
 use crate::shard::boundary::message::ShardMessage;
 use crate::shard::boundary::output::{LogLevel, Output};
@@ -25,8 +26,8 @@ impl Shard {
         }
     }
 
-    /// Lets the deletions of mirrors go on that have their evidence, and asks for evidence for the
-    /// others.
+    /// Runs the record deletions that mirrors have requested, if the barrier proof is recent enough
+    /// for them. Asks for a new proof if any must still wait.
     #[cold]
     pub(super) fn tend_mirror_trims(&mut self, now: Now) {
         let confirmed = self.gate.evidence(now).map(|evidence| evidence.at());
@@ -63,16 +64,17 @@ impl Shard {
         }
     }
 
-    /// A voter of group 0 has told where its journal ends. The answer of a voter that has given up
-    /// its journal is ignored.
+    /// Handles a voter's report of where its journal of group 0 ends. The report is ignored if the
+    /// voter has discarded its journal.
     pub(super) fn on_catalog_end(&mut self, from: NodeId, round: u64, standing: Standing) {
         if let Standing::Reaches(reach) = standing {
             self.confirmations.on_answer(round, from, reach.last);
         }
     }
 
-    /// Takes a reading of the time by which ages are judged. Shard 0 speaks for the node: it logs a
-    /// jump, and stores the notes for the next start.
+    /// Updates the clock by which the ages of records are measured, with a confirmed time. Only
+    /// shard 0 logs a clock jump and stores the clock's state for the next start, for the whole
+    /// node.
     #[cold]
     pub(super) fn read_clock(&mut self, confirmed: Now) {
         let jump = self.gate.clock.read(confirmed, self.control.catalog.level());

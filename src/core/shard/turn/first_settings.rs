@@ -1,7 +1,9 @@
-//! Gives the cluster the node's *options*: the settings of the cluster that it was started with.
+//! Puts the node's *options* into the catalog. These are the cluster-wide settings that the node
+//! was started with.
 //!
-//! Shard 0 proposes them at the start, and again when the cluster reaches level 6. Until the
-//! catalog of a shard has options that keep more, that shard deletes nothing.
+//! Shard 0 proposes them at the start, and again when the cluster reaches level 6. If the options
+//! retain more data than the catalog's settings do, a shard deletes nothing until its catalog has
+//! the options.
 
 use std::time::Duration;
 
@@ -17,18 +19,18 @@ use hutong_protocol::model::time::{Now, Time};
 /// How long to wait before the options are proposed again.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// How far the node's options are on their way into this shard's catalog.
+/// The progress of putting the node's options into this shard's catalog.
 #[derive(Debug, Default)]
 pub(crate) struct OptionsOffer {
     /// The version of the catalog that was last compared with the options.
     compared: Option<u64>,
-    /// Whether that catalog lacks the options.
+    /// Whether the compared version of the catalog lacks the options.
     pub(super) is_pending: bool,
     /// The options aren't proposed before this time.
     propose_from: Time,
     /// The cluster's values when the options were proposed, for the log.
     replaced: FirstSettings,
-    /// The level of the catalog when it last had the options.
+    /// The feature level at which the catalog was last found to have the options.
     taken_at: Option<FeatureLevel>,
 }
 
@@ -48,7 +50,8 @@ impl Shard {
         let (catalog, state) = (&self.control.catalog, &mut self.options);
         let level = catalog.level();
         state.compared = Some(catalog.version);
-        // Without origins in the catalog, a second offer would undo an operator's command.
+        // Below this level, the catalog doesn't record who made a setting. Proposing the options a
+        // second time would then undo an operator's change.
         if state.taken_at.is_some() && level < FeatureLevel::SAFE_DEFAULTS {
             return;
         }
@@ -73,14 +76,14 @@ impl Shard {
         }
     }
 
-    /// The options that were proposed at this time were taken or refused. A refusal comes from a
-    /// lost leader or from a change of the catalog meanwhile, so they are proposed again.
+    /// Handles the result of the options that were proposed at the time `at`. They are only refused
+    /// if the leader was lost or the catalog changed meanwhile, so they are proposed again.
     pub(super) fn on_first_settings(&mut self, at: Time, result: &Result<Applied, CatalogError>) {
         self.options.propose_from = if result.is_ok() { at } else { at + PAUSE };
         self.again = true;
     }
 
-    /// Logs the values that have changed, and the options that don't count.
+    /// Logs the settings that the options have changed, and warns of options that have no effect.
     fn log_options(&mut self) {
         let catalog = &self.control.catalog;
         for (name, old) in std::mem::take(&mut self.options.replaced) {

@@ -1,11 +1,12 @@
-//! Raises a cluster whose data is older than [`FeatureLevel::FLOOR`].
+//! Upgrades a cluster whose feature level is below the *floor*, [`FeatureLevel::FLOOR`]. That is
+//! the lowest level at which this release serves clients.
 //!
-//! Below that level, shard 0 doesn't publish the catalog. So no shard serves clients or proposes a
-//! change, as in any start that waits for group 0. The node takes part in Raft, so that nodes of
-//! the previous release keep their majority.
+//! Below the floor, shard 0 doesn't publish the catalog. So no shard serves clients or proposes a
+//! change, as in any start that waits for group 0. The node does take part in Raft, so that nodes
+//! of the previous release keep their majority.
 //!
-//! Shard 0 raises the level in the steps of `level`, whichever node leads group 0. No data
-//! directory is marked unless all nodes run.
+//! Shard 0 raises the level by the two phases in `level`, even if another node leads group 0. No
+//! data directory is marked for the new level unless all nodes run.
 
 use std::time::Duration;
 
@@ -21,27 +22,29 @@ use hutong_protocol::model::time::Time;
 
 /// How long nodes may take to connect before one counts as missing.
 const CONNECTING: Duration = Duration::from_secs(3);
-/// The pause after a rise that has failed.
+/// The pause after a failed attempt to raise the level.
 const PAUSE: Duration = Duration::from_secs(1);
-/// How long the result of a rise is waited for. It gets lost if the leader of group 0 does.
+/// How long to wait for the result of an attempt. It never comes if group 0 loses its leader.
 const RESULT_MAX: Duration = Duration::from_secs(10);
 
-/// The state of the rise to the floor.
+/// The state of raising the cluster's feature level to the floor.
 #[derive(Debug)]
 pub(crate) struct FloorRise {
-    /// From then on, the node no longer expects to rise at once.
+    /// If the level is still below the floor at this time, the node logs why, and hands its
+    /// leaderships to other nodes.
     overdue_at: Time,
-    /// The last level below the floor that this node was a member at, until the rise is logged.
+    /// The level below the floor from which the cluster is raised. It is cleared once that is
+    /// logged.
     from: Option<FeatureLevel>,
-    /// When the level is asked for next.
+    /// When the next attempt to raise the level may begin.
     next_try: Option<Time>,
     /// The last cause of a delay that was logged.
     logged: String,
 }
 
 impl FloorRise {
-    /// `stored` is the catalog of the checkpoint. If a crash has left it below the floor, the rise
-    /// is logged again, since its notes may never have reached the log.
+    /// `stored` is the catalog of the checkpoint. After a crash, it may be below the floor although
+    /// the level was raised. The upgrade is then logged again, since its lines may have been lost.
     pub(crate) fn new(stored: &Catalog, node: NodeId, now: Time) -> FloorRise {
         let is_member = stored.layout().nodes.contains_key(&node);
         let from = Some(stored.level()).filter(|level| is_member && *level < FeatureLevel::FLOOR);
@@ -59,8 +62,8 @@ impl Shard {
         self.control.catalog.level() < FeatureLevel::FLOOR
     }
 
-    /// Whether releases from before the floor may still open the data directory. They can't read
-    /// today's checkpoints.
+    /// Whether the data directory isn't marked for the floor yet, so that older releases may still
+    /// open it. Those can't read the checkpoints that this release writes.
     pub(super) fn is_unmarked(&self) -> bool {
         self.is_below_floor() && self.config.marked_level < FeatureLevel::FLOOR
     }
@@ -81,7 +84,8 @@ impl Shard {
             self.floor.next_try = None;
             return self.log_rise();
         }
-        // The journal of a marked directory may have the rise in an entry that isn't applied yet.
+        // If the directory is already marked, an entry that isn't applied yet may raise the level.
+        // So wait until group 0 has caught up.
         if !is_current && !self.is_unmarked() {
             return;
         }
@@ -103,7 +107,7 @@ impl Shard {
         }
     }
 
-    /// The rise that began at this time has ended.
+    /// Handles the result of the attempt to raise the level that began at the time `at`.
     pub(super) fn on_floor_result(&mut self, at: Time, result: &Result<Applied, CatalogError>) {
         let Err(why) = result else { return };
         self.floor.next_try = self.is_below_floor().then_some(at + PAUSE);

@@ -1,5 +1,6 @@
-//! One group's part of a turn: its queue becomes an entry, and requests whose level is reached are
-//! answered.
+//! One Raft group's part of a turn, which is the core of the write path. The request queue becomes
+//! a journal entry, which is written to disk and sent to the followers at the same time. Requests
+//! are answered once the journal position for their ack level has passed their entry.
 
 use crate::shard::Shard;
 use crate::shard::boundary::message::{Leader, ShardMessage};
@@ -12,18 +13,19 @@ use crate::shard::turn::serving::EARLY_CLIENTS_MAX;
 use hutong_protocol::model::time::{Now, Time};
 
 impl Shard {
-    /// Takes a group's turn: Raft, the request queue, commits and responses.
+    /// Runs one group's turn: drives Raft, appends the queued requests, applies committed entries,
+    /// sends the responses that are due, and hands the journal's writes to the driver.
     pub(crate) fn turn_group(&mut self, index: GroupIndex, now: Now) {
         self.groups.at_mut(index).retry_space(now.time);
         if self.fill(index, now) {
             return;
         }
-        // Raft's own work comes first: it may cut off entries, or append the empty entry of a new
-        // leader. The queued requests must be appended behind that.
+        // Raft's own work comes first: it may truncate the journal, or append the empty entry of a
+        // new leader. The queued requests must be appended after that.
         self.drive_raft(index, now);
         self.fail_if_deposed(index);
         self.append(index, now);
-        // The new entry goes to the followers in this turn, and not in the next one.
+        // Send the new entry to the followers in this turn, without waiting for the local write.
         self.drive_raft(index, now);
         self.fail_if_deposed(index);
         let events = &mut self.events;
@@ -46,8 +48,8 @@ impl Shard {
         self.groups.at_mut(index).log.give_out(&mut self.outputs);
     }
 
-    /// Takes a group out of service here. If this node skipped the entry, its replica would differ
-    /// from those that understand it.
+    /// Takes a group out of service on this node, because a committed entry can't be decoded. If
+    /// the node skipped the entry, its replica would differ from those that understand the entry.
     fn on_undecodable(&mut self, index: GroupIndex, entry: &Undecodable) {
         let group = self.groups.at_mut(index);
         group.withdraw();
@@ -97,8 +99,8 @@ impl Shard {
         }
     }
 
-    /// Fails the request that waits for a control item which was cut off the journal, or can't be
-    /// appended any more.
+    /// Fails the request that waits for a control item, because the item was truncated from the
+    /// journal, or can't be appended any more.
     pub(crate) fn lose(&mut self, item: ControlItem) {
         match item {
             ControlItem::Command { request_id, .. } => {
@@ -133,7 +135,8 @@ impl Shard {
         }
     }
 
-    /// Answers every request whose level has been reached.
+    /// Answers each produce request whose ack level is reached: the journal position for that level
+    /// (append, flush, received or commit) has passed the request's entry.
     fn release(&mut self, index: GroupIndex, now: Now) {
         let mut pending = std::mem::take(&mut self.groups.at_mut(index).log.pending);
         let progress = *self.groups.at(index).log.progress();
@@ -176,9 +179,9 @@ impl Shard {
         }
     }
 
-    /// If this node no longer leads a group and doesn't know who does, it tells the other shards.
-    /// Without that, clients would be sent back here again and again, and would never ask another
-    /// node.
+    /// Tells the other shards if this node has stopped leading a group and doesn't know the new
+    /// leader. Otherwise they would keep directing clients to this node, and the clients would
+    /// never ask another one.
     fn resign(&mut self, index: GroupIndex, now: Time) {
         let group = self.groups.at(index);
         let id = group.log.id;

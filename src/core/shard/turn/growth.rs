@@ -32,7 +32,7 @@ struct Decision {
     given: Circumstances,
     made_at: Time,
     supply: Supply,
-    /// The layout with more groups, until it is proposed.
+    /// The layout with more groups. It is taken out when it is proposed.
     next: Option<Layout>,
 }
 
@@ -77,16 +77,17 @@ impl Shard {
         }
     }
 
-    /// How many groups the cluster has for its shards. Only the leader of group 0 knows that.
+    /// Whether the cluster has enough groups for its shards, and if not, why. `None` unless this
+    /// shard leads group 0.
     pub(super) fn supply(&mut self, now: Time) -> Option<Supply> {
         self.decide_growth(now);
         self.growth.decision.as_ref().map(|decision| decision.supply.clone())
     }
 
-    /// This node's room for more journals.
+    /// How many more journals this node's disk and memory allow.
     pub(super) fn own_room(&self) -> Room {
-        // Only the shards of a cluster report their disks. A node that is alone adds groups at its
-        // start, and goes by the free space at that time.
+        // Shards only report the state of the disk in a cluster of several nodes. A single node
+        // adds groups at its start, and uses the free space that was measured then.
         let lacks_space = match self.cluster.has_others() {
             true => self.reports.lacks_space(),
             false => self.config.room.lacks_space,
@@ -109,9 +110,10 @@ impl Shard {
         }
     }
 
-    /// `None` if this shard doesn't decide, or if facts are still to come.
+    /// The inputs for the decision to add groups. `None` if this shard doesn't make that decision,
+    /// or if some inputs aren't known yet.
     fn circumstances(&self) -> Option<Circumstances> {
-        // The first settings may limit the journals.
+        // Wait for the node's options, since they may limit the number of journals.
         let decides = self.groups.leads_catalog()
             && self.control.has_catalog()
             && !self.options.is_pending
@@ -129,7 +131,8 @@ impl Shard {
         catalog.layout().has_noted(&given).then_some(given)
     }
 
-    /// `None` if the node runs, and its news hasn't come yet.
+    /// The state of a node, for the decision to add groups. `None` if the node runs, but its gossip
+    /// hasn't arrived yet.
     fn seen(&self, id: NodeId) -> Option<Seen> {
         if id == self.config.node {
             return Some(Seen::Running { shards: self.config.shards, room: self.own_room() });

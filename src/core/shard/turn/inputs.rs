@@ -1,4 +1,4 @@
-//! Events that came since the last turn from disks and other shards.
+//! Handles the events that came since the last turn: disk completions and other shards' messages.
 
 use crate::shard::boundary::input::{Input, IoFailure};
 use crate::shard::boundary::message::ShardMessage;
@@ -148,13 +148,14 @@ impl Shard {
             message => {
                 let (cluster, groups) = (&self.cluster, &mut self.groups);
                 self.control.on_message(from, message, cluster, groups, &mut self.outputs);
-                // The requests of this turn may already name a partition in a new group.
+                // The message may have changed the layout. Follow it now, since the requests of
+                // this turn may already name a partition in a new group.
                 self.follow_layout(now);
             }
         }
     }
 
-    /// Does something with a group, unless this shard no longer holds it.
+    /// Calls `what` with a group, unless this shard no longer holds the group.
     fn with(&mut self, group: RaftGroupId, what: impl FnOnce(&mut RaftGroup)) {
         if let Some(group) = self.groups.get_mut(group) {
             what(group);

@@ -1,8 +1,8 @@
-//! Fits each journal to the disk, and lets idle journals give their space back.
+//! Fits each journal to the size of the disk, and frees the disk space of idle journals.
 //!
-//! A journal *rests* if it is idle and takes more than its part of a tenth of the disk. It then
-//! gives up the space ahead of its entries. Its leader closes the segment in use, and each member
-//! settles and removes the closed ones.
+//! All idle journals together may take a tenth of the disk. An idle journal that takes more than
+//! its share of that *rests*: it frees the space that is preallocated after its last entry. Its
+//! leader closes the active segment, and each member settles and removes the closed segments.
 
 use std::time::Duration;
 
@@ -17,10 +17,10 @@ use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::Time;
 
-/// A journal is idle if it has got less than `IDLE_BYTES` for this long.
+/// A journal is idle if less than `IDLE_BYTES` were written to it for this long.
 const IDLE_TIME: Duration = Duration::from_secs(30);
 const IDLE_BYTES: u64 = 1 << 20;
-/// Idle journals take at most the disk divided by this number.
+/// Idle journals together take at most `1 / IDLE_PART` of the disk.
 const IDLE_PART: u64 = 10;
 /// The idle journals of a shard take at most this much if they have no partitions.
 const EMPTY_SHARD_BYTES: u64 = 224 << 20;
@@ -68,7 +68,8 @@ impl Shard {
             log.journal.rest();
         }
         log.journal.set_sizes(sizes);
-        // A member that hasn't heard its leader yet may have entries behind a damaged one.
+        // A member that hasn't caught up with its leader keeps its space. Valid entries may lie
+        // there, after a damaged entry at which recovery has stopped.
         if is_current {
             log.journal.shrink();
             if log.space_deadline().is_none() {
@@ -76,13 +77,13 @@ impl Shard {
             }
         }
         if log.journal.is_due_to_close() && log.is_serving() {
-            // No log start lies before offset 0, so this item changes nothing.
+            // Closing a segment needs one more entry. A log start of 0 is a no-op to fill it with.
             let (partition, offset) = (PartitionKey(0), Offset(0));
             group.close_segment(ControlItem::LogStart { partition, offset, request: None }, now);
         }
     }
 
-    /// A journal's share of the smallest disk among the voters of its group, as far as they tell.
+    /// One journal's share of the smallest disk among its group's voters, by their reported sizes.
     fn least_share(&self, index: GroupIndex) -> u64 {
         let journals = self.groups.len() as u64 * u64::from(self.config.shards);
         let voters = self.groups.at(index).log.replica.voters().iter();
@@ -95,7 +96,7 @@ impl Shard {
 /// its part of `--journal-bytes`.
 fn bytes_with_spares(journal: &Journal, share: u64) -> u64 {
     let (segment_bytes, trimmed) = (journal.segment_bytes(), journal.start().0);
-    // Only a segment that was trimmed can have become a spare.
+    // Only trimmed segments are kept for reuse, so they take at most the trimmed bytes.
     let spares = share.saturating_add(SEGMENTS_AHEAD * segment_bytes).min(trimmed);
     journal.disk_bytes() + if journal.takes_whole_segments() { spares } else { 0 }
 }

@@ -1,4 +1,5 @@
-//! Makes and deletes the groups of this shard, as the cluster's layout demands.
+//! Creates and deletes the Raft groups of this shard, so that they match the cluster's *layout*.
+//! The layout lists the nodes, and says which of them should hold each group.
 //!
 //! The leader of a group changes its members, one at a time, until they match the layout.
 //! `members` finds out which groups this node no longer belongs to.
@@ -36,14 +37,14 @@ use hutong_protocol::model::position::Position;
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::{Now, Time};
 
-/// How often a node asks leaders about groups that it may no longer belong to, and notes what it
-/// has seen of other nodes.
+/// How often a node asks leaders about groups that it may no longer belong to. The leader of group
+/// 0 also checks this often whether the layout should change.
 const ASK_INTERVAL: Duration = Duration::from_millis(300);
 
 /// How long to wait before making a group again that couldn't be made, perhaps for lack of space.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
-/// How far this shard has followed the layout.
+/// The state of creating and deleting this shard's groups to match the layout.
 #[derive(Debug, Default)]
 pub(crate) struct Holdings {
     /// The state of the catalog when the layout was last followed.
@@ -53,7 +54,8 @@ pub(crate) struct Holdings {
     /// Groups that couldn't be made. They are tried again at `retry_at`.
     failed: BTreeSet<RaftGroupId>,
     pub(super) retry_at: Option<Time>,
-    /// Groups that this node no longer belongs to. They are deleted once nothing is under way.
+    /// Groups that this node no longer belongs to. Each is deleted once its writes and jobs are
+    /// done.
     pub(super) leaving: BTreeSet<RaftGroupId>,
     next_ask: Time,
     /// The memory for the recent entries of all journals of this shard.
@@ -116,8 +118,8 @@ impl Shard {
             // A node that is alone trusts its own clock, and the clock of a removed node must not
             // correct it.
             self.clocks.forget_all();
-            // No other node will send news again, so what the last news said about stale catalogs
-            // and failed links is reset.
+            // No other node will send gossip again, so reset what the last gossip said about stale
+            // catalogs and failed links.
             self.follow_overview(Default::default(), now.time);
             self.peers.plan_detours(&self.cluster.overview, now.time);
         }
@@ -157,8 +159,10 @@ impl Shard {
             self.transactions.waitlist.on_leader_gone(group);
             self.repairs.forget(group);
             self.settling.remove(&group);
-            // If the group ever returns, it must open like one that has lost its journal. Members
-            // that don't know of the removal may still count on what this node had acknowledged.
+            // The checkpoint is replaced by a snapshot's in-progress file. If the group ever
+            // returns, it then opens like one that has lost its journal. That is needed because
+            // members that don't know of the removal may still rely on what this node had
+            // acknowledged.
             let checkpoint = Bytes::from(marker(group, None));
             self.outputs.push_back(Output::RemoveGroup { group, checkpoint });
             let line = format!("group {group} is held by other nodes now, and was deleted here");
@@ -170,8 +174,8 @@ impl Shard {
         }
     }
 
-    /// Answers the requests that wait for a removed group. A connection on which answers are
-    /// missing could soon send no more requests.
+    /// Answers the requests of other nodes that wait for a removed group. Unanswered requests per
+    /// connection are limited, so the connection would otherwise soon be blocked.
     fn answer_for(&mut self, mut removed: RaftGroup) {
         for to in removed.following.abandon() {
             self.answer_received(ReceivedAnswer::nothing(to));
@@ -213,12 +217,12 @@ impl Holding<'_> {
         let node = self.config.node;
         let is_holder = layout.holders(group).contains(&node);
         let is_wanted = match group {
-            // A node that is being removed may have dropped group 0 while it was away, and be
-            // taken in again to serve its other groups.
+            // A node that is being removed may have dropped group 0 while it was away. Group 0 may
+            // add it again, since the node needs the catalog to serve its other groups.
             CATALOG_GROUP => {
                 is_holder || self.cluster.current_members(group).is_some_and(|told| told.has(node))
             }
-            // Only the catalog knows which partitions a group has.
+            // Other groups wait for the catalog, since only it knows which partitions they have.
             _ => is_holder && self.control.has_catalog(),
         };
         if is_wanted && self.groups.get(group).is_none() && self.holdings.creating.insert(group) {
@@ -254,8 +258,8 @@ impl Holding<'_> {
         match opened {
             Ok(mut opened) => {
                 self.holdings.failed.remove(&group);
-                // The catalog gave this node the group, so it already knows the node's data
-                // directory.
+                // The catalog gave this node the group, so the cluster already knows the node's
+                // data directory. The replica can skip the phase in which a new node only listens.
                 opened.group.log.replica.has_heard_all();
                 for (level, line) in opened.notes {
                     self.outputs.push_back(Output::Log { level, line });
@@ -287,8 +291,9 @@ impl Holding<'_> {
         self.groups.iter_mut().for_each(|group| group.log.journal.limit_recent(share));
     }
 
-    /// Raft's clock stands still on a node that is alone. So the last node goes on as one of a
-    /// cluster until its groups have removed the other members, and keep nothing for them.
+    /// Notes whether this is the cluster's last node, and its groups still deal with removed nodes.
+    /// A single node doesn't tick Raft's clock. So the last node must act as part of a cluster
+    /// until its groups have removed the other members, and keep no snapshot for them.
     fn check_for_leavers(&mut self) {
         let is_last = self.cluster.others().next().is_none();
         self.cluster.has_leavers = is_last && self.groups.iter().any(RaftGroup::minds_others);
@@ -304,7 +309,8 @@ impl Holding<'_> {
                 CATALOG_GROUP => &self.cluster.catalog_voters(layout, members),
                 id => layout.holders(id),
             };
-            // The next layout may forget a node that group 0 would take in again.
+            // Change one member at a time, and not while a new layout is uncommitted. That layout
+            // may drop a node for good which group 0 would add again here.
             if wanted.is_empty() || group.log.changes_members() || group.log.changes_layout() {
                 continue;
             }
@@ -328,8 +334,8 @@ impl Holding<'_> {
         }
     }
 
-    /// Leaves the groups that were given up. Such a group has no leader that could say that this
-    /// node is no member. It holds nothing, and nobody will ever ask for it.
+    /// Leaves the groups that the layout has abandoned, and assigns to no node. Such a group has no
+    /// leader that could confirm this node's removal. It has no data, and is never used again.
     fn leave_given_up(&mut self) {
         let Some(layout) = self.control.layout() else { return };
         for group in self.groups.iter_mut().filter(|group| layout.is_given_up(group.log.id)) {

@@ -1,15 +1,19 @@
 //! Decides which node should lead each group. Leaders are spread over the nodes, and move away from
 //! a node before it stops.
 //!
-//! The first replica of each group should lead it. If another node leads the group, it transfers
-//! the leadership once the first replica is connected and has all entries. A node that is about to
-//! stop transfers all its leaderships first, so that clients only have to retry once. A node also
-//! does that if its disk is full or hangs, because it can't append then. The others continue
-//! without it, as long as a majority of them has room. So does a node whose disk is much slower
-//! than theirs, whose catalog is out of date, or that waits for the cluster's level (`floor`).
+//! The first replica of each group should lead it. If another node leads the group, that node
+//! transfers the leadership once the first replica is connected and has all entries. A node also
+//! transfers its leaderships in these cases:
 //!
-//! While links are down, a group goes to the replica that reaches the most nodes. So few
-//! records need a detour (`peers/relay`).
+//! - It is about to stop. Clients then only have to retry once.
+//! - Its disk is full or hangs, so it can't append. The other members continue without it, as long
+//!   as a majority has room.
+//! - Its disk is much slower than those of the other members.
+//! - Its catalog is out of date.
+//! - It waits for the cluster's feature level to be raised (`floor`).
+//!
+//! While links between nodes are down, the replica that reaches the most nodes leads the group. So
+//! few records must be relayed through other nodes (`peers/relay`).
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
@@ -67,7 +71,7 @@ impl Leadership {
 pub(super) struct Balance<'a> {
     pub node: NodeId,
     pub state: State,
-    /// Whether this node can't serve because the cluster's level is too low.
+    /// Whether this node can't serve clients because the cluster's feature level is too low.
     pub is_held_up: bool,
     pub control: &'a CatalogControl,
     pub cluster: &'a Cluster,
@@ -75,7 +79,8 @@ pub(super) struct Balance<'a> {
     pub peers: &'a mut Peers,
     pub outputs: &'a mut VecDeque<Output>,
     pub leadership: &'a mut Leadership,
-    /// How many reads for consumers are done, if others wait for the disk.
+    /// How many disk reads for consumers have finished, or `None` if no read is waiting. A count
+    /// that stands still shows that reads hang.
     pub reads_done: Option<u64>,
 }
 
@@ -99,8 +104,9 @@ impl Balance<'_> {
         for index in self.groups.indexes() {
             let group = self.groups.at(index);
             if self.cluster.overview.own != Staleness::Current || self.is_held_up {
-                // Each shard tells the voters itself that this node is unfit to lead. The news from
-                // shard 0 may not get through, and the group must not be handed back.
+                // Each shard tells the voters directly that this node is unfit to lead, so that
+                // they don't hand the group back. Shard 0's gossip says so, too, but may not get
+                // through.
                 for node in group.log.replica.voters().iter().filter(|node| **node != self.node) {
                     self.peers.tell_unfit(*node, group.log.id, false);
                 }
@@ -190,9 +196,9 @@ impl Balance<'_> {
         }
     }
 
-    /// Checks the disk of each group. A node that can't accept records should not lead, and repeats
-    /// that as long as the problem lasts. It tells all voters, so that the next leader knows it
-    /// from the start and doesn't hand the group straight back.
+    /// Checks the disk health of each group. A node that can't accept records should not lead, and
+    /// reports so at each check while the problem lasts. It tells all voters, so that the next
+    /// leader already knows, and doesn't hand the group straight back.
     fn check_disks(&mut self, now: Time) {
         self.leadership.next_disk_check = now + BALANCE_INTERVAL;
         let reads_hang = self.leadership.reads.check(self.reads_done);
@@ -210,7 +216,8 @@ impl Balance<'_> {
                 }
             }
             if group.fitness.has_trouble() {
-                // A member that receives a snapshot tells only its leader of a full disk.
+                // A member that is installing a snapshot reports a full disk only to its leader
+                // (`nudge_leaders`).
                 let is_full = !is_filling && group.log.is_disk_full();
                 for node in group.log.replica.voters().iter().filter(|voter| **voter != self.node) {
                     self.peers.tell_unfit(*node, group.log.id, is_full);

@@ -1,5 +1,6 @@
-//! Raises the cluster's level, which decides what nodes may write and send (`model/release`). It
-//! rises in two steps, so that no release ever finds data that it can't read in a data directory:
+//! Raises the cluster's feature level, which decides what nodes may write and send
+//! (`model/release`). This takes two phases, so that no release ever finds data that it can't read
+//! in a data directory:
 //!
 //! 1. The leader of group 0 checks that every node runs and supports the level. Then it asks each
 //!    of them to mark its data directory. Releases that don't support the level refuse to open a
@@ -34,13 +35,13 @@ use hutong_protocol::model::time::Time;
 /// How long nodes have to mark their data directories.
 const MARK_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// This shard's state of a change of the cluster's level.
+/// This shard's state of raising the cluster's feature level.
 #[derive(Debug, Default)]
 pub(crate) struct LevelChanges {
     rise: Option<Rise>,
-    /// Nodes that wait until this node's data directory is marked.
+    /// The requests of other nodes that are answered once this node's data directory is marked.
     asked: Vec<ReplyTo>,
-    /// Whether it was already logged that the cluster's level could rise.
+    /// Whether the reminder that the cluster's level can be raised was already logged.
     has_reminded: bool,
     /// The level of the catalog, once it is known.
     current: Option<FeatureLevel>,
@@ -59,7 +60,7 @@ struct Rise {
 }
 
 impl LevelChanges {
-    /// When the change in progress is given up.
+    /// When the change in progress times out.
     pub fn next_deadline(&self) -> Option<Time> {
         self.rise.as_ref().map(|rise| rise.until)
     }
@@ -78,7 +79,7 @@ pub(super) struct Upgrade<'a> {
 }
 
 impl Upgrade<'_> {
-    /// A client or a visitor asks for a level.
+    /// Handles the request of a Kafka client or an admin client to raise the level to `to`.
     pub(super) fn raise_level(&mut self, to: FeatureLevel, waiter: CommandWaiter, now: Time) {
         self.control.changes.note(|| format!("ask for cluster level {to}"));
         if to <= self.control.catalog.level() {
@@ -192,7 +193,7 @@ impl Upgrade<'_> {
         }
     }
 
-    /// Gives up a change that takes too long.
+    /// Aborts the change of the level if the nodes haven't all marked their directories in time.
     pub(super) fn expire_rise(&mut self, now: Time) {
         if let Some(rise) = self.level.rise.as_ref().filter(|rise| rise.until <= now) {
             let late: Vec<String> = rise.unmarked.iter().map(NodeId::to_string).collect();
@@ -220,7 +221,8 @@ impl Upgrade<'_> {
         *self.again = true;
     }
 
-    /// The catalog has this level now.
+    /// Reacts to the catalog's feature level: stops the node if this release doesn't support it,
+    /// and otherwise passes it on to the peer connections.
     pub(super) fn follow_level(&mut self, level: FeatureLevel) {
         let known = self.config.release.level;
         if level > known {
@@ -241,15 +243,15 @@ impl Upgrade<'_> {
         if level != before && self.cluster.shard() == CATALOG_SHARD {
             let line = format!("the cluster is at level {level}");
             self.outputs.push_back(Output::Log { level: LogLevel::Info, line });
-            // The file with the mark may have been restored from an older copy. A node without
-            // peers has no handshake that would find that.
+            // The file that stores the directory's level may have been restored from an older copy.
+            // A handshake would notice that, but a node without peers makes none.
             if level > self.config.marked_level {
                 self.outputs.push_back(Output::MarkDirectory { level });
             }
         }
     }
 
-    /// Logs once that the level could rise. Only the leader of group 0 does that.
+    /// Logs once that the level can be raised. Only the leader of group 0 does that.
     pub(super) fn remind_of_level(&mut self) {
         let level = self.control.catalog.level();
         let newest = self.config.release.level;

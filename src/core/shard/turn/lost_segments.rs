@@ -1,8 +1,8 @@
-//! Notices that the first segments of a journal are lost, though their records are still wanted.
+//! Detects that the first segments of a journal are lost, though their records aren't deleted.
 //!
-//! A start can't tell them from trimmed ones: the entry that deleted their records may be behind
-//! the checkpoint, in another group, or on other disks only. So a shard checks for them once it
-//! serves.
+//! Recovery can't tell lost segments from trimmed ones. The entry that deleted their records may
+//! come after the checkpoint, be in another group, or be on other nodes' disks only. So a shard
+//! checks for lost segments once it serves clients, and has caught up.
 
 use crate::shard::Shard;
 use crate::shard::boundary::output::{LogLevel, Output};
@@ -12,8 +12,8 @@ use hutong_protocol::model::ids::SegmentId;
 use hutong_protocol::model::time::Now;
 
 impl Shard {
-    /// Checks all groups for missing segments. A node with others only acts if two checks in a row
-    /// find one, by which time it has heard what the other nodes know.
+    /// Checks all groups for missing segments. In a cluster, a node only acts if two checks in a
+    /// row find one. By then it has learned of any deletion that the other nodes know.
     pub(crate) fn check_for_lost_segments(&mut self, now: Now) {
         let checks_needed = if self.cluster.has_others() { 2 } else { 1 };
         for index in self.groups.indexes() {
@@ -44,8 +44,8 @@ impl Shard {
         );
         self.outputs.push_back(Output::Log { level: LogLevel::Error, line });
         if can_be_filled {
-            // The group takes one more turn before it waits for a snapshot, because only a turn
-            // with Raft ends its leadership and answers the clients that wait.
+            // The group takes one more turn before it waits for a snapshot. Only a normal turn
+            // drives Raft, which ends the leadership and fails the waiting requests of clients.
             group.log.replica.give_way();
             self.turn_group(index, now);
             self.groups.at_mut(index).wants_snapshot();

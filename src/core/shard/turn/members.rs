@@ -1,10 +1,10 @@
 //! Asks other nodes for the members of Raft groups, and answers their questions.
 //!
 //! A node can't tell by itself that it no longer belongs to a group. The members that removed it no
-//! longer talk to it. If it was down then, its catalog doesn't say so either. So it goes by the
-//! newest layout that any node has. It asks the leader about groups that it should not hold, or
-//! whose leader it doesn't hear. It deletes a group only after the leader has confirmed that it is
-//! no member.
+//! longer talk to it. If it was down at that time, its catalog doesn't show the removal either. So
+//! it uses the newest layout that any node has. It asks the leader about each group that it should
+//! not hold, or whose leader it doesn't hear. It deletes a group only after the leader has
+//! confirmed that the node is no member.
 
 use std::collections::BTreeSet;
 
@@ -43,7 +43,7 @@ impl Holding<'_> {
         }
     }
 
-    /// Asks the leaders about the groups that aren't known to be in place, and about those that
+    /// Asks the leaders for the members of each group that isn't known to match the layout, or that
     /// this node may no longer belong to.
     pub(super) fn ask_for_members(&mut self) {
         let node = self.config.node;
@@ -53,7 +53,7 @@ impl Holding<'_> {
         let doubted = held.filter(|held| !shall_hold(held.log.id) || !held.hears_leader());
         let mut groups = BTreeSet::from_iter(doubted.map(|held| held.log.id));
         if let Some(layout) = layout {
-            // Group 0 may take a node that is being removed in again without a new layout.
+            // Group 0 may add a node again that is being removed, without a new layout.
             let may_return = |group| {
                 group == CATALOG_GROUP && layout.nodes.contains_key(&node) && !shall_hold(group)
             };
@@ -131,9 +131,9 @@ impl Holding<'_> {
     }
 }
 
-/// Whether this node no longer belongs to a group, judged by what the group's leader has `told`.
-/// `version` is that of the members applied here, `term` that of the last entry, and `layout` this
-/// node's.
+/// Whether this node was removed from a group, according to the leader's report `told`. The other
+/// arguments describe this node: `version` is that of the member list it has applied, `term` that
+/// of its last entry, and `layout` the layout that it follows.
 fn is_out(
     node: NodeId,
     group: RaftGroupId,
@@ -142,8 +142,8 @@ fn is_out(
     term: Term,
     layout: &Layout,
 ) -> bool {
-    // A leader that was replaced without knowing it can't tell whether its successor has added this
-    // node again. If the successor has sent anything, that is of a later term.
+    // A deposed leader may not know that its successor has added this node again. If the successor
+    // has sent this node any entry, that entry has a later term than the report.
     let is_current = told.members.version >= version && told.term >= term;
     // A leader with a newer layout may be about to add this node. Then this node asks it for that
     // layout, and later asks about the members again.

@@ -1,42 +1,59 @@
-//! One turn of a shard, phase by phase.
+//! One *turn* of a shard, which is one iteration of its event loop. `advance` lists the phases.
 //!
-//! Only the code in this folder sees the whole shard. All other code borrows the parts that it
+//! A Produce request passes through a pipeline of four stages, modelled on the write path of JMQ.
+//! No stage blocks, so a request usually spans several turns:
+//!
+//! 1. **Receive.** The driver passes the socket's bytes to `Shard::handle`. `take_requests` checks
+//!    each batch, and puts it into the request queue of its partition's Raft group.
+//! 2. **Append.** Each Raft group has a single writer, `append`. It assigns offsets, and turns the
+//!    waiting batches of all partitions into one entry in the journal cache. So the journal is one
+//!    sequential byte stream, and one flush serves many requests (group commit). Each request
+//!    leaves a pending response, which names the journal position at which its entry ends.
+//! 3. **Flush and replicate, side by side.** The same turn asks the driver to write the entry
+//!    (`Output::WriteJournal`), and `drive_raft` sends the entry to the followers. Neither waits
+//!    for the other. In later turns, `Input::JournalWritten` advances the flush position, and the
+//!    followers' answers advance the received and commit positions.
+//! 4. **Respond.** The ack level of a request selects the position that it waits for: append,
+//!    flush, received or commit. `release` answers all requests which that position has passed.
+//!    `give_out` hands the responses to the driver, in the order of each connection's requests.
+//!
+//! Only the code in this folder sees the whole shard. All other code borrows just the parts that it
 //! changes (`handlers`).
 //!
 //! - `inputs`: handles events from disks and from other shards
 //! - `requests`, `dispatch`: read the requests of clients, and pass each to its handler
-//! - `access`: lets clients in, follows changed users and ACLs, and creates the first user
-//! - `first_settings`: gives the cluster the settings that the node was started with
+//! - `access`: admits clients, applies changed users and ACLs, and creates the first user
+//! - `first_settings`: puts the settings that the node was started with into the catalog
 //! - `handlers`: which parts of the shard each kind of work may change
 //! - `nodes`: handles the messages of other nodes, and sends them Raft's messages
-//! - `news`: what nodes tell each other about their clocks, catalogs, links and replicas
-//! - `stepping_back`: sends clients away while this node's catalog is out of date
-//! - `groups`: one group's part of the turn: append, commit, answer
-//! - `cache`: keeps the journal cache within its memory
-//! - `cache_needs`: finds out which entries of the journal cache somebody still needs
-//! - `applied`: what changes in the shard when entries are applied
-//! - `repairs`, `snapshots`, `settling`, `shares`, `transactions`, `moves`: the parts of these that
-//!   need the whole shard
-//! - `bucket`: the results of requests to the bucket, and news of it
+//! - `news`: the gossip between nodes about their clocks, catalogs, links and replicas
+//! - `stepping_back`: disconnects clients while this node's catalog is out of date
+//! - `groups`: one Raft group's part of the turn: append, replicate, apply, respond
+//! - `cache`: keeps the journal cache within its memory limit
+//! - `cache_needs`: finds out which entries of the journal cache are still needed
+//! - `applied`: updates the shard when committed entries are applied
+//! - `repairs`, `snapshots`, `settling`, `shares`, `transactions`, `moves`: the code of each of
+//!   these features that needs the whole shard
+//! - `bucket`: handles the results of requests to the bucket, and changes of the bucket's state
 //! - `schemas`: the requests by which the schema registry reads its topic, and appends to it
-//! - `upkeep`: time-outs, retention, checkpoints and new segments
-//! - `trash`: purges deleted topics that have had their time, or whose space is needed
-//! - `evidence`: gets the confirmations that deletions need
-//! - `steps`: spreads large upkeep over many turns
+//! - `upkeep`: maintenance: time-outs, retention, checkpoints and new segments
+//! - `trash`: purges deleted topics when their time in the trash is over, or space is needed
+//! - `evidence`: drives the read barrier that each deletion of records must pass
+//! - `steps`: splits long maintenance into time slices, over many turns
 //! - `timers`: the table of deadlines, which says when the next turn is due
-//! - `journal_sizes`: fits the journals to the disk, and lets idle ones give their space back
+//! - `journal_sizes`: fits the journals to the disk, and frees the space of idle journals
 //! - `lost_segments`: notices that the first segments of a journal are missing
-//! - `layout`: creates the groups that this node should hold, and deletes the others
-//! - `members`: asks other nodes for the members of groups, and answers their questions
-//! - `changes`: decides on an operator's change of the layout
+//! - `layout`: creates the Raft groups that this node should hold, and deletes the others
+//! - `members`: asks other nodes for the members of groups, and answers the same question
+//! - `changes`: checks an operator's change of the layout, and computes the new layout
 //! - `node_facts`: records each node's data directory and number of shards in the layout
-//! - `growth`: adds groups when the cluster has more shards than groups
+//! - `growth`: adds Raft groups when the cluster has more shards than groups
 //! - `balancer`: moves leaders and partitions when a shard stays overloaded
-//! - `leaders`: moves the leadership of groups to the nodes that should lead them
-//! - `level`: raises the cluster level
-//! - `floor`: raises the level of old data by itself, before any client is served
+//! - `leaders`: transfers the leadership of groups to the nodes that should lead them
+//! - `level`: raises the cluster's feature level
+//! - `floor`: raises old data to the lowest supported feature level, before any client is served
 //! - `serving`: decides when a shard starts to serve clients, and when it has stopped
-//! - `visits`: answers `hutong cluster`, nodes that want to join, and nodes that collect metrics
+//! - `visits`: answers admin calls from `hutong cluster`, joining nodes and collectors of metrics
 
 use crate::shard::boundary::output::{LogLevel, Output};
 use crate::shard::clients::consumer_groups;
@@ -84,64 +101,72 @@ mod upkeep;
 pub mod visits;
 
 impl Shard {
-    /// Does one turn.
+    /// Runs one turn: handles the queued events and the due timers, and queues the resulting
+    /// actions for `poll_output`.
     pub fn advance(&mut self, now: Now) {
         let now = self.clocks.begin_turn(now);
-        // Disks and the other shards of this node have finished something, or have sent messages.
+        // Handle completed disk operations, and the messages of this node's other shards. A
+        // completed journal write advances its group's flush position.
         self.fetches.begin_turn(now);
         self.take_inputs();
         self.again = false;
-        // This node may have lost a group, or have become its leader, since the last turn.
+        // Since the last turn, this node may have been removed from a Raft group, or have become
+        // its leader.
         self.follow_groups(now);
-        // Requests of clients are checked. Each is answered or queued.
+        // Receive: check the requests of clients. Produced batches go into their group's request
+        // queue. Other requests are answered, or wait in their handlers.
         self.take_requests(now);
-        // Messages of other nodes are taken in, and Raft's clock ticks.
+        // Handle the messages of other nodes, including the followers' acknowledgements that commit
+        // entries, and tick Raft's clock.
         self.hear_nodes(now);
-        // Each group appends its queue as an entry, applies what is committed, and answers the
-        // requests that waited for that.
+        // Append, replicate and respond: each group turns its request queue into an entry, starts
+        // to write it and to send it to the followers, applies the committed entries, and answers
+        // the requests whose ack level is reached.
         self.turn_groups(now);
-        // Applied entries change topics, offsets and log starts. The requests that asked for that
-        // are answered.
+        // Applied entries change topics, offsets and log starts. Answer the requests that asked for
+        // these changes.
         self.carry_out_applied(now);
-        // Fetches go on if there are new records for them.
+        // Resume the waiting fetches whose partitions have new records.
         self.wake_fetches(now);
         self.again |= self.shares.is_used && self.tend_shares(now);
-        // Partitions that move to other groups are copied, sealed and handed over.
+        // Advance the moves of partitions to other groups: copy, fence and hand over.
         if self.moves.is_used || self.control.catalog.moves().len() > 0 {
             self.again |= self.tend_moves(now);
         }
-        // Damaged entries are looked for and repaired.
+        // Scrub the journals, and repair damaged entries.
         self.drive_repairs(now);
-        // Upkeep that is too much for one turn goes on.
+        // Run the next time slice of maintenance that is too long for one turn.
         if self.steps.deadline().is_some_and(|due| due <= now.time) {
             self.take_steps(now);
         }
-        // Requests whose deadline has passed get an error, and old records are deleted.
+        // Fail the requests whose deadlines have passed, and delete records by retention.
         self.expire(now);
         self.apply_retention(now);
         if self.confirmations.is_wanted() {
             self.confirm_catalog(now);
         }
-        // Records that stay leave the journals for dense files.
+        // Plan the jobs that settle records, which moves them from the journals to dense files.
         self.plan_settling(now);
         self.load_pack_lists(now);
-        // The oldest entries leave the journal cache.
+        // Evict entries from the journal cache.
         if self.cache.due.is_some_and(|due| due <= now.time) {
             self.tend_cache(now);
         }
-        // Sessions follow changed users and ACLs, and logins that take too long end.
+        // Apply changed users and ACLs to the sessions, and end logins that take too long.
         self.tend_access(now);
-        // A new layout may give this node groups. Changes of the catalog go to the node that leads
-        // group 0.
+        // Create the groups that a new layout assigns to this node. Send proposed changes of the
+        // catalog to the node that leads group 0.
         self.follow_layout(now);
         self.send_proposals();
-        // Requests about transactions are answered, and groups tell each other of them. What they
-        // and consumer groups have decided in this turn is appended in the next one.
+        // Answer requests about transactions, and exchange the messages about them between Raft
+        // groups. The records that transactions and consumer groups have made in this turn are
+        // queued here, and appended in the next turn.
         self.again |= self.transactions.is_used && self.tend_transactions(now);
         self.again |= consumer_groups::append(&mut self.groups);
-        // The shard may start to serve clients now, or may have stopped.
+        // Check whether the shard can begin to serve clients, or has finished its shutdown.
         self.change_state(now);
-        // Responses and messages leave, in one piece for each connection.
+        // Hand the responses and the messages for other nodes to the driver, with one output for
+        // each connection.
         self.give_out();
     }
 

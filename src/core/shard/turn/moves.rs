@@ -8,7 +8,7 @@ use crate::shard::{Shard, State};
 use hutong_protocol::model::time::Now;
 
 impl Shard {
-    /// Lets the moves of partitions go on. Returns whether the next turn has work.
+    /// Advances the moves of partitions. Returns whether work is left for the next turn.
     #[inline(never)]
     pub(super) fn tend_moves(&mut self, now: Now) -> bool {
         if self.state != State::Serving {

@@ -1,5 +1,5 @@
-//! Tells other nodes about this node's clock, catalog, links and replicas, and takes in what they
-//! tell of theirs. Such a message is called *news*.
+//! Gossip between nodes: sends the state of this node's clock, catalog, links and replicas to the
+//! other nodes, and handles what they send of theirs.
 
 use std::time::Duration;
 
@@ -12,13 +12,13 @@ use crate::shard::{Shard, State};
 use hutong_protocol::model::ids::{CATALOG_GROUP, CATALOG_SHARD, ShardId};
 use hutong_protocol::model::time::Time;
 
-/// How often a node sends news if nothing has changed.
+/// How often a node sends gossip if nothing has changed.
 const NEWS_INTERVAL: Duration = Duration::from_millis(500);
 /// How often a shard reports the sizes of its groups.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Shard {
-    /// Checks which followers are in sync, and sends this node's news if that is due. Called with
+    /// Checks which followers are in sync, and sends this node's gossip if it is due. Called with
     /// every tick of Raft's clock.
     pub(super) fn tend_news(&mut self, now: Time) {
         for index in self.groups.indexes() {
@@ -44,8 +44,8 @@ impl Shard {
             self.next_news = now + NEWS_INTERVAL;
             self.peers.tell_clock(self.clocks.own.wallclock, self.gate.clock.spared());
             self.clocks.remember(self.clocks.own.wallclock, self.cluster.members());
-            // Every shard tells the catalog's version, since a firewall may have closed the port of
-            // shard 0 alone.
+            // Every shard sends the catalog's version, and not just shard 0, since a firewall may
+            // block only the port of shard 0.
             let catalog = self.control.mark();
             if let Some(mark) = catalog {
                 self.peers.tell_catalog(mark);
@@ -59,8 +59,8 @@ impl Shard {
         }
     }
 
-    /// The loads of all groups, as far as this shard knows them. Only shard 0 knows more than the
-    /// numbers of partitions.
+    /// The loads of all groups, as far as this shard knows them. Only shard 0 knows sizes and
+    /// traffic. Other shards only know the numbers of partitions.
     pub fn loads(&self) -> Loads {
         self.reports.loads(&self.control.catalog)
     }
@@ -85,7 +85,8 @@ impl Shard {
         }
     }
 
-    /// On shard 0: a shard of this node reports. In a cluster, the node's news passes that on.
+    /// On shard 0: stores the load report of one of this node's shards. In a cluster, the next
+    /// gossip passes the report on to the other nodes.
     pub(super) fn on_report(&mut self, from: ShardId, report: ShardReport, now: Time) {
         if !self.cluster.has_others() {
             self.reports.hear(&report.groups, now);
@@ -93,7 +94,7 @@ impl Shard {
         self.reports.hear_shard(from, report);
     }
 
-    /// Sends this node's news to the other nodes with the next tick of Raft's clock.
+    /// Makes this node's gossip go out with the next tick of Raft's clock.
     pub(super) fn hurry_news(&mut self) {
         self.next_news = Time(0);
     }
@@ -124,8 +125,8 @@ impl Shard {
         self.reports.hear(&news.reports, now);
         self.links.keep_only(self.cluster.members());
         self.links.hear(&news, now);
-        // A starting node doesn't count itself as out of date. It has no clients to send away, and
-        // must serve them as soon as it can.
+        // A starting node doesn't count itself as out of date. It has no clients to disconnect, and
+        // must begin to serve as soon as it can.
         let staleness = if catalog.is_some() { staleness } else { Staleness::Current };
         let overview = self.links.overview(own, staleness, now);
         for to in Vec::from_iter(self.peers.nodes_up()) {
@@ -135,7 +136,7 @@ impl Shard {
         self.spread_overview(overview, now);
     }
 
-    /// On shard 0: news of another node has come.
+    /// On shard 0: handles the gossip of another node.
     pub(super) fn on_news(&mut self, news: News, now: Time) {
         let is_other = self.cluster.others().any(|node| node == news.node);
         if !is_other || !self.links.hear(&news, now) {

@@ -1,8 +1,8 @@
 //! The leader of group 0 records in the layout what it has seen of each node: the random id of its
 //! data directory, its number of shards and its rack.
 //!
-//! By the id, the others can tell if a node comes back with an empty directory. By the number, the
-//! planner knows on which shard a group runs, also while the node is down.
+//! The id lets the other nodes detect that a node has come back with an empty directory. The number
+//! of shards tells the planner on which shard a group runs, even while the node is down.
 
 use crate::metadata::{Layout, legacy};
 use crate::shard::Shard;
@@ -11,7 +11,7 @@ use crate::shard::cluster::catalog_control::CommandWaiter;
 use hutong_protocol::model::ids::CATALOG_SHARD;
 
 impl Shard {
-    /// Proposes a layout with the facts that the present one lacks.
+    /// Proposes a new layout if the present one lacks a node's directory id, shard count or rack.
     pub(super) fn note_nodes(&mut self) {
         if self.cluster.shard() != CATALOG_SHARD
             || !self.groups.leads_catalog()
@@ -36,8 +36,8 @@ impl Shard {
         }
     }
 
-    /// The next layout, if a node has other shards or another rack than the present one says.
-    /// Groups may move with it, so it waits until they have leaders.
+    /// The next layout, if a node's number of shards or its rack differs from the present layout.
+    /// The change may move groups, so this returns `None` until those groups have leaders.
     fn with_seen_shards(&mut self) -> Option<Layout> {
         let catalog = &self.control.catalog;
         let seen = |node| match node == self.config.node {

@@ -1,5 +1,5 @@
-//! The part of a shard's turn that deals with other nodes: their messages, the messages of each
-//! group's Raft for them, and changes of leaders.
+//! The part of a shard's turn that deals with other nodes: handles their messages, sends each
+//! group's Raft messages to them, and tracks changes of leaders.
 
 use std::time::Duration;
 
@@ -48,12 +48,13 @@ impl Shard {
                 self.tend_growth(now.time);
                 self.follow_balance_mode();
             }
-            // A single node has no leader to move, so it only reports if partitions may move.
+            // A single node has no leadership to move, so load reports are only needed if the
+            // balancer may move partitions.
             if self.traffic.is_on() && self.next_report <= now.time {
                 self.report_groups(now.time);
                 self.tend_balancer(now);
             }
-            // A tool may ask questions even if the node is alone.
+            // An admin client may be connected even if there is no other node.
             if self.peers.has_links() {
                 self.hear_peers(now);
             }
@@ -91,7 +92,7 @@ impl Shard {
         self.hear_peers(now);
     }
 
-    /// Keeps track of which replicas consumers may read in their own racks.
+    /// Updates which followers may serve the consumers in their own racks (KIP-392).
     fn tend_readers(&mut self, now: Time) {
         if self.cluster.has_racks() {
             for group in self.groups.iter_mut() {
@@ -158,7 +159,8 @@ impl Shard {
         }
     }
 
-    /// A read for a member that lags behind is done.
+    /// Handles a finished disk read that gets entries or a part of a snapshot for a lagging
+    /// follower.
     pub(crate) fn on_member_read(
         &mut self,
         group: RaftGroupId,
@@ -283,7 +285,7 @@ impl Shard {
         }
     }
 
-    /// A member's disk is full, hangs or is slow.
+    /// Handles another member's report that its disk is full, hangs or is slow.
     fn on_unfit(&mut self, node: NodeId, group: RaftGroupId, is_full: bool, now: Now) {
         let Some(own) = self.groups.get_mut(group) else { return };
         own.fitness.heard_of(node, is_full, now.time);
@@ -294,7 +296,8 @@ impl Shard {
         }
     }
 
-    /// A member has a message of this leader in memory, and the entries up to `index`.
+    /// Handles a follower's answer to a Raft message: it has the entries up to `index` in memory.
+    /// That advances the received position. A separate Raft message says when they are on disk.
     fn on_received(
         &mut self,
         from: NodeId,
@@ -329,8 +332,9 @@ impl Shard {
         }
     }
 
-    /// A node with a new data directory first only listens. Its groups take part once none of the
-    /// other nodes knows the node by another data directory.
+    /// Lets a replica take part in Raft once all other nodes have accepted this node. A node with a
+    /// new data directory only listens until then, since it may have lost a directory with its
+    /// votes, which another node would know.
     fn end_listening(&mut self, index: GroupIndex) {
         let replica = &mut self.groups.at_mut(index).log.replica;
         if replica.is_listening() && self.peers.has_heard_all() {
@@ -347,7 +351,7 @@ impl Shard {
         self.spread_node(id, node);
         self.tell_leads_to(id);
         // The other node must know this node's time before it gets any answer that confirms its
-        // catalog.
+        // catalog, because the confirmation also compares the clocks.
         self.peers.tell_clock(self.clocks.own.wallclock, self.gate.clock.spared());
         self.hurry_news();
         self.repair().ask_returned(id);
@@ -399,7 +403,8 @@ impl Shard {
         }
     }
 
-    /// Does what a group's Raft asks for.
+    /// Carries out a group's pending Raft work: sends messages and entries to the other members,
+    /// writes the vote file, and reacts to truncated or lost entries.
     pub(crate) fn drive_raft(&mut self, index: GroupIndex, now: Now) {
         loop {
             let catalog = &self.control.catalog;
@@ -468,7 +473,8 @@ impl Shard {
         self.refuse_all(index);
     }
 
-    /// Drops the messages that a group has under way, and answers them.
+    /// Drops the Raft messages that a group has received but not yet processed, and sends each an
+    /// empty answer.
     pub(super) fn refuse_all(&mut self, index: GroupIndex) {
         for to in self.groups.at_mut(index).following.abandon() {
             self.answer_received(ReceivedAnswer::nothing(to));

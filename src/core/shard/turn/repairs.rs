@@ -1,4 +1,4 @@
-//! Repairs in a turn, and the fetches that wait for them.
+//! The part of a turn that scrubs and repairs journals, and resumes the fetches that wait for that.
 
 use bytes::Bytes;
 
@@ -62,14 +62,14 @@ impl Shard {
         }
     }
 
-    /// The places of a group's committed entries that are damaged here, and that no other running
-    /// node has.
+    /// The locations of a group's committed entries that are damaged here, and that no other
+    /// running node has intact.
     pub fn damaged_everywhere(&self, group: RaftGroupId) -> Vec<JournalPlace> {
         self.repairs.damaged_everywhere(&self.groups, group)
     }
 
-    /// Takes the bytes that another node has at the place of a damaged entry. They need not be the
-    /// right entry.
+    /// Takes the bytes that another node has at the location of a damaged entry. They may be a
+    /// different entry, so the repair verifies them.
     pub fn take_given(&mut self, from: NodeId, place: JournalPlace, entry: Bytes) {
         self.repair().take_given(from, place, entry);
     }

@@ -1,5 +1,5 @@
-//! Requests of clients. They are read as long as there is room to queue them, and each goes to its
-//! handler.
+//! Reads the requests of clients, and passes each to its handler. This is the first stage of the
+//! write path. It applies backpressure: while the request queues are full, no requests are read.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -34,7 +34,7 @@ const WARNING_PAUSE: Duration = Duration::from_secs(1);
 pub(crate) struct Intake {
     /// Connections that are paused because the request queue is full.
     pub queue_waiters: Vec<ConnectionId>,
-    /// Limits the lines about clients' mistakes.
+    /// Limits the rate of log lines about invalid requests.
     warnings: LogLimiter,
 }
 
@@ -62,8 +62,8 @@ impl Shard {
             }
         }
         self.connections.reuse(runnable);
-        // This connection's requests take long to check, so it continues only after the others had
-        // their turn.
+        // This connection has used up the turn's budget for decompression. It goes to the end of
+        // the queue, so that the other connections come first in the next turn.
         if let Some(connection) = spent {
             self.connections.run(connection);
         }
@@ -104,12 +104,12 @@ impl Shard {
         self.connections.update_pause(connection, &mut self.outputs);
     }
 
-    /// Handles a connection before this shard serves clients. Other nodes are heard at once.
-    /// Clients have to wait for a moment.
+    /// Handles a connection while this shard is still starting. A connection from another node is
+    /// accepted at once. Kafka clients have to wait.
     fn take_early(&mut self, connection: ConnectionId, now: Now) {
         let Some(read) = self.connections.take_read(connection) else { return };
-        // A node that is alone needs nobody for its start. So visitors wait, too, until it knows
-        // whether ACLs are on.
+        // A single node needs no other node in order to start. So even admin clients wait, until
+        // the node knows whether ACLs are on.
         let needs_others = self.cluster.has_others()
             || self.groups.iter().any(|group| group.log.replica.members().len() != 1);
         // While the shard starts, a user who has logged in must wait until it serves, since the
@@ -140,11 +140,11 @@ impl Shard {
             && backlog.requests < PENDING_RESPONSES_MAX
     }
 
-    /// Handles one request. If it can't be decoded, its connection is closed, as Kafka does. Nobody
-    /// could know where the next request begins, or in which format to respond.
+    /// Handles one request. If it can't be decoded, its connection is closed, as Kafka does, since
+    /// the start of the next request and the format of the response are then unknown.
     ///
-    /// The request is the range `frame` of `read`. That way, requests that were read together need
-    /// no references of their own.
+    /// The request is the range `frame` of the buffer `read`. Passing a range saves a change of the
+    /// buffer's reference count for each request.
     #[inline(always)]
     fn on_request(&mut self, now: Now, request_id: RequestId, read: &Bytes, frame: Range<usize>) {
         let header = match RequestHeader::decode(&read[frame.clone()]) {
@@ -191,8 +191,9 @@ impl Shard {
                 });
                 self.sessions.asker = None;
                 if seeks && self.serving.is_cut_off(now.time) {
-                    // The connection is closed, so that the client asks another node. As long as
-                    // librdkafka can, it asks the node that it talked to last.
+                    // This node knows no leader, so close the connection to make the client ask
+                    // another node. librdkafka keeps asking the same node for as long as it is
+                    // connected.
                     self.connections.close(request_id.connection);
                 }
             }
@@ -206,8 +207,8 @@ impl Shard {
         }
     }
 
-    /// Hands a connection over to the peers, because its first message shows that it comes from
-    /// another node.
+    /// Moves a connection from the Kafka clients to the peer protocol, because its first message is
+    /// the hello of another node or of an admin client.
     pub(crate) fn adopt_peer(
         &mut self,
         connection: ConnectionId,

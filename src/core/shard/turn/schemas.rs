@@ -1,9 +1,9 @@
 //! Serves the requests by which the schema registry of each node reads its topic and appends to it.
 //!
 //! The registry has no leader of its own, and no login. A request goes to the leader of a Raft
-//! group: that of the catalog to find or create the topic, and that of the topic for all else. A
-//! leader only tells what it has after a lead check, so no answer lacks anything that was
-//! acknowledged before its request. Nothing is repeated here: the node asks again.
+//! group: to group 0's to find or create the topic, and to the topic's leader for all else. Reads
+//! are linearizable: a leader first runs Raft's read index check, so its answer includes all that
+//! was acknowledged before the request. Nothing is retried here: the registry asks again.
 
 use std::collections::BTreeMap;
 
@@ -52,20 +52,21 @@ struct Waiting {
 
 #[derive(Clone, Copy, Debug)]
 enum Asker {
-    /// This node, with the number that it has given the request.
+    /// This node's registry, with the number that it has given the request.
     Own(u64),
     Peer(ReplyTo),
 }
 
 #[derive(Clone, Copy, Debug)]
 enum Step {
-    /// The lead check must pass, and the partition's records up to `log_end` must be committed.
-    /// Otherwise the asker's next append would fail for those.
+    /// The request waits until the read index check has passed, and the partition's records up to
+    /// `log_end` are committed. If the answer lacked those records, the registry would expect the
+    /// wrong log end, and its next append would fail.
     Confirming {
         check: LeadCheck,
         log_end: Offset,
     },
-    /// The disk is being read, up to this end of the committed records.
+    /// The request waits for a disk read of the records before `end`, the high watermark.
     Reading {
         topic: RegistryTopic,
         end: i64,
@@ -99,7 +100,7 @@ impl Shard {
         }
     }
 
-    /// Takes the request of another node.
+    /// Handles a request from another node's schema registry.
     #[cold]
     pub(super) fn on_schema_request(
         &mut self,
@@ -115,13 +116,13 @@ impl Shard {
         }
     }
 
-    /// Gives this node the answer to one of its requests.
+    /// Gives this node's schema registry the answer to one of its requests.
     pub(super) fn on_schema_answer(&mut self, number: u64, answer: LogAnswer) {
         self.outputs.push_back(Output::Schemas(Box::new(SchemaOutput::Answer { number, answer })));
     }
 
-    /// Hands over the batches that must be checked, and lets the requests about the registry's
-    /// topic go on. Returns whether any of both still waits.
+    /// Passes the produced batches that need a schema check to the checking threads, and advances
+    /// the requests about the registry's topic. Returns whether any batch or request still waits.
     pub(super) fn tend_schemas(&mut self, now: Now) -> bool {
         let (bytes_max, mut outputs) = (self.config.memory.request_queue / 2, Default::default());
         self.produce().hand_over_held(bytes_max, &mut outputs);
@@ -144,9 +145,10 @@ impl Shard {
         has_held || !self.schemas.waiting.is_empty()
     }
 
-    /// The state of the group that has the registry's topic, for a backup, if that runs here.
+    /// For a backup: the Raft state of the group with the registry's topic, if it runs on this
+    /// shard.
     pub fn schemas_cut(&self) -> Option<GroupCut> {
-        // Below this level, the group's leader may not know the question.
+        // Below this level, the group's leader may run a release that doesn't know this request.
         let catalog =
             Some(&self.control.catalog).filter(|all| all.level() >= FeatureLevel::SCHEMAS);
         let group = catalog?.topic(SCHEMAS_TOPIC.as_bytes())?.partitions[0].group;
@@ -167,7 +169,7 @@ impl Shard {
     ) -> Result<(), String> {
         let leader = self.cluster.leading(group).filter(|leader| leader.node != self.config.node);
         let node = leader.ok_or_else(|| format!("group {group} has no leader"))?.node;
-        // Below this level, the node at the end of a detour may not know the request.
+        // Below this level, the node at the end of a relay route may not know the request.
         let may_detour = self.control.catalog.level() >= FeatureLevel::SCHEMAS;
         match self.peers.ask_schemas(node, group, number, request, may_detour) {
             true => Ok(()),
@@ -280,7 +282,8 @@ impl Shard {
         }
     }
 
-    /// Begins the read of a request whose lead check has passed. Returns `None` if it must wait.
+    /// Begins to read for a request that has passed its read index check. Returns `None` if the
+    /// request must wait for a commit or for the disk.
     fn read_registry_topic(
         &mut self,
         number: u64,
@@ -324,7 +327,8 @@ impl Shard {
     }
 }
 
-/// The registry's topic and its partition, if it has this id and clients may use it in this log.
+/// The registry's topic and its partition. Fails unless the topic has this id, and its partition is
+/// in `log` and open to clients.
 fn open_partition<'a>(
     catalog: &'a Catalog,
     log: &Log,

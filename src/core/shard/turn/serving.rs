@@ -19,7 +19,8 @@ pub(crate) const EARLY_CLIENTS_MAX: Duration = Duration::from_secs(1);
 /// How long a shard has been unable to serve, and the clients that wait for it.
 #[derive(Debug, Default)]
 pub(crate) struct Serving {
-    /// Until when a starting shard waits for leaders and settings that it can also serve without.
+    /// Until when a starting shard waits for all groups to have leaders, and for its options to
+    /// reach the catalog. After that, it serves clients without them.
     pub(super) ready_by: Option<Time>,
     /// Clients that sent requests before this shard could answer, with the times of these requests.
     early_clients: Vec<EarlyClient>,
@@ -41,7 +42,7 @@ impl Serving {
         self.early_clients.push(EarlyClient { connection, since: now });
     }
 
-    /// When the first waiting client is sent away.
+    /// When the client that has waited longest is disconnected.
     #[inline]
     pub(super) fn next_deadline(&self) -> Option<Time> {
         self.early_clients.first().map(|client| client.since + EARLY_CLIENTS_MAX)
@@ -53,8 +54,8 @@ impl Serving {
         self.unled_since = if is_led { None } else { self.unled_since.or(Some(now)) };
     }
 
-    /// Whether this node has had no leader for so long that an election would be over by now. Other
-    /// nodes may then have a leader, so clients that look for one should ask them.
+    /// Whether this shard has known no leader for longer than an election takes. It may be cut off
+    /// from nodes that do have a leader, so clients that look for one should ask those nodes.
     pub(super) fn is_cut_off(&self, now: Time) -> bool {
         self.unled_since.is_some_and(|since| since + EARLY_CLIENTS_MAX <= now)
     }
@@ -83,7 +84,7 @@ impl Shard {
         let is_current = self.groups.get(CATALOG_GROUP).is_some_and(RaftGroup::is_current);
         if is_current && !self.control.has_catalog() && !self.is_below_floor() {
             self.control.publish(&self.cluster, &mut self.groups, &mut self.outputs);
-            // Clients may be served in the next turn, before that turn follows the layout.
+            // Follow the layout now. The next turn may serve clients before its own phase does.
             self.follow_layout(now);
             self.hurry_news();
             // The next turn creates the user of `--bootstrap-user`, and no event may be coming to
@@ -99,13 +100,13 @@ impl Shard {
             self.tend_growth(now.time);
         }
         let until = *self.serving.ready_by.get_or_insert(now.time + OTHERS_MAX);
-        // A group that is being filled from a snapshot is served by its other members.
+        // A group that is installing a snapshot isn't waited for: its other members serve it.
         let all_current = self.groups.iter().all(|group| group.is_current() || group.is_filling())
             && self.cluster.is_complete()
             && !self.lacks_first_user()
             && !self.growth.is_proposed
             && !self.options.is_pending;
-        // If a group has no majority now, the others must still be served.
+        // The wait is limited, so that a group without a majority doesn't block the other groups.
         if all_current || now.time >= until {
             self.state = State::Serving;
             self.want_evidence(now.time);

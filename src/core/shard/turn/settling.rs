@@ -12,7 +12,7 @@ use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::time::Now;
 
 impl Shard {
-    /// Plans the work on the files of each group for which that is due.
+    /// Plans the jobs on dense files, for each group whose planning is due.
     pub(crate) fn plan_settling(&mut self, now: Now) {
         for index in self.groups.indexes() {
             let group = self.groups.at(index);
@@ -79,8 +79,9 @@ impl Shard {
         }
     }
 
-    /// A journal has got another segment. If it is nearly full, retention is checked at once, so
-    /// that records which have expired aren't copied. Settling is planned with that.
+    /// Called when a journal has got another segment. If the journal has reached half of its size,
+    /// retention is checked at once, so that settling doesn't copy expired records. That check also
+    /// plans the settling.
     pub(crate) fn on_journal_grown(&mut self, group: RaftGroupId, now: Now) {
         let is_filling_up = self.settle(group, now, |scheduler, context| {
             scheduler.on_journal_grown(context);
@@ -93,7 +94,7 @@ impl Shard {
         }
     }
 
-    /// A block was read for consumers.
+    /// Handles a finished read of a dense file's block for consumers, and reports damaged blocks.
     pub(crate) fn on_dense_read(&mut self, read: u64, result: Result<Page, IoFailure>, now: Now) {
         let (fetches, mut context) = self.fetching();
         for rotten in fetches.on_block_read(now.time, read, result.ok(), &mut context) {

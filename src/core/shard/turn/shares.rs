@@ -9,7 +9,8 @@ use crate::shard::{Shard, State};
 use hutong_protocol::model::time::{Now, Time};
 
 impl Shard {
-    /// The handler for a request of a share group, which may be the shard's first one.
+    /// The handler for a request of a share group. If share groups weren't used on this shard yet,
+    /// it first catches up with the groups that the shard leads.
     pub(super) fn shares(&mut self, now: Now) -> Sharing<'_> {
         let mut sharing = self.sharing(now);
         if !sharing.state.is_used {
@@ -18,7 +19,7 @@ impl Shard {
         sharing
     }
 
-    /// Lets share groups go on. Returns whether the next turn has work.
+    /// Advances the work on share groups. Returns whether work is left for the next turn.
     #[inline(never)]
     pub(super) fn tend_shares(&mut self, now: Now) -> bool {
         match self.state {
@@ -45,7 +46,7 @@ impl Shard {
         }
     }
 
-    /// Handles a DeleteGroups request, which may name groups of both kinds.
+    /// Handles a DeleteGroups request, which may name both consumer groups and share groups.
     pub(super) fn delete_groups(
         &mut self,
         now: Now,

@@ -16,7 +16,7 @@ use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::{Now, Time};
 
 impl Shard {
-    /// Another node reports what it has of a group.
+    /// Handles the status that another node reports for its replica of a group.
     pub(in crate::shard) fn on_standing(
         &mut self,
         from: NodeId,
@@ -33,7 +33,7 @@ impl Shard {
         }
     }
 
-    /// An offer or a part of a snapshot has arrived. `take` gives it to its group.
+    /// Handles an offer of a snapshot, or a part of one. `take` passes it to the group.
     pub(in crate::shard) fn fill_by(
         &mut self,
         group: RaftGroupId,
@@ -52,8 +52,8 @@ impl Shard {
         self.peers.answer(to, |out| standing.encode(out));
     }
 
-    /// Takes the turn of a group that receives a snapshot, instead of its usual turn. Returns
-    /// whether the group receives one.
+    /// If a group is installing a snapshot, advances the installation and returns true. The group's
+    /// usual turn is then skipped.
     pub(in crate::shard) fn fill(&mut self, index: GroupIndex, now: Now) -> bool {
         if !self.groups.at(index).is_filling() {
             return false;
@@ -65,8 +65,8 @@ impl Shard {
         true
     }
 
-    /// Lets the members that receive a snapshot report to their leaders if they hear nothing, or
-    /// lack space.
+    /// For each group that is installing a snapshot here: sends the replica's status to the leader
+    /// if the leader has been silent, and reports a full disk.
     pub(in crate::shard) fn nudge_leaders(&mut self, now: Time) {
         for group in self.groups.iter_mut().filter(|group| group.is_filling()) {
             let serving = self
@@ -89,8 +89,8 @@ impl Shard {
         }
     }
 
-    /// The write of a group's checkpoint has succeeded or failed. Returns whether the group
-    /// receives a snapshot, so that the write was part of that.
+    /// Handles the result of a checkpoint's write if the group is installing a snapshot, of which
+    /// the write was a part. Returns false if the group installs none.
     pub(in crate::shard) fn on_fill_checkpoint(
         &mut self,
         index: GroupIndex,
@@ -138,7 +138,8 @@ impl Shard {
         }
     }
 
-    /// The whole snapshot is on disk. The group continues like one that was opened from it.
+    /// Finishes an installation once the whole snapshot is on disk. The group continues as if it
+    /// had just been opened from the snapshot's files.
     fn filled(&mut self, index: GroupIndex, now: Now) {
         let group = self.groups.at_mut(index);
         let Some(WholeSnapshot { checkpoint, replies, line }) = group.take_filled(now.time) else {

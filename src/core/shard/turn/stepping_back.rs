@@ -1,7 +1,7 @@
 //! Reacts to failed links between nodes, and to a catalog that is out of date on this node.
 //!
-//! A node with such a catalog closes the connections of its clients, as a starting node does, so
-//! that they ask another one. `leaders` hands its groups over.
+//! A node with a stale catalog closes the connections of its clients, as a starting node does, so
+//! that they ask another node. `leaders` transfers the leadership of its groups.
 
 use kafka_protocol::messages::ApiKey;
 
@@ -29,7 +29,7 @@ impl Shard {
         if overview == *before {
             return;
         }
-        // A node that was removed hears no more of the others, and gets no newer catalog.
+        // A removed node is expected to lose its links and to fall behind, so it logs no warnings.
         let has_left = self.has_left();
         let mut log = |level, line| self.outputs.push_back(Output::Log { level, line });
         for node in overview.unreached_by(own) {
@@ -59,7 +59,7 @@ impl Shard {
         self.follow_overview(overview, now);
     }
 
-    /// Follows a change in the state of the nodes.
+    /// Stores a new overview of the nodes. Disconnects all clients if this node's catalog is stale.
     pub(super) fn follow_overview(&mut self, overview: Overview, now: Time) {
         let before = std::mem::replace(&mut self.cluster.overview, overview);
         let overview = &self.cluster.overview;

@@ -1,6 +1,6 @@
-//! Splits upkeep that grows with the number of partitions or consumer groups into *steps* of a
-//! bounded size. The shard serves clients and Raft between any two steps. Work that fits into one
-//! step is done at once.
+//! Cooperative time slicing: splits maintenance that grows with the number of partitions or
+//! consumer groups into slices of a bounded size. The shard serves clients and Raft between any two
+//! slices. Work that fits into one slice is done at once.
 
 use std::time::Duration;
 
@@ -9,10 +9,10 @@ use crate::shard::{Shard, State};
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::time::{Now, Time};
 
-/// The time from the beginning of one step of upkeep to the beginning of the next.
+/// The time from the beginning of one time slice to the beginning of the next.
 const INTERVAL: Duration = Duration::from_millis(3);
 
-/// The timer for the steps into which a shard's large upkeep is split.
+/// The timer for the time slices of a shard's maintenance.
 #[derive(Debug, Default)]
 pub(crate) struct Steps {
     is_wanted: bool,
@@ -29,12 +29,12 @@ pub(crate) struct RetentionCursor {
 }
 
 impl Steps {
-    /// Asks for another step, if there is more to do.
+    /// Asks for another time slice if `has_more` is true.
     pub fn want(&mut self, has_more: bool) {
         self.is_wanted |= has_more;
     }
 
-    /// When the next step is due.
+    /// When the next time slice is due.
     #[inline(always)]
     pub fn deadline(&self) -> Option<Time> {
         self.is_wanted.then_some(self.not_before)
@@ -42,13 +42,13 @@ impl Steps {
 }
 
 impl Shard {
-    /// Takes one step of all unfinished work.
+    /// Runs one time slice of each unfinished maintenance task.
     #[cold]
     pub(super) fn take_steps(&mut self, now: Now) {
         self.steps.is_wanted = false;
         self.steps.not_before = now.time + INTERVAL;
-        // Another turn must follow, to append the entries and write the checkpoints that this step
-        // of upkeep produces.
+        // Another turn must follow, to append the entries and write the checkpoints that this time
+        // slice produces.
         self.again = true;
         for index in self.groups.indexes() {
             let log = &mut self.groups.at_mut(index).log;

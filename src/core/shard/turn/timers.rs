@@ -78,13 +78,14 @@ impl Shard {
     }
 }
 
-/// The compiler unrolls this loop, which it doesn't do for `flatten` and `min`.
+/// The earliest of the timers. It is a `fold` because the compiler unrolls that, and doesn't unroll
+/// `flatten` and `min`.
 #[inline(always)]
 fn earliest<const COUNT: usize>(timers: [Option<Time>; COUNT]) -> Time {
     timers.iter().fold(Time::NEVER, |next, timer| next.min(timer.unwrap_or(Time::NEVER)))
 }
 
-/// The timers that each group has. An idle group only has that of settling.
+/// The timers that each group has. An idle group only has the last one, for settling.
 #[inline(always)]
 fn timers_of(log: &Log) -> [Option<Time>; 5] {
     [

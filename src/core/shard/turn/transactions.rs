@@ -13,7 +13,8 @@ use hutong_protocol::kafka::produce::PRODUCE_KEY;
 use hutong_protocol::model::time::Now;
 
 impl Shard {
-    /// Lets the leaders of transactions go on. Returns whether the journals have got new work.
+    /// Advances the transactions in the groups that this shard leads, and resumes the requests that
+    /// waited for them. Returns whether work is left for the next turn.
     ///
     /// This call must come before the decisions of consumer groups are passed to the journals, so
     /// that a transaction is opened before its offsets are staged.

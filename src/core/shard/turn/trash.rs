@@ -1,9 +1,10 @@
-//! Purges the topics in the trash that have had their time, or whose space producers need.
+//! Purges deleted topics from the trash when their time there is over, or producers need the space.
 //!
-//! Only the leader of group 0 looks for expired topics. But each node speaks for its own disk: it
-//! asks for the oldest topic while the disk is almost full, and for all once a journal gets no
-//! segment. A node with a full disk may never hear of a deletion, so the leaders of its groups ask
-//! for it, too. So deleting a topic still cures a full disk.
+//! Only the leader of group 0 looks for expired topics. But each node asks for purges for its own
+//! disk: of the oldest topic while the disk is almost full, and of all topics once a journal can't
+//! get a new segment. A node with a full disk may be unable to store the entry that deletes a
+//! topic, so the leaders of its groups ask on its behalf, too. That way, deleting a topic still
+//! frees a full disk, despite the trash.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -23,7 +24,7 @@ const PURGE_PAUSE: Duration = Duration::from_secs(10);
 /// The last purge that this shard has asked for because of its node's disk.
 #[derive(Debug, Default)]
 pub(crate) struct EarlyPurges {
-    /// The catalog version up to which it purges.
+    /// The purge covers the topics that entered the trash up to this catalog version.
     until: u64,
     pause_until: Time,
 }
@@ -55,8 +56,9 @@ impl Shard {
         }
     }
 
-    /// Asks to purge this node's oldest topic in the trash, if the disk has just been found almost
-    /// full. A hold on retention keeps the trash for as long as producers have room.
+    /// Asks to purge this node's oldest topic in the trash, if the disk was just measured as almost
+    /// full. While an operator has put retention on hold, this does nothing: the trash is then only
+    /// purged once a journal runs out of space.
     pub(super) fn give_way(&mut self, now: Now) {
         let catalog = &self.control.catalog;
         let is_tight = self.disk_space.is_some_and(|DiskSpace { total, free }| {
@@ -72,9 +74,9 @@ impl Shard {
         }
     }
 
-    /// Asks to purge all of this node's topics in the trash, since a journal has got no segment.
-    /// That happens each second, and each command takes from the reserve of group 0's journal, so
-    /// the same topics are only asked for again after a pause.
+    /// Asks to purge all of this node's topics in the trash, since a journal can't get a new
+    /// segment. That failure repeats each second, and each command uses up reserved space in group
+    /// 0's journal. So a request for the same topics is only repeated after a pause.
     pub(super) fn empty_trash(&mut self, now: Now) {
         let held = self.control.catalog.trash_on(self.config.node);
         let newest = held.last().map(|trashed| trashed.since);
@@ -82,7 +84,7 @@ impl Shard {
         self.purge_early(newest.filter(|since| *since > until || pause_until <= now.time), now);
     }
 
-    /// Asks to purge all topics on the other members that have reported a full disk.
+    /// Asks to purge the trash of each follower that has reported a full disk to this shard.
     fn relieve_members(&mut self, now: Now) {
         let led = self.groups.iter().filter(|group| group.log.is_serving());
         let full = BTreeSet::from_iter(led.flat_map(|group| {
@@ -114,7 +116,7 @@ impl Shard {
         self.again = true;
     }
 
-    /// Follows the catalog after it has deleted, purged or restored a partition.
+    /// Updates the shard after the catalog has deleted, purged or restored a partition.
     #[cold]
     #[inline(never)]
     pub(super) fn follow_trash(&mut self, key: PartitionKey, now: Now) {
@@ -128,10 +130,10 @@ impl Shard {
         }
         for purged in std::mem::take(&mut self.control.purged) {
             if matches!(purged.cause, Cause::Disk(_)) {
-                // The check of retention frees the segments.
+                // Check retention soon, since that check frees the purged topic's segments.
                 self.upkeep.hurry(now.time);
             }
-            // A node that starts applies old commands again.
+            // A starting node replays old commands, whose purges must not be logged again.
             if self.config.shard == CATALOG_SHARD && self.state != State::Starting {
                 self.outputs.push_back(line_about(&purged));
             }

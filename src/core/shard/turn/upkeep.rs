@@ -1,5 +1,5 @@
-//! Work that the clock asks for: time-outs and retention. And work that keeps the journals short:
-//! checkpoints and segments.
+//! Maintenance of a shard. Timers drive the time-outs of requests and retention. Checkpoints let
+//! journals be trimmed, and new segments let them grow.
 
 use crate::replicated::Store;
 use crate::shard::boundary::bucket::BucketState;
@@ -48,7 +48,8 @@ impl Shard {
             }
             let mut expired = Vec::new();
             group.log.pending.expire(now.time, |response| expired.push(response.answer));
-            // Few batches expire in the queue, which moves in every turn unless the disk hangs.
+            // Batches rarely expire in the queue, since it drains in every turn unless the disk
+            // hangs.
             if group.log.queue.next_deadline().is_some_and(|due| due <= now.time) {
                 let queued = self.produce.refused.take_from(
                     &mut group.log.queue,
@@ -66,10 +67,10 @@ impl Shard {
         }
     }
 
-    /// Deletes what topics no longer want to keep.
+    /// Runs the periodic maintenance if it is due, above all the deletion of records by retention.
     pub(crate) fn apply_retention(&mut self, now: Now) {
-        // This is checked in each turn, since a clock that goes back only briefly still dates
-        // records.
+        // The clock is checked in each turn. Even if it only goes back briefly, records get their
+        // timestamps from it meanwhile.
         if self.gate.is_alone() && self.gate.clock.must_read(now) {
             self.read_clock(now);
         }
@@ -82,9 +83,10 @@ impl Shard {
             self.read_clock(now);
         }
         self.upgrade().remind_of_level();
-        // The queues of deleted share groups must be swept, even if no other group is left.
+        // The queues of deleted share groups must be cleaned up, even if no share group is left.
         self.shares.is_used |= self.groups.iter().any(|group| !group.log.stores.queues.is_empty());
-        // So must the arrivals of deleted partitions.
+        // Likewise, the state that moves have left behind for deleted partitions must be cleaned
+        // up.
         self.moves.is_used |= self.groups.iter().any(|group| !group.log.stores.moves.is_empty());
         self.check_for_lost_segments(now);
         self.tend_trash(now);
@@ -117,14 +119,14 @@ impl Shard {
         self.step_retention(now);
     }
 
-    /// Takes the next step of the search for expired offsets of consumer groups.
+    /// Runs the next time slice of the search for expired offsets of consumer groups.
     pub(super) fn step_offset_retention(&mut self, now: Now) {
         let items = self.config.step_items;
         let has_more = self.coordination(now).apply_offset_retention(items);
         self.steps.want(has_more);
     }
 
-    /// Takes the next step of the check of retention for all partitions.
+    /// Runs the next time slice of the check of retention for all partitions.
     pub(super) fn step_retention(&mut self, now: Now) {
         let Some(RetentionCursor { group: first, slot }) = self.steps.retention.take() else {
             return;
@@ -155,10 +157,10 @@ impl Shard {
                     Some(RetentionCursor { group: group.log.id, slot: slots.end });
                 return self.steps.want(true);
             }
-            // Segments can only be deleted once a checkpoint covers them, and the next one may be
-            // far away. So it is hurried after a topic's deletion, which moves no log start. It is
-            // also hurried on a full disk, since a quiet group doesn't notice that other groups
-            // lack space.
+            // Segments can only be deleted once a checkpoint covers them, and the next regular
+            // checkpoint may be far away. So one is taken early after a topic's deletion, which
+            // moves no log start. One is also taken early on a full disk, since a quiet group
+            // doesn't notice that other groups lack space.
             if (is_full || group.log.space.has_lost_partitions) && !group.is_filling() {
                 group.log.hurry_checkpoint(now.time);
             }

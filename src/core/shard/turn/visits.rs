@@ -1,5 +1,5 @@
-//! Answers visitors: `hutong cluster`, nodes that want to join, and other nodes that collect
-//! metrics.
+//! Answers *admin calls* of the peer protocol. They come from `hutong cluster`, from nodes that
+//! want to join, and from other nodes that collect metrics.
 
 use std::collections::BTreeMap;
 
@@ -23,14 +23,15 @@ use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL_OLDEST};
 use hutong_protocol::model::time::{Now, Time};
 use hutong_protocol::security::names::PeerSecurity;
 
-/// For how long after a backup's question about the groups no partition is sealed. A move that
-/// finishes while the journals are cut makes the backup fail (`start/moves`).
+/// After a backup has asked for the groups' commit indexes, no moving partition is fenced for this
+/// long. If a move finishes while a backup chooses its backup point, the backup fails
+/// (`start/moves`).
 const SEALS_HELD_MS: u32 = 3000;
 
 /// The requests of backups that this shard is serving.
 #[derive(Debug, Default)]
 pub(crate) struct Backups {
-    /// How many requests of backups for files the runtime is answering.
+    /// How many of the backups' file reads are in flight in the runtime.
     file_reads: usize,
     /// For each backup's connection: the time until which no transaction may end.
     holds: BTreeMap<ConnectionId, Time>,
@@ -124,9 +125,9 @@ impl Shard {
     pub(super) fn obey_backup(&mut self, visit: &Visit, of: ConnectionId, now: Now) {
         let Backups { holds, pins, .. } = &mut self.backups;
         match *visit {
-            // A backup stops transactions from ending for `hold_ms`. Meanwhile, the committed
-            // entries of all groups have all records of the ended transactions, no matter when the
-            // backup asks each group.
+            // A backup stops transactions from ending for `hold_ms`. During that time, every ended
+            // transaction has all its records in committed entries. So the groups' commit indexes
+            // are consistent, although the backup asks for them one after the other.
             Visit::Cut { hold_ms } => {
                 self.moves.held_until = now.time.after_ms(SEALS_HELD_MS);
                 holds.insert(of, now.time.after_ms(hold_ms.min(CUT_HOLD_MS_MAX)));
@@ -209,7 +210,7 @@ impl Shard {
         self.peers.answer(reply, |out| visit::put_answer(result, out));
     }
 
-    /// A change that a visitor asked for was made or refused.
+    /// Sends an admin client the result of the change that it asked for.
     pub(crate) fn answer_visitor(&mut self, reply: ReplyTo, done: &CommandDone) {
         let answer = done.result.as_ref().map(|_| Vec::new()).map_err(|error| error.to_string());
         self.peers.answer(reply, |out| visit::put_answer(&answer, out));
@@ -264,15 +265,16 @@ impl Shard {
         Ok(joining.encode())
     }
 
-    /// Whether this node is being removed, and has left group 0.
+    /// Whether this node is being removed from the cluster, and has already left group 0.
     pub(super) fn has_left(&self) -> bool {
         let (node, members) = (self.config.node, self.cluster.members_of(CATALOG_GROUP));
         !self.cluster.holders(CATALOG_GROUP).contains(&node)
             && members.is_some_and(|members| !members.voters.contains(&node))
     }
 
-    /// Why this node has no catalog to answer from. The catalog of a checkpoint may be old, so its
-    /// level only counts once group 0 is current.
+    /// The error message for an admin call while this node has no complete catalog. A checkpoint's
+    /// catalog may be old, so a feature level below the floor is only named once group 0 is
+    /// current.
     fn starting(&self) -> String {
         let (node, level) = (self.config.node, self.control.catalog.level());
         let is_current = self.groups.get(CATALOG_GROUP).is_some_and(RaftGroup::is_current);
