@@ -23,19 +23,19 @@ pub struct AccessConfig {
     /// Whether ACLs are turned on before that user is created, if nobody has used the cluster yet.
     pub begins_with_acls: bool,
     /// Random bytes from the system, different for each shard and start. Nonces are made from them.
-    /// The seed wouldn't do, because hellos tell it.
+    /// The shard's random seed can't serve for that, because it is sent in each peer handshake.
     pub secret: Secret,
     /// Whether the shard returns `Output::Audit`.
     pub audit: bool,
     /// How many connections one address may have to each shard.
     pub connections_per_address_max: Option<u32>,
-    /// The operator has said that secrets may travel in plain text (`--insecure`).
+    /// Whether the operator allows secrets to travel in plain text (`--insecure`).
     pub insecure: bool,
 }
 
 impl AccessConfig {
-    /// Whether ACLs have yet to be turned on. No client gets in until then. A founding node that
-    /// starts late may find a cluster in use, which stays as it is.
+    /// Whether ACLs have yet to be turned on. No client is served until then. This only applies to
+    /// an unused cluster: a founding node that starts late must not change a cluster in use.
     pub(crate) fn must_enable_acls(&self, catalog: &Catalog) -> bool {
         self.begins_with_acls
             && catalog.access().version == 0

@@ -23,7 +23,7 @@ pub enum BucketRequest {
     Check { name: Name, length: u64, is_thorough: bool },
 }
 
-/// The result of a request, or news from the node's thread that looks after the bucket.
+/// The result of a request, or a notification from the node's thread that monitors the bucket.
 #[derive(Debug)]
 pub enum BucketEvent {
     /// An upload is done. After a failure, the object may exist all the same, now or later.
@@ -47,8 +47,8 @@ pub enum BucketEvent {
     Health(BucketHealth),
     /// The disk is 80 % full. This is repeated every few seconds while it is.
     DiskIsShort,
-    /// The bucket now has the first claim of a new owner, which has this id. The leader of group 0
-    /// records that id as the cluster's owner.
+    /// The first claim object of a new owner, with this id, was written to the bucket. The leader
+    /// of group 0 records the id as the cluster's owner id.
     NewOwner(u64),
     /// The garbage collector waits for a confirmation that the shard's settings are current.
     WantsEvidence,
@@ -72,8 +72,8 @@ pub enum BucketState {
     /// The node has no bucket.
     #[default]
     None,
-    /// The bucket refuses the node, or has no claim object of its cluster. The node uploads
-    /// nothing, and keeps its records on disk.
+    /// The bucket refuses the node's requests, or has no claim object which shows that it belongs
+    /// to this cluster. The node uploads nothing, and keeps its records on disk.
     Unproven,
     /// The bucket has a claim object of the cluster's owner id, so the node may use it.
     Ready { owner: u64 },

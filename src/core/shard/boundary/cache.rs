@@ -2,21 +2,23 @@
 
 use std::time::Duration;
 
-/// How many older entries a shard's journals keep together, beside their recent ones.
+/// The limits for the older entries in a shard's journal cache. Recent entries don't count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CacheLimit {
     pub bytes: usize,
-    /// With an age, an entry stays while somebody needs it, but no longer than this. Without one,
-    /// it stays until its memory is needed or its records are deleted.
+    /// With a maximum age, an entry stays while it is needed, but no longer than this. With `None`,
+    /// it stays until the cache is full or its records are deleted.
     pub age: Option<Duration>,
 }
 
-/// Who wants the entries that a shard appends, once they have left the recent ones.
+/// Whether the entries that a shard appends should stay cached after they have left the recent
+/// ones. The node uses this to decide whether the cache gets more memory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Growth {
     #[default]
     None,
-    /// Nobody is known to need them, so they aren't worth slowing producers.
+    /// The entries may be useful, but no reader is known to need them. So a larger cache isn't
+    /// worth slowing down producers.
     Spare,
     Needed,
 }
@@ -25,11 +27,12 @@ pub enum Growth {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CacheUse {
     pub recent_bytes: usize,
-    /// How many more bytes the fullest journal can append before wanted entries leave its recent
-    /// ones.
+    /// How many more bytes can be appended before a journal evicts wanted entries from its recent
+    /// ones. It is the minimum over the shard's journals.
     pub recent_room: usize,
     pub older_bytes: usize,
-    /// The part of `older_bytes` that somebody is known to need, and the age of its oldest entry.
+    /// The part of `older_bytes` that is known to be needed. `needed_for` is the age of the oldest
+    /// needed entry.
     pub needed_bytes: usize,
     pub needed_for: Duration,
     pub growth: Growth,
@@ -39,6 +42,6 @@ pub struct CacheUse {
     pub wanted_bytes: u64,
     /// How many produce requests the shard has answered.
     pub produced: u64,
-    /// All entries that the shard has appended in this time are in the cache.
+    /// How far back the cache reaches: it has all entries that were appended within this time.
     pub covers: Duration,
 }

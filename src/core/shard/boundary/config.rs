@@ -20,7 +20,7 @@ pub struct NodeAddress {
     pub node: NodeId,
     pub host: String,
     pub port: u16,
-    /// The random number of its data directory, or 0 if that isn't known.
+    /// The random id of the node's data directory, or 0 if that isn't known.
     pub directory: u128,
 }
 
@@ -33,7 +33,7 @@ pub struct ShardConfig {
     pub shards: u16,
     /// The number of groups that the cluster was formed with.
     pub groups: u32,
-    /// This node's room for more journals, as it was at the start.
+    /// How many journals this node's disk and memory allow, as measured at the start.
     pub room: Room,
     /// The cluster's id, as clients see it.
     pub cluster_id: String,
@@ -41,18 +41,18 @@ pub struct ShardConfig {
     pub formed: Vec<NodeId>,
     /// The nodes with known addresses, in ascending order, including this one.
     pub nodes: Vec<NodeAddress>,
-    /// Second addresses of nodes that may be somewhere else.
+    /// Alternative addresses, for nodes that may have moved. Dials try both addresses in turn.
     pub elsewhere: Vec<NodeAddress>,
-    /// The random number of this node's data directory. It tells the directory from others that
-    /// belonged to a node with the same id.
+    /// The random id of this node's data directory. It distinguishes the directory from others that
+    /// belonged to a node with the same node id.
     pub directory: u128,
     /// Where clients should connect to.
     pub endpoints: Endpoints,
     /// The zone or rack that this node is in. Empty if it has none.
     pub rack: String,
-    /// The random number of the backup that this node was restored from, or 0.
+    /// The random id of the backup that this node was restored from, or 0.
     pub origin: u64,
-    /// What `Output::RememberAges` has stored last, or what a restore has written.
+    /// The state that `Output::RememberAges` has stored last, or that a restore has written.
     pub ages: AgeNotes,
     /// The path of the data directory, for clients that ask for it.
     pub data_directory: String,
@@ -66,10 +66,10 @@ pub struct ShardConfig {
     pub journal_bytes: u64,
     /// The shard's share of the disk space that the data directory had or could get at the start.
     pub disk_bytes: u64,
-    /// How many keys one round of compaction can know.
+    /// How many record keys fit into the key map of one round of compaction.
     pub compaction_keys: usize,
-    /// How many items, such as partitions, one step of upkeep goes through. This is `STEP_ITEMS`,
-    /// except in tests.
+    /// How many items, such as partitions, one time slice of maintenance handles. This is
+    /// `STEP_ITEMS`, except in tests.
     pub step_items: usize,
     /// The state of the node's bucket. Unlike the other fields, it changes while the shard runs.
     pub bucket: BucketState,
@@ -84,15 +84,16 @@ pub struct ShardConfig {
     pub is_frozen: bool,
     /// Whether a topic is created when a client asks for one that doesn't exist.
     pub auto_create_topics: bool,
-    /// The number of partitions of a topic that is created without one.
+    /// The number of partitions of a topic whose creation doesn't specify a number.
     pub default_partitions: i32,
-    /// How long an empty consumer group waits for more members, unless the cluster has set that.
+    /// How long an empty consumer group waits for more members before its first rebalance, unless a
+    /// setting of the cluster overrides this.
     pub initial_rebalance_delay_ms: u32,
     /// The connection of a client that sends no request for this long is closed. `None` means
     /// never.
     pub connections_max_idle: Option<Duration>,
-    /// The settings of the cluster that the node was started with: by `--set`, a variable or its
-    /// file.
+    /// The cluster-wide settings that the node was started with, from `--set`, an environment
+    /// variable or the configuration file.
     pub first_settings: BTreeMap<String, String>,
     /// The epoch after which a transactional producer gets a new producer id.
     pub producer_epoch_max: i16,

@@ -5,8 +5,8 @@
 pub enum DiskUser {
     /// The writes that acknowledgements wait for.
     Journals,
-    /// Repairs of damaged entries, followers without which a group has no majority, and followers
-    /// that have long lost ground.
+    /// Repairs of damaged entries, and reads for urgent followers: those that the group needs for a
+    /// majority, and those that have kept falling behind for a long time.
     Repairs,
     /// Other replicas that catch up.
     Replicas,
@@ -17,7 +17,7 @@ pub enum DiskUser {
     /// Reads of the records that go to the bucket.
     Bucket,
     Backups,
-    /// Settling, compaction, and the zeros of new segments.
+    /// Settling, compaction, and the filling of new segments with zeros.
     Copies,
     Scrub,
 }

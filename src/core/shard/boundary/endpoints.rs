@@ -16,8 +16,8 @@ pub struct Endpoint {
     pub port: u16,
 }
 
-/// The endpoints of a node. There is at least one. At the first, other nodes look for it, unless
-/// they were told another address.
+/// The endpoints of a node, one for each listener. There is at least one. Other nodes connect to
+/// the first, unless they were given another address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoints(Vec<Endpoint>);
 

@@ -1,4 +1,4 @@
-//! Where partitions begin and end. Other nodes and the metrics use it.
+//! The first and last offsets of partitions, as they are reported to other nodes and the metrics.
 
 use hutong_protocol::model::ids::PartitionKey;
 
@@ -17,6 +17,6 @@ pub struct PartitionEnds {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EndsPart {
     pub ends: Vec<(PartitionKey, PartitionEnds)>,
-    /// The slot with which the next part begins. `None` if there are no more.
+    /// The partition slot at which the next request continues. `None` if this is the last part.
     pub next: Option<u32>,
 }

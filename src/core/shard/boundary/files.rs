@@ -12,7 +12,7 @@ pub enum GroupFile {
     Dense(DenseId),
 }
 
-/// Tells two files of one name apart, by inode, size and time of the last write.
+/// The inode, size and modification time of a file. They show if a file was changed or replaced.
 pub type Identity = [u64; 3];
 
 /// The files of a group.

@@ -19,7 +19,8 @@ use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::security::check::LoginResult;
 use hutong_protocol::security::names::TlsPeer;
 
-/// An event that the driver gives to a shard.
+/// An event that the driver gives to a shard. The *driver*, or *runtime*, is the code outside the
+/// core that does all I/O.
 #[derive(Debug)]
 pub enum Input {
     /// A client has connected from this address, to this listener. Or this node has connected to
@@ -48,7 +49,7 @@ pub enum Input {
     DialFailed { connection: ConnectionId, reason: String },
     /// A message from another shard of this node. Messages from the same shard arrive in order.
     FromShard { from: ShardId, message: ShardMessage },
-    /// `Output::WriteJournal` is done. The page is on disk, or the write has failed.
+    /// `Output::WriteJournal` is done. The buffer is on disk, or the write has failed.
     JournalWritten { group: RaftGroupId, write: WriteId, result: Result<(), IoFailure> },
     /// `Output::ReadJournal` is done.
     JournalRead { group: RaftGroupId, read: ReadId, result: Result<Page, IoFailure> },
@@ -56,11 +57,11 @@ pub enum Input {
     DenseRead { read: u64, result: Result<Page, IoFailure> },
     /// `Output::RunJob` is done.
     JobDone(Box<Report>),
-    /// `Output::Bucket` is done, or there is news of the bucket.
+    /// `Output::Bucket` is done, or the bucket's state has changed.
     Bucket(Box<BucketEvent>),
     /// The schema registry asks about its topic, or `Output::Schemas` is done.
     Schemas(Box<SchemaInput>),
-    /// `Output::WriteVote` is done. The page is on disk, or the write has failed.
+    /// `Output::WriteVote` is done. The buffer is on disk, or the write has failed.
     VoteWritten { group: RaftGroupId, result: Result<(), IoFailure> },
     /// `Output::CreateSegment` is done. The file is on disk with its header, zeros and name, or it
     /// couldn't be created.
@@ -75,7 +76,7 @@ pub enum Input {
     DirectoryMarked { level: FeatureLevel, result: Result<(), IoFailure> },
     /// `Output::MeasureDisk` is done. `space` is `None` if the system doesn't know the size.
     DiskMeasured { space: Option<DiskSpace> },
-    /// `Output::ReadFiles` is done. The result has the answer's bytes, or a sentence.
+    /// `Output::ReadFiles` is done. The result has the answer's bytes, or an error message.
     FilesRead { reply: ReplyTo, result: Result<Vec<u8>, String> },
     /// The node gives the shard more or less memory for its journal cache. That may happen at any
     /// time.

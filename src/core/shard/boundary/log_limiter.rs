@@ -1,4 +1,4 @@
-//! Keeps a fault that lasts from filling the log with one line.
+//! Rate-limits a log line, so that a lasting fault doesn't flood the log.
 
 use std::time::Duration;
 

@@ -48,7 +48,7 @@ pub enum ShardMessage {
     /// How much of each quota the sending shard's clients have used since the last such message.
     /// Use is measured as the time in which the quota's rate allows that much.
     QuotasSpent { spent: Vec<(u64, Duration)> },
-    /// The sender has had to do with transactions, for the first time.
+    /// The sending shard has handled a transaction for the first time.
     HasTransactions,
     /// For the first time, the sending shard has coordinated a transaction's offsets for a producer
     /// that may use librdkafka. Such a producer needs this node to stay in the list of brokers for
@@ -66,9 +66,9 @@ pub enum ShardMessage {
     NewerCatalog(CatalogMark),
     /// From shard 0: the state of the nodes has changed.
     Overview(Box<Overview>),
-    /// A group has other replicas in sync now.
+    /// The set of a group's in-sync replicas has changed.
     InSync(InSync),
-    /// A group's leader has told of other members, or of a later layout.
+    /// A group's leader has reported new members, or that it follows a newer layout.
     Members { group: RaftGroupId, told: MembersTold },
     /// To shard 0: the sizes of the groups that the sender leads.
     Report(ShardReport),
@@ -78,14 +78,15 @@ pub enum ShardMessage {
     Queues { group: RaftGroupId, message: Bytes },
     /// An encoded message about a move, for the leader of a group that runs on the receiver.
     Move { group: RaftGroupId, message: Bytes },
-    /// An encoded message about log starts, for the leader of a group that runs on the receiver.
+    /// An encoded question or answer about the log starts of new partitions, which a coordinator
+    /// needs for OffsetFetch. It is for the leader of a group that runs on the receiver.
     Starts { group: RaftGroupId, message: Bytes },
 }
 
 impl ShardMessage {
     /// Whether the message may be dropped if the receiving shard's mailbox is full. Messages about
     /// transactions, queues, moves and log starts may, since they are repeated until they are
-    /// answered. News of a newer catalog and reports of groups are repeated, too. A report of used
+    /// answered. Notices of a newer catalog and load reports are repeated, too. A report of used
     /// quota may be dropped because it would be outdated by the time it is read, and would throttle
     /// clients for no reason.
     pub fn may_be_dropped(&self) -> bool {

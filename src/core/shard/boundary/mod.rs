@@ -7,8 +7,8 @@
 //! - `cache`: the memory that a node gives a shard for its journal cache
 //! - `config`: the settings that a shard gets when it is created
 //! - `access`: the settings about security, and the result of a TLS handshake
-//! - `ages`: what a node stores between its starts to judge the age of records
-//! - `news`: what nodes tell each other about their catalogs, links and replicas
+//! - `ages`: what a node stores across restarts to measure the age of records
+//! - `news`: the gossip between nodes about their catalogs, links and replicas
 //! - `request_ids`: identify the client, node or shard that waits for an answer
 //! - `endpoints`: where clients reach a node, by listener
 //! - `ends`: where partitions begin and end, for other nodes and the metrics

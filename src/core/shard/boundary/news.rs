@@ -1,5 +1,5 @@
-//! The facts that nodes tell each other about their catalogs, links and replicas, and the overview
-//! that shard 0 makes of them for the other shards.
+//! The gossip that nodes exchange about their catalogs, links and replicas, and the overview that
+//! shard 0 derives from it for the other shards.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -22,7 +22,7 @@ pub struct CatalogMark {
 pub enum Staleness {
     #[default]
     Current,
-    /// The node only answers requests about the state of the nodes.
+    /// The catalog is stale, so the node only answers requests about the state of the nodes.
     OutOfDate,
     /// Users or ACLs may have changed, too, so the node answers no client.
     RightsOutOfDate,
@@ -70,7 +70,7 @@ pub struct ShardReport {
 /// The state of the nodes and of the links between them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Overview {
-    /// The other nodes of which there is recent news, from themselves or by way of a third node.
+    /// The other nodes whose gossip has arrived recently, directly or through a third node.
     pub running: BTreeSet<NodeId>,
     /// Each node that lacks a link, with the running nodes that it doesn't reach.
     pub unreached: BTreeMap<NodeId, Vec<NodeId>>,
@@ -88,7 +88,8 @@ impl Overview {
         self.unreached.get(&node).map_or(&[], Vec::as_slice)
     }
 
-    /// The nodes on a shortest way from one of this node's `neighbours` to the node `to`.
+    /// A shortest route from one of this node's `neighbours` to the node `to`, by breadth-first
+    /// search. The route includes both ends.
     pub fn way(&self, neighbours: &BTreeSet<NodeId>, to: NodeId) -> Option<Vec<NodeId>> {
         let mut ways =
             VecDeque::from_iter(self.running.intersection(neighbours).map(|node| vec![*node]));

@@ -48,9 +48,9 @@ pub enum Output {
     Dial { connection: ConnectionId, host: String, port: u16 },
     /// Send a message to another shard of this node.
     SendShard { to: ShardId, message: ShardMessage },
-    /// Write the whole page at byte `at` of the segment's file, and flush it to disk. A group has
+    /// Write the whole buffer at byte `at` of the segment's file, and flush it to disk. A group has
     /// up to `JOURNAL_WRITES_IN_FLIGHT_MAX` such writes in flight, which never overlap. In
-    /// addition, damaged entries are written again in their places (`WriteFor::Repair`), up to
+    /// addition, damaged entries are rewritten in place (`WriteFor::Repair`), up to
     /// `REPAIRS_IN_FLIGHT_MAX` at the same time.
     WriteJournal { group: RaftGroupId, write: WriteId, segment: SegmentId, at: u64, page: Page },
     /// Read `bytes` bytes at byte `at` of the segment's file. Both numbers are aligned, and the
@@ -68,9 +68,9 @@ pub enum Output {
     ReadDense { group: RaftGroupId, file: DenseId, read: u64, at: u64, bytes: usize },
     /// Delete a dense file. It does no harm if the file is back after a crash.
     RemoveDense { group: RaftGroupId, file: DenseId },
-    /// Do the steps of a job, away from the shard's thread. It gets an `Input::JobDone` for each
-    /// of its pieces, in their order, and a last one, unless the node stops. A group has one job of
-    /// each lane at a time.
+    /// Run a job on dense files, away from the shard's thread. It gets an `Input::JobDone` for each
+    /// of its output files, in their order, and a final one, unless the node stops. A group runs
+    /// one job at a time in each job slot.
     RunJob(Box<Job>),
     /// Send a request to the bucket, away from the shard's thread.
     Bucket(Box<BucketRequest>),
@@ -78,7 +78,7 @@ pub enum Output {
     Schemas(Box<SchemaOutput>),
     /// Make a job urgent, unless it is over. This must not overtake its `RunJob`.
     HurryJob { group: RaftGroupId, lane: Lane },
-    /// Write the page at byte `at` of the group's vote file, and flush it to disk. There is one
+    /// Write the buffer at byte `at` of the group's vote file, and flush it to disk. There is one
     /// such write at a time.
     WriteVote { group: RaftGroupId, at: u64, page: Page },
     /// Create the segment's file in its full size, with `header` at its start and zeros after that.
@@ -136,7 +136,7 @@ pub enum Output {
 pub enum ResponseSlice {
     /// Bytes that were made for this response.
     Bytes(Bytes),
-    /// The bytes from `start` to `end` of a journal page. They are sent without a copy.
+    /// The bytes from `start` to `end` of a journal buffer. They are sent without a copy.
     Page { page: Page, start: usize, end: usize },
 }
 

@@ -1,4 +1,4 @@
-//! Identifies who waits for an answer. Most code only passes these request ids on.
+//! The ids of requests that wait for an answer. Most code only passes these ids on.
 
 use hutong_protocol::duplex::Serial;
 use hutong_protocol::kafka::header::RequestHeader;
@@ -12,8 +12,8 @@ pub struct RequestId {
     pub sequence: u64,
 }
 
-/// All that is needed to answer a client's request. Handlers pass it on, and keep it while the
-/// request waits.
+/// The context of a client's request: all that is needed to answer it. Handlers pass it on, and
+/// keep it while the request waits.
 #[derive(Clone, Copy, Debug)]
 pub struct Ticket {
     pub id: RequestId,

@@ -1,5 +1,6 @@
-//! What a shard exchanges with the node's threads for schemas. The core knows no schema: it reads
-//! and appends the batches of the registry's topic, and hands over the batches to be checked.
+//! The messages between a shard and the node's schema threads. The core doesn't parse schemas. It
+//! reads and appends the batches of the registry's topic, and passes produced batches to those
+//! threads for validation.
 
 use bytes::Bytes;
 
@@ -10,8 +11,9 @@ use hutong_protocol::model::ids::{RaftGroupId, TopicId};
 /// An event from the threads for schemas.
 #[derive(Debug)]
 pub enum SchemaInput {
-    /// A request for the leader of a group, wherever that is. It must come to the shard that runs
-    /// the group, or would run it. It gets exactly one [`SchemaOutput::Answer`] with its number.
+    /// A request for the leader of a group, which may be on another node. It must be given to the
+    /// shard that runs the group, or would run it if this node held it. It gets exactly one
+    /// [`SchemaOutput::Answer`] with its number.
     Ask { number: u64, group: RaftGroupId, request: LogRequest },
     /// [`SchemaOutput::Check`] is done. There is a verdict for each batch, in their order.
     Checked { number: u64, verdicts: Vec<Verdict> },
@@ -32,8 +34,8 @@ pub enum SchemaOutput {
     },
 }
 
-/// A request about the registry's topic. Each answer to `Find` and `Read` has all that was
-/// acknowledged before the request was made.
+/// A request about the registry's topic. `Find` and `Read` are linearizable: the answer includes
+/// all that was acknowledged before the request was made.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogRequest {
     /// Asks the leader of group 0 where the topic is. With `create`, a missing one is made.
@@ -51,13 +53,13 @@ pub enum LogAnswer {
     Found(Option<RegistryTopic>),
     Read(LogPart),
     Appended,
-    /// The log ends elsewhere, so this request has appended nothing.
+    /// The log doesn't end at the expected offset, so nothing was appended.
     Overtaken,
     NoSpace,
     /// The registry may not write, for this reason.
     Refused(String),
-    /// There is no answer now, for this reason. The topic may be elsewhere by now. A batch may have
-    /// been appended, or still be on its way.
+    /// The request should be retried, for this reason. The topic may have moved. If the request was
+    /// an append, its batch may have been appended, or may still be.
     Retry(String),
 }
 
@@ -69,16 +71,17 @@ pub struct RegistryTopic {
     pub writer: Writer,
     /// See [`Catalog::restores`](crate::metadata::Catalog::restores).
     pub restores: u32,
-    /// Whether a topic of this name was ever promoted here, after a mirror or a restore.
+    /// Whether a topic of this name in this cluster was ever promoted from a read-only copy, after
+    /// a mirror or a restore.
     pub was_promoted: bool,
 }
 
-/// Who writes to the topic `_schemas`.
+/// The kind of writer that owns the topic `_schemas`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Writer {
     Registry,
     Mirror,
-    /// Clients, such as a registry of others.
+    /// Ordinary Kafka clients, such as an external schema registry.
     Clients,
 }
 
