@@ -1,5 +1,5 @@
-//! The bytes of the questions of `hutong cluster backup`, and of their answers. It asks a node for
-//! the files of a group, and all shards for a *cut*: their last committed entries.
+//! Encodes the requests of `hutong cluster backup`, and their answers. The command asks a node for
+//! the files of a group, and all shards for their commit indexes, to choose the backup point.
 
 use crate::packs::Span;
 use crate::shard::boundary::files::{FileQuestion, GroupFile, Identity, Listing};
@@ -137,7 +137,7 @@ impl GroupCut {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupPacks {
     pub group: RaftGroupId,
-    /// The last entry, committed or not.
+    /// The index of the leader's last entry, committed or not.
     pub appended: LogIndex,
     /// The cluster's owner id in the bucket. It is only set for group 0, which has the catalog.
     pub owner: Option<u64>,

@@ -1,29 +1,31 @@
-//! The *cut* of a backup of the cluster: the entries at which the journals end.
+//! Chooses the *backup point* of a cluster: a consistent cut, with one last entry for each journal.
 //!
 //! Shards are asked one after the other, so no two journals end at the same moment. A program
-//! writes its result to one group, gets the acknowledgement, and then commits an offset or accepts
-//! a record in another. A backup with that *progress* and without the result would lose the result
-//! for good. So each journal is cut twice, and `start/progress` leaves out the progress between the
-//! two places. Each of these rounds ends before the next begins:
+//! writes its result to one Raft group, gets the acknowledgement, and then commits an offset or
+//! accepts a queue's record in another. A backup with that consumer *progress* and without the
+//! result would lose the result for good. So two entries are chosen in each journal, and
+//! `start/progress` leaves out the progress between them. There are five rounds, and each ends
+//! before the next begins:
 //!
-//! 1. The leaders tell their committed entries. Progress counts up to there.
-//! 2. They tell their last entries, and are asked until they have committed these.
+//! 1. The leaders report their commit indexes. The backup keeps the progress up to there.
+//! 2. The leaders report their last entries, and are polled until they have committed these.
 //! 3. The shards stop clients from ending transactions.
-//! 4. The leaders tell their committed entries again. The journals end there. The group with the
-//!    topic `_schemas` is asked once more, after all others.
+//! 4. The leaders report their commit indexes again. The backup's journals end there. The group
+//!    with the topic `_schemas` is asked once more, after all others.
 //! 5. Transactions may end again. A majority of each group confirms that its term is the same.
 //!
-//! Progress that counts was committed before round 1 ended. A result that was acknowledged before
-//! it, at any level, was appended by then. Round 5 shows that no other leader can have done that,
-//! except an earlier one. So the result is among the entries of round 2, unless the cluster itself
-//! has lost it, and the journal of round 4 has it. No clock takes part in this argument.
+//! Progress that is kept was committed before round 1 ended. A result that was acknowledged before
+//! that progress, at any ack level, was appended by then. Round 5 shows that the leader who
+//! appended it was the one that was asked, or an earlier one. So the result is among the entries of
+//! round 2, unless the cluster itself has lost it, and the journal of round 4 has it. This argument
+//! doesn't rely on clocks.
 //!
 //! A transaction that a journal of round 4 knows as committed was ended before round 3 was over.
 //! Its records and offsets were committed before that, so round 4 finds them all.
 //!
 //! A schema was committed before a producer got its id. So if a record is in the backup, its schema
-//! is too. That group may then have records of a topic that is newer than the backup's catalog, and
-//! the backup drops those.
+//! is too. Since the group with `_schemas` is asked last, it may have records of a topic that is
+//! newer than the backup's catalog. The backup drops those records.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -46,7 +48,8 @@ pub type Indexes = BTreeMap<RaftGroupId, LogIndex>;
 pub trait Shards {
     fn count(&self) -> usize;
 
-    /// The answer to [`Visit::Cut`](super::visit::Visit::Cut), if one comes.
+    /// Asks a shard for the state of its groups ([`Visit::Cut`](super::visit::Visit::Cut)). `None`
+    /// if no answer comes.
     fn ask(&mut self, shard: usize, hold_ms: u32) -> Option<Vec<GroupCut>>;
 
     /// The answer to [`Visit::SchemasCut`](super::visit::Visit::SchemasCut), if one comes.
@@ -55,12 +58,12 @@ pub trait Shards {
     /// The last entry of each leader, committed or not.
     fn appended(&mut self) -> Result<Indexes, String>;
 
-    /// Lets this time pass, and then reads a steady clock.
+    /// Sleeps for `pause`, and then reads a monotonic clock.
     fn time_after(&mut self, pause: Duration) -> Duration;
 }
 
-/// The two entries at which a backup cuts each journal: the last one whose consumer progress is
-/// kept, and the last one at all.
+/// A backup point. It has two entries for each journal: the last one whose consumer progress is
+/// kept (`progress`), and the last one that the backup contains (`ends`).
 #[derive(Debug)]
 pub struct Cut {
     pub progress: Indexes,
@@ -80,10 +83,10 @@ impl Cut {
         self.ends.iter().all(|(group, end)| self.progress.get(group) == Some(&end.committed))
     }
 
-    /// Cuts these groups.
+    /// Chooses the backup point of these groups, by the five rounds that the file's comment lists.
     ///
     /// # Errors
-    /// Why it must be tried again.
+    /// Why no consistent point was found. The caller should try again.
     pub fn make(shards: &mut dyn Shards, groups: &[RaftGroupId]) -> Result<Cut, String> {
         let all = Round { answers: (0..shards.count()).map(|shard| (shard, Vec::new())).collect() };
         let mut first = all.again(shards, 0);
@@ -133,7 +136,7 @@ impl Round {
         Round { answers: told.collect() }
     }
 
-    /// Asks until the leaders have committed all that they have now.
+    /// Polls the shards until each leader has committed all entries that it has appended by now.
     fn until_committed(
         mut self,
         shards: &mut dyn Shards,
@@ -168,7 +171,7 @@ impl Round {
     }
 }
 
-/// Says that a group can't be backed up.
+/// The error message for a group that can't be backed up because no leader answers.
 pub fn leaderless(group: RaftGroupId) -> String {
     format!("group {group} has no leader that answers")
 }

@@ -1,4 +1,5 @@
-//! Decides which shards of other nodes this shard dials, and when.
+//! Decides which shards of other nodes this shard dials, and when. Failed dials are retried with
+//! exponential backoff.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

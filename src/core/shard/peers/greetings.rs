@@ -1,9 +1,9 @@
 //! Dials nodes that should have dialed this one.
 //!
 //! Of two nodes, the one with the lower id dials, at the address that it was given for the other.
-//! If the other node runs elsewhere, or another process uses its id, it would wait forever, and
-//! nobody would report why. So a node that misses another one for a while dials it itself. Either
-//! they agree then, or both sides learn the reason.
+//! If the other node runs at a different address, or another process uses its id, that node would
+//! wait forever, and no log would say why. So a node that hasn't been dialed for a while dials the
+//! missing node itself. Either the handshake succeeds, or both sides learn the reason.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -14,9 +14,9 @@ use hutong_protocol::model::ids::{ConnectionId, NodeId, ShardId, shard_of_group}
 use hutong_protocol::model::release::{PEER_PROTOCOL_OLDEST, Release};
 use hutong_protocol::model::time::Time;
 
-/// The payload of a request that tests a new link with more bytes than a jumbo frame holds. With a
-/// wrong MTU on the way, a link passes hellos and heartbeats, and stalls at the first record. This
-/// request makes it stall at once, so that it never looks sound.
+/// The payload of a request that probes a new link's MTU, with more bytes than a jumbo frame holds.
+/// With a wrong MTU on the path, a link passes hellos and heartbeats, and stalls at the first
+/// record. This request makes it stall at once, so that it never looks healthy.
 static PROBE: [u8; 10_000] = [0; 10_000];
 
 /// The refusal if a dialed address belongs to another shard than expected.
@@ -56,9 +56,9 @@ pub fn own_hello(config: &ShardConfig) -> Hello {
 }
 
 impl Peers {
-    /// Makes sure that this node dials all shards of `node` that run groups of this shard, or would
-    /// run them. The members of a group change, and a former member must be told that it is one no
-    /// longer.
+    /// Makes sure that this node dials each shard of `node` that runs a group of this shard, or
+    /// would run it as a member. Non-members count, too, since a former member must be told of its
+    /// removal.
     pub(super) fn plan(&mut self, node: NodeId, now: Time) {
         if self.hello.node >= node {
             return;

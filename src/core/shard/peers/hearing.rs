@@ -42,13 +42,13 @@ pub enum PeerEvent {
     Where { group: RaftGroupId, reply: ReplyTo },
     /// Another member of a group can't write to its disk now.
     Unfit { node: NodeId, group: RaftGroupId, is_full: bool },
-    /// Another node shuts down in order, so it can leave the list of brokers at once.
+    /// Another node announces a clean shutdown, so it can leave the list of brokers at once.
     Leaves { node: NodeId },
     /// A node tells its time of day.
     Clock { node: NodeId, says: Wallclock },
-    /// A node's retention spares these restored partitions.
+    /// Another node reports restored partitions, which time-based retention skips for a while.
     Spared(Spared),
-    /// A node's description of its catalog, its links and the groups that it leads.
+    /// A node's gossip about its catalog, its links and the groups that it leads.
     News(Box<News>),
     /// The version of another node's catalog.
     Catalog(CatalogMark),
@@ -65,13 +65,14 @@ pub enum PeerEvent {
     AsksMembers { group: RaftGroupId, reply: ReplyTo },
     /// The members of a group, as its leader reports them.
     Members { group: RaftGroupId, told: MembersTold },
-    /// Another node asks how far the members of a group are that this node leads.
+    /// Another node asks for the replication progress of a group that this node leads, to answer a
+    /// DescribeQuorum request.
     AsksQuorum { group: RaftGroupId, reply: ReplyTo },
-    /// A leader's description of its group. It is empty if that node doesn't lead or can't answer.
+    /// A leader's answer to `AsksQuorum`. It is empty if that node doesn't lead or can't answer.
     Quorum { request: u64, told: Bytes },
     /// Another node asks whether an AlterConfigs request would delete records of a group.
     AsksLosses { question: Bytes, reply: ReplyTo },
-    /// A leader's answer to that question. It is empty if the leader can't answer.
+    /// A leader's answer to `AsksLosses`. It is empty if the leader can't answer.
     Losses { number: u64, answer: Bytes },
     /// Another node's schema registry asks the leader of a group about its topic.
     AsksSchemas { group: RaftGroupId, request: Bytes, reply: ReplyTo },
@@ -81,7 +82,7 @@ pub enum PeerEvent {
     AsksLayout { reply: ReplyTo },
     /// A newer layout, from a node that follows it.
     Layout(Box<Layout>),
-    /// A request from a visitor: a tool, or a node that isn't part of the cluster yet.
+    /// An admin call from a tool, or from a node that isn't part of the cluster yet.
     Visit { visit: Visit, reply: ReplyTo },
     /// A node leads a group and is ready to serve its clients.
     Leads { node: NodeId, group: RaftGroupId, term: Term },
@@ -110,7 +111,8 @@ pub enum PeerEvent {
     Queues { group: RaftGroupId, message: Bytes },
     /// A message about a move, for the leader of a group.
     Move { group: RaftGroupId, message: Bytes },
-    /// A message about log starts, for the leader of a group.
+    /// A coordinator's question about the log starts of new partitions, or the answer to one, for
+    /// the leader of a group.
     Starts { group: RaftGroupId, message: Bytes },
     /// The cluster is about to rise to this level, and this node must mark its data directory for
     /// it.
@@ -120,11 +122,11 @@ pub enum PeerEvent {
     /// Another node's data directory is marked for a later level. This node must try to mark its
     /// own directory for that level before it talks to the other one.
     MustMark { level: FeatureLevel },
-    /// This node has lost its data directory, and must stop.
+    /// The cluster knows this node by another data directory, which is lost. The node must stop.
     Lost { reason: String },
     /// A connection was closed because it lacks the right for this action.
     Denied { connection: ConnectionId, action: String, why: String },
-    /// A node that was logged as gone has passed the handshake.
+    /// A node that was logged as unreachable has passed the handshake again.
     Back(NodeId),
     /// A line for the log.
     Note(String),
@@ -302,8 +304,8 @@ impl Peers {
         Ok(())
     }
 
-    /// Reports that a request to the node `from` will get no answer, if its sender doesn't repeat
-    /// it by itself.
+    /// Handles a request to the node `from` that will get no answer: reports an empty answer to the
+    /// code that waits for one. Requests that their senders retry anyway are ignored.
     pub(super) fn on_unanswered(&mut self, from: NodeId, asked: Asked) {
         match asked {
             Asked::Propose { proposal } => {

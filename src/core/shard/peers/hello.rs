@@ -14,9 +14,9 @@ use hutong_protocol::limits::{RACK_BYTES_MAX, SHARDS_MAX};
 use hutong_protocol::model::ids::{NodeId, ShardId};
 use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL_OLDEST, Release};
 
-/// The node id in the hello of a tool, or of a node that hasn't joined or isn't open yet. Such a
-/// sender may only send a `Visit`, ask about journals and the layout, and offer entries for damaged
-/// ones.
+/// The node id in the hello of an *admin client*: a tool, or a node that hasn't joined or hasn't
+/// opened its journals yet. Such a sender may only send a `Visit`, ask about journals and the
+/// layout, and offer intact copies of damaged entries.
 pub const VISITOR: NodeId = NodeId(u32::MAX);
 
 /// The identity of one side of a connection, and the settings that must be equal in the whole
@@ -31,8 +31,8 @@ pub struct Hello {
     /// A random number of this process. It tells a restarted node from a second process with the
     /// same id.
     pub incarnation: u64,
-    /// A random number of the data directory. If the directory was wiped, the node has lost its
-    /// votes, and this number shows that.
+    /// The random id of the data directory. A new id shows that the directory was wiped, and so
+    /// that the node has lost its Raft votes.
     pub directory: u128,
     /// The number of the node's shards.
     pub shards: u16,
@@ -50,11 +50,11 @@ pub struct Hello {
     pub levels: FeatureLevels,
     /// The node's rack. It is empty if the node has none.
     pub rack: String,
-    /// The random number of the backup that the node was restored from, or 0.
+    /// The random id of the backup that the node was restored from, or 0.
     pub origin: u64,
 }
 
-/// The cluster levels that a node knows.
+/// The feature levels that a node reports in its hello.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FeatureLevels {
     /// The newest cluster level that the node's program supports.
@@ -69,7 +69,7 @@ pub struct FeatureLevels {
 }
 
 impl FeatureLevels {
-    /// The levels in a hello that tells none, such as a visitor's.
+    /// The levels in a hello that doesn't report any, such as an admin client's.
     pub const UNNAMED: FeatureLevels = FeatureLevels {
         known: UNNAMED_LEVEL,
         formed: UNNAMED_LEVEL,
@@ -132,8 +132,9 @@ impl Hello {
         out.extend(self.origin.to_le_bytes());
     }
 
-    /// Of a hello in a later version, only the known fields are read. New fields come last. Of one
-    /// that is too old, only the start is read, so that its refusal can name the node.
+    /// Decodes a hello. If its version is newer than this release's, only the known fields are
+    /// read, since new fields come last. If its version is too old, only the first fields are read,
+    /// so that the refusal can name the node.
     pub(super) fn decode(bytes: &[u8]) -> Result<Hello, NotUnderstood> {
         let mut reader = PeerFields::new(bytes);
         let version = reader.u16()?;
@@ -335,7 +336,7 @@ pub(super) mod tests {
 pub struct Refusal {
     /// The reason, for the log of both nodes.
     pub why: String,
-    /// The cluster knows the refused node with another data directory.
+    /// Whether the reason is that the cluster knows the refused node by another data directory.
     pub is_lost: bool,
     /// The newest version of the peer protocol that the refusing node speaks, or 0 if it
     /// doesn't tell.

@@ -4,10 +4,10 @@
 //! version of the protocol that has it. That version must be newer than those of all releases
 //! (`PEER_PROTOCOL` in `model/release`).
 //!
-//! From there, the compiler names each place that must know the request: its fields and bytes in
-//! `wire`, and what a shard does with it in `hearing`. Tests ask for an example of its bytes
-//! (`kinds/tests`) and for its line in `docs/dev/peer-protocol.md`. Nodes that aren't open yet
-//! refuse it, unless it is a question about journals (`repair_wire`).
+//! The compiler then points to each place that must handle the request: its fields and encoding in
+//! `wire`, and what a shard does with it in `hearing`. Tests require an example of its bytes
+//! (`kinds/tests`) and a line in `docs/dev/peer-protocol.md`. Nodes that haven't opened their
+//! journals yet refuse the request, unless it is a question about journals (`repair_wire`).
 //!
 //! `Request::Hello` and `Request::Visit` aren't in the list. They begin with magic bytes in place
 //! of a number.
@@ -31,7 +31,7 @@ pub(crate) enum Senders {
 pub enum Answer {
     /// The answer has the data that the request asks for.
     Full,
-    /// No bytes, because the request only tells something.
+    /// The answer is empty, because the request is only a notification.
     Empty,
     /// No answer is sent, because the sender closes the connection.
     Missing,

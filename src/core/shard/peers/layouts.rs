@@ -15,12 +15,13 @@ use crate::shard::peers::wire::{self, Request};
 use hutong_protocol::model::ids::{ConnectionId, NodeId};
 use hutong_protocol::model::time::Time;
 
-/// A node that has sent nothing for this long gets a request, so that it answers.
+/// A node that has sent nothing for this long is pinged with a request, to see that it still runs.
 const QUIET: Duration = Duration::from_millis(150);
 
 impl Peers {
-    /// Refuses a proposed layout while the cluster is below the floor. Returns whether it has done
-    /// that. The answer to a proposal has no room for a reason, so the reason is logged.
+    /// Refuses a proposed layout while the cluster's feature level is below the floor. Returns
+    /// whether it has refused. The answer to a proposal has no field for a reason, so the reason is
+    /// logged.
     pub(super) fn refuses_layout(&mut self, from: NodeId, command: &[u8], reply: ReplyTo) -> bool {
         let Some(why) = below_floor(self.hello.node, self.hello.levels.current) else {
             return false;

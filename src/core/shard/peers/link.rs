@@ -1,4 +1,5 @@
-//! One connection to a shard of another node, from its first byte to its last.
+//! One connection to a shard of another node: its handshake state, its requests that wait for an
+//! answer, and its unsent bytes.
 
 use std::time::Duration;
 
@@ -18,7 +19,7 @@ use hutong_protocol::model::time::Time;
 const SMALL_FRAME_BYTES: usize = 256;
 
 /// A connection is closed if the other side owes an answer and has sent nothing for this long. It
-/// is also closed if no further request has fitted for this long because an answer is missing.
+/// is also closed if an unanswered request has kept the window of requests full for this long.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 
 /// A link that has been silent for this long is taken to be down, though it is closed only later.
@@ -31,7 +32,7 @@ pub enum Asked {
     Raft {
         group: RaftGroupId,
     },
-    /// The request only told something. Its answer is empty.
+    /// The request is only a notification, so its answer is empty.
     Nothing,
     Layout,
     Mark,
@@ -80,7 +81,8 @@ pub enum Asked {
         to: NodeId,
         asked: Box<Asked>,
     },
-    /// A request that this node relays. The other side `is_last` if the request is meant for it.
+    /// Another node's request that this node relays. `is_last` says whether the other side of this
+    /// link is the request's destination.
     Relayed {
         reply: ReplyTo,
         is_last: bool,
@@ -112,14 +114,15 @@ pub struct Link {
     pub dialed: Option<RemoteShard>,
     /// The shard at the other end, once the handshake is done.
     pub peer: Option<Peer>,
-    /// The other side has sent more than its hello, so it has accepted this node.
+    /// Whether the other side has accepted this node. Any request after its hello shows that.
     pub has_accepted: bool,
-    /// The epoch of the layout that the other side follows. It is 0 once that layout was requested.
+    /// The epoch of the layout that the other side follows. It is reset to 0 when that layout is
+    /// requested, so that it is only requested once.
     pub epoch: u64,
     /// The last layout epoch that was sent to the other side.
     pub told_epoch: u64,
-    /// The newest protocol version of the other side, if that is a tool. A tool may ask about
-    /// journals.
+    /// The newest protocol version of the other side, if that is an admin client and not a node. An
+    /// admin client may ask about journals.
     pub visitor: Option<u16>,
     /// The rights of the other side, as long as it isn't known to be a node of the cluster.
     pub trust: Trust,
@@ -132,9 +135,9 @@ pub struct Link {
     pub is_probing: bool,
     /// When to close the connection, if its node was removed from the cluster.
     pub leaves_at: Option<Time>,
-    /// Since when at least one answer has been missing.
+    /// Since when at least one request has been unanswered.
     waits_since: Option<Time>,
-    /// Since when no further request has fitted because an answer is missing.
+    /// Since when the window of unanswered requests has been full, so that no more can be sent.
     full_since: Option<Time>,
     /// The bytes that are sent at the end of the turn. `tail` collects small frames, which follow
     /// the `parts`.
@@ -215,12 +218,12 @@ impl Link {
         })
     }
 
-    /// Whether this link has passed a large packet, and something has arrived on it lately.
+    /// Whether this link has passed the MTU probe, and data has arrived on it lately.
     pub(crate) fn works(&self, now: Time) -> bool {
         !self.is_probing && now.since(self.last_heard) < DOWN_AFTER
     }
 
-    /// Whether the socket is so far behind that no further requests are sent for now.
+    /// Whether so many bytes wait for the socket that no further requests are sent for now.
     pub(crate) fn is_choked(&self) -> bool {
         self.unsent_bytes > self.unsent_bytes_max
     }

@@ -1,4 +1,5 @@
-//! The bytes of the groups' loads, and of the cluster's supply of groups, for `hutong cluster`.
+//! Encodes the groups' loads for `hutong cluster`, and whether the cluster has enough groups for
+//! its shards.
 
 use crate::metadata::layout::growth::Supply;
 use crate::metadata::layout::loads::{GroupLoad, Loads};

@@ -1,11 +1,11 @@
 //! Connections to the shards of other nodes, and the messages on them.
 //!
-//! Each shard has its own connection to each shard of another node that runs groups of this shard,
-//! or would run them. The members of a group change, and a former member may not know yet that it
-//! is one no longer, so it must be told.
+//! Each shard has its own connection to each shard of another node that runs one of the same Raft
+//! groups, or would run it if that node were a member. Non-members are connected, too, because the
+//! members of a group change, and a former member must be told of its removal.
 //!
-//! Of two nodes, the one with the lower id dials. It retries forever, with growing pauses. The
-//! other node dials only if it misses that connection (`greetings`).
+//! Of two nodes, the one with the lower id dials. It retries forever, with exponential backoff. The
+//! other node dials only if that connection stays missing (`greetings`).
 //!
 //! Both sides begin with a hello. A node refuses the other one, with a reason, if that belongs to
 //! another cluster, has other fixed settings, or speaks no common protocol version. After the
@@ -13,26 +13,28 @@
 //! answers.
 //!
 //! - `kinds`: the list of all requests between nodes. A new request begins with a line here
-//! - `wire`: the bytes of the messages between nodes
+//! - `wire`: encodes and decodes the messages between nodes
 //! - `fields`: the fields that many messages have
-//! - `snapshot_wire`, `repair_wire`, `settled_wire`: the bytes of messages about snapshots, and of
-//!   questions about journals and settled records
-//! - `schema_wire`: the bytes of the requests about the schema registry's topic
-//! - `news_wire`: a node's news about itself, and its bytes
-//! - `visit`, `visit_answers`: the bytes of requests from tools and from nodes that want to join
-//! - `loads_wire`: the bytes of the groups' loads, for tools
-//! - `backup_wire`: the bytes of a backup's questions about files and committed entries
-//! - `cut`: the order of the questions by which a backup finds the ends of its journals
-//! - `pulse`: a shard's traffic and latencies for the web UI, and their bytes
+//! - `snapshot_wire`, `repair_wire`, `settled_wire`: the encoding of messages about snapshots,
+//!   about journal entries and about settled records
+//! - `schema_wire`: the encoding of the requests about the schema registry's topic
+//! - `news_wire`: a node's gossip about itself, and its encoding
+//! - `visit`, `visit_answers`: the encoding of admin calls, which come from tools and from nodes
+//!   that want to join, and of their answers
+//! - `loads_wire`: the encoding of the groups' loads, for tools
+//! - `backup_wire`: the encoding of a backup's requests for files and commit indexes
+//! - `cut`: the protocol by which a backup finds a consistent backup point in all journals
+//! - `pulse`: a shard's statistics of traffic and latencies for the web UI, and their encoding
 //! - `link`: one connection
 //! - `dials`: decides which shards of other nodes this shard dials, and when
 //! - `greetings`: dials nodes that should have dialed this one
 //! - `hello`: the first message of each side, and the refusal that may answer it
 //! - `handshake`: checks who the other node is, and which protocol version both nodes speak
-//! - `trust`: the right that each request needs
+//! - `trust`: the permission that each request needs
 //! - `refusal`: why two nodes refuse to work together
-//! - `speaking`, `hearing`: the requests to other nodes, and the requests from them
-//! - `relay`: takes requests around failed links, by way of other nodes
+//! - `speaking`: sends requests to other nodes
+//! - `hearing`: receives the requests and answers of other nodes
+//! - `relay`: routes requests around failed links, through other nodes
 //! - `layouts`: asks other nodes for newer layouts, and refuses proposed ones below the floor
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -83,11 +85,12 @@ pub mod wire;
 
 pub use hearing::PeerEvent;
 
-/// A node that was heard from within this time still runs. Silent nodes are made to answer more
-/// often than that.
+/// A node that was heard from within this time counts as running. Idle links are pinged more often
+/// than that (`compare_layouts`).
 const ALIVE: Duration = Duration::from_millis(600);
 
-/// How long a removed node stays connected. It asks for news several times a second.
+/// How long a removed node stays connected, so that it can learn which groups it has left. It asks
+/// about them several times a second.
 const FAREWELL: Duration = Duration::from_secs(10);
 
 /// The connections of this shard to shards of other nodes.
@@ -99,9 +102,9 @@ pub struct Peers {
     members: BTreeSet<NodeId>,
     /// The known addresses of the other nodes.
     addresses: BTreeMap<NodeId, NodeAddress>,
-    /// Second addresses, where some nodes may be as well.
+    /// Alternative addresses, for nodes that may have moved. Dials try both addresses in turn.
     elsewhere: BTreeMap<NodeId, NodeAddress>,
-    /// The random number of each node's data directory, as far as the cluster knows it.
+    /// The random id of each node's data directory, as far as the cluster knows it.
     directories: BTreeMap<NodeId, u128>,
     /// The number of shards and the rack of each node, from its hello.
     facts: BTreeMap<NodeId, NodeFacts>,
@@ -264,7 +267,7 @@ impl Peers {
     /// A dialed connection is open. Sends the hello.
     pub(crate) fn on_opened(&mut self, connection: ConnectionId, now: Time) {
         let Some(place) = self.dials.opened(connection) else {
-            // The shard doesn't need to be dialed any more.
+            // The remote shard stopped being needed while the dial was under way.
             return self.closing.push((connection, Vec::new()));
         };
         let mut link = Link::new(Some(place), self.unsent_bytes_max, now);
@@ -356,7 +359,7 @@ impl Peers {
         self.is_up(node).then_some((facts.shards, facts.rack.as_str()))
     }
 
-    /// Whether a connection is that of a tool which doesn't speak this version of the protocol.
+    /// Whether a connection is that of an admin client whose protocol is older than `version`.
     pub(crate) fn is_visitor_before(&self, connection: ConnectionId, version: u16) -> bool {
         let visitor = self.links.get(&connection).and_then(|link| link.visitor);
         visitor.is_some_and(|speaks| speaks < version)
@@ -375,12 +378,13 @@ impl Peers {
         *marked = level.max(*marked);
     }
 
-    /// This node's data directory couldn't be marked. Returns whether that is news.
+    /// Notes that this node's data directory couldn't be marked for a feature level. Returns false
+    /// if the previous attempt had failed, too.
     pub(crate) fn mark_failed(&mut self) -> bool {
         !std::mem::replace(&mut self.mark_fails, true)
     }
 
-    /// The cluster is at this level, so all data directories are marked for it.
+    /// Notes the cluster's feature level for future hellos. All data directories are marked for it.
     pub(crate) fn at_level(&mut self, level: FeatureLevel) {
         let levels = &mut self.hello.levels;
         levels.marked = level.max(levels.marked);
@@ -392,7 +396,7 @@ impl Peers {
         self.up.keys().any(|place| place.node == node)
     }
 
-    /// The connected nodes that have accepted this one, with the random numbers of their data
+    /// The connected nodes that have accepted this one, with the random ids of their data
     /// directories.
     pub(crate) fn seen_directories(&self) -> impl Iterator<Item = (NodeId, u128)> {
         let links = self.up.values().filter_map(|connection| self.links.get(connection));
@@ -433,7 +437,7 @@ impl Peers {
         links.map(|link| link.last_heard).max()
     }
 
-    /// Whether something has come lately from the shard of a node that runs this group.
+    /// Whether the link to the shard of `node` that runs this group works: data has arrived lately.
     pub(crate) fn hears(&self, node: NodeId, group: RaftGroupId, now: Time) -> bool {
         let connection = self.up.get(&self.place_of(node, group));
         let link = connection.and_then(|connection| self.links.get(connection));
@@ -527,7 +531,7 @@ impl Peers {
         self.up.keys().copied().filter(move |place| place.node == node)
     }
 
-    /// Whether a connection's socket is so far behind that it gets nothing large now.
+    /// Whether so much data waits for a connection's socket that no large message should be added.
     pub(crate) fn is_choked(&self, connection: ConnectionId) -> bool {
         self.links.get(&connection).is_none_or(Link::is_choked)
     }

@@ -1,4 +1,4 @@
-//! The news that each node sends about itself twice a second, and its bytes.
+//! The gossip that each node sends about itself twice a second, and its encoding.
 
 use crate::metadata::layout::growth::Room;
 use crate::metadata::layout::loads::PartitionLoad;
@@ -15,11 +15,11 @@ use hutong_protocol::model::position::Position;
 /// Stands for a number of journals that isn't limited.
 const NO_LIMIT: u16 = u16::MAX;
 
-/// A node's description of itself. Third nodes pass it on where a link is down.
+/// A node's gossip: its description of itself. Third nodes forward it where a link is down.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct News {
     pub node: NodeId,
-    /// For how many milliseconds third nodes have held this news.
+    /// The age of this gossip in milliseconds. It is 0 unless third nodes have forwarded it.
     pub age_ms: u32,
     /// The version of the node's catalog. `None` while the node starts.
     pub catalog: Option<CatalogMark>,
@@ -28,8 +28,8 @@ pub struct News {
     pub hears: Vec<NodeId>,
     /// The groups that this node leads, with their replicas that are in sync.
     pub leads: Vec<InSync>,
-    /// The node's shards, rack and endpoints, as in its hello, which the receiver may never have
-    /// seen.
+    /// The node's number of shards. It is repeated from the hello, like the rack and the endpoints,
+    /// because a receiver without a link to the node has never seen that hello.
     pub shards: u16,
     pub rack: String,
     pub endpoints: Endpoints,

@@ -1,17 +1,16 @@
-//! A shard's *pulse*: the few numbers of it that the web UI of any node shows, and their bytes.
+//! The statistics of a shard that the web UI of any node shows, and their encoding.
 
 use crate::shard::peers::fields::{NotUnderstood, PeerFields, PeerReads, put_text};
 use hutong_protocol::model::time::Wallclock;
 
-/// The stages of a produce request whose durations the web UI shows. The first three add up to the
-/// last.
+/// The stages of a produce request whose durations the web UI shows. "total" spans the other three.
 pub const STAGES: [&str; 4] = ["queue", "flush", "commit", "total"];
 /// How many histogram buckets a stage has. Bucket n ends at 2^(n/4) µs, so the last one ends at
 /// over a minute.
 pub(crate) const BUCKETS: usize = 105;
 /// How many moves of the balancer a shard remembers.
 pub(crate) const BALANCER_MOVES_MAX: usize = 64;
-/// The first word of each move that names a topic.
+/// The first word of a move's description if a partition was moved. Only those name a topic.
 const PARTITION: &str = "partition";
 
 /// A leader or a partition that the balancer has moved, in words for operators.
@@ -19,7 +18,7 @@ const PARTITION: &str = "partition";
 pub struct BalancerMove {
     pub at: Wallclock,
     pub what: String,
-    /// From where to where.
+    /// The source and the destination, such as "from node 1 to node 2".
     pub way: String,
     pub why: String,
 }
@@ -30,7 +29,7 @@ impl BalancerMove {
         format!("{PARTITION} {partition} of topic {topic}")
     }
 
-    /// Takes out the name of the topic, if a partition was moved.
+    /// Removes the topic's name from the description, if a partition was moved.
     pub fn hide_topic(&mut self) {
         if self.what.starts_with(PARTITION) {
             self.what = format!("a {PARTITION}");
@@ -38,7 +37,7 @@ impl BalancerMove {
     }
 }
 
-/// The numbers of a shard, or the sums of several. Counters begin at the start of the process.
+/// The statistics of a shard, or the sums of several. Counters begin at the start of the process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pulse {
     pub connections: u64,
@@ -77,14 +76,14 @@ impl Pulse {
         (((nanos as f64 / 1000.0).log2() * 4.0).ceil() as usize).min(BUCKETS - 1)
     }
 
-    /// The numbers that an encoded pulse begins with, in the order of their bytes.
+    /// The numbers that the encoding begins with, in their order there.
     fn numbers(&mut self) -> impl Iterator<Item = &mut u64> {
         let traffic = [&mut self.connections, &mut self.produced_bytes, &mut self.fetched_bytes];
         let groups = [&mut self.groups, &mut self.groups_led, &mut self.groups_full];
         traffic.into_iter().chain(groups).chain(self.stages.as_flattened_mut())
     }
 
-    /// Adds another shard.
+    /// Adds the statistics of another shard.
     pub fn add(&mut self, mut other: Pulse) {
         for (sum, more) in self.numbers().zip(other.numbers()) {
             *sum = sum.saturating_add(*more);
@@ -105,7 +104,7 @@ impl Pulse {
         out
     }
 
-    /// Reads a pulse. A later release may send more numbers, which are skipped.
+    /// Decodes a shard's statistics. A later release may send more numbers, which are skipped.
     ///
     /// # Errors
     /// If there are too few bytes.

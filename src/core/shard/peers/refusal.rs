@@ -12,10 +12,12 @@ use hutong_protocol::model::time::Time;
 
 pub use crate::shard::peers::hello::Refusal;
 
-/// Anyone who connects may claim any node id, so the number of remembered reasons is limited.
+/// How many reasons for refusals are remembered. The limit is needed because any process that
+/// connects may claim any node id.
 const REFUSED_MAX: usize = 2 * NODES_MAX;
 
-/// Part of a refusal that keeps a node from founding a cluster. Nodes look for these words.
+/// Part of the text of the refusal that keeps a node from founding an existing cluster again. The
+/// refused node recognizes the refusal by these words.
 const FOUNDS_AGAIN: &str = "which was started as a founder of one with that id";
 
 /// Why nodes were refused, or have refused this one, since they were last connected.
@@ -27,7 +29,7 @@ pub(crate) fn common_version(own: &Hello, other: &Hello) -> Option<u16> {
     (version >= own.oldest.max(other.oldest)).then_some(version)
 }
 
-/// Why this program can't work with `who`, if the newest version that it `speaks` is too old.
+/// The error message for the node `who`, if its newest protocol version (`speaks`) is too old.
 fn too_old(who: &str, speaks: u16) -> Option<String> {
     let previous = FeatureLevel::FLOOR.release();
     (speaks < PEER_PROTOCOL_OLDEST).then(|| {
@@ -39,8 +41,8 @@ fn too_old(who: &str, speaks: u16) -> Option<String> {
 }
 
 impl Refusal {
-    /// The cause and the cure, if the refusing node `who` is too old. Its own words name no cure
-    /// for this release.
+    /// The error message with its remedy, if the refusing node `who` runs a release that is too
+    /// old. The reason which that release sends can't say how to upgrade to this one.
     pub fn of_old_release(&self, who: &str) -> Option<String> {
         too_old(who, self.speaks)
     }
@@ -64,7 +66,8 @@ pub fn refusal_of_visitor(own: &Hello, hello: &Hello) -> Option<String> {
     })
 }
 
-/// Why two nodes have nothing in common. Both sides produce the same text.
+/// Why two nodes can't work together at all: they share no protocol version, belong to different
+/// clusters, or have the same id. Both sides produce the same text.
 pub(super) fn unauthenticated(own: &Hello, hello: &Hello) -> Option<String> {
     if let Some(why) = too_old(&format!("node {}", hello.node), hello.version) {
         return Some(why);
@@ -221,18 +224,19 @@ impl Peers {
         let is_alone = self.members.len() == 1;
         let exists = is_alone || self.has_cluster();
         // A node that has become its cluster's only member still lists the former founders in its
-        // hello. So for such a node, even a listed founder counts as a new one.
+        // hello. Those have left, so any other node that comes as a founder is founding it again.
         let is_new_founder = is_alone || !self.hello.formed.contains(&hello.node);
         let names_both =
             [hello.node, self.hello.node].iter().all(|node| hello.formed.contains(node));
         exists && is_new_founder && names_both
     }
 
-    /// The level that this node's data directory must be marked for before it talks to another
-    /// node. The other node may send data of that level.
+    /// The feature level that this node's data directory must be marked for before it talks to the
+    /// sender of `hello`, which may send data of that level. `None` if no mark is needed.
     ///
     /// If the directory can't be marked, on a full disk for example, the cluster can't rise to that
-    /// level. Then this node still talks to nodes that have no data of it.
+    /// level. This node then still talks to nodes that are marked for the level, but have no data
+    /// of it yet.
     pub(super) fn must_mark(&self, hello: &Hello) -> Option<FeatureLevel> {
         let own = self.hello.levels.marked;
         let is_needed = hello.levels.current > own || !self.mark_fails;
@@ -265,11 +269,13 @@ impl Peers {
         self.end_if_lost(from, refusal);
     }
 
-    /// Another node knows this one with an earlier data directory, or has a cluster without it.
+    /// Stops this node if a refusal shows that it has lost its data: the node `by` knows it with an
+    /// earlier data directory, or has a cluster without it.
     ///
-    /// If this node's cluster has never seen the other node, then this cluster is a second one,
-    /// formed by nodes that have lost their data. This node must stop. If it has seen the other
-    /// node, that one was away while this node replaced an earlier one, and this node continues.
+    /// If this node's cluster has never seen `by`, then it is a second cluster, formed by nodes
+    /// that have lost their data, and this node must stop. If the cluster has seen `by`, then `by`
+    /// is out of date: it was away while this node replaced an earlier one. This node then
+    /// continues.
     pub(super) fn end_if_lost(&mut self, by: NodeId, refusal: &Refusal) {
         // If another node refuses this one for founding a cluster a second time, this node only
         // stops if it has no cluster yet. Otherwise the refusing node may be the new one.

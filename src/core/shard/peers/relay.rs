@@ -1,11 +1,11 @@
-//! Takes requests about a group around failed links, by way of other nodes.
+//! Relays requests about a Raft group around failed links, through other nodes (source routing).
 //!
 //! Raft needs a link from the leader to each member, and among four nodes or more there may be no
 //! node that has them all. So a shard that has lost its link to a running node wraps its requests,
-//! and names the nodes that must pass them on. Each answer returns the same way.
+//! and lists the nodes that must forward them. Each answer returns along the same route.
 //!
-//! A relayed request may be lost, or overtake one that hangs in the failed link. Both can also
-//! happen when a leader changes, so the senders cope with that.
+//! A relayed request may be lost, or overtake one that is stuck in the failed link. Loss and
+//! reordering also happen when a leader changes, so the senders already handle both.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -22,19 +22,19 @@ use crate::shard::peers::wire::{NotUnderstood, Request, Route};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::time::Time;
 
-/// A request only takes a detour once the link has been missing for this long. A link is missing
-/// for less time when the other node has just started or died.
+/// Requests are only relayed once the direct link has been missing for this long. Shorter gaps are
+/// normal when the other node has just started or died.
 const DETOUR_AFTER: Duration = Duration::from_secs(2);
 
 /// The byte that a relaying node puts in front of an answer that it passes back. An answer without
 /// it means that the request or its answer is lost.
 pub(super) const ANSWERED: u8 = 1;
 
-/// The running nodes to which this shard has no link.
+/// The running nodes to which this shard has no link, and the relay routes to them.
 #[derive(Debug, Default)]
 pub(super) struct Detours {
     missed_since: BTreeMap<NodeId, Time>,
-    /// The way to each node without a direct link: a neighbour first, and the node itself last.
+    /// The route to each node without a direct link: a neighbour first, and the node itself last.
     ways: BTreeMap<NodeId, Vec<NodeId>>,
 }
 
@@ -46,8 +46,8 @@ impl Detours {
 }
 
 impl Peers {
-    /// Chooses the detours anew. Returns the nodes whose ways have changed, so that requests to
-    /// them may be lost.
+    /// Recomputes the relay routes. Returns the nodes whose routes have changed, since requests
+    /// that are on their way to them may be lost.
     pub(crate) fn plan_detours(&mut self, overview: &Overview, now: Time) -> BTreeSet<NodeId> {
         let working = self.up.iter().filter(|(_, link)| self.links[*link].works(now));
         let neighbours = BTreeSet::from_iter(working.map(|(place, _)| place.node));
@@ -64,17 +64,17 @@ impl Peers {
         nodes.filter(|node| before.ways.get(node) != ways.get(node)).collect()
     }
 
-    /// Whether requests about groups can be sent to a node, directly or by a detour.
+    /// Whether requests about groups can be sent to a node, directly or by a relay route.
     pub(crate) fn reaches(&self, node: NodeId) -> bool {
         self.is_up(node) || self.detours.leads_to(node)
     }
 
-    /// All nodes to which requests can be sent, directly or by a detour.
+    /// All nodes to which requests can be sent, directly or by a relay route.
     pub(crate) fn nodes_reached(&self) -> BTreeSet<NodeId> {
         self.nodes_up().chain(self.detours.ways.keys().copied()).collect()
     }
 
-    /// Sends a request by the detour to a node. Returns whether it has left.
+    /// Sends a request along the relay route to a node. Returns whether it was sent.
     #[cold]
     pub(super) fn ask_by_detour(
         &mut self,
@@ -112,8 +112,8 @@ impl Peers {
         let asked = Asked::Relayed { reply, is_last: route.onward.is_empty() };
         let wrapper = Request::Relay { route, request: &[] };
         let pages = vec![ResponseSlice::Bytes(request.clone())];
-        // A request is only passed on over a link that works. One that hangs in a silent link would
-        // hold up the working link by which it has come.
+        // A request is only forwarded over a link that works. If it got stuck in a silent link, its
+        // missing answer would also block the working link by which it has come.
         if !self.hears(next, group, now)
             || !self.ask_with(self.place_of(next, group), asked, &wrapper, |_| {}, pages)
         {
@@ -123,8 +123,8 @@ impl Peers {
     }
 }
 
-/// Whether a request of this kind may be relayed. Those that are about their own connection may
-/// not.
+/// Whether a request of this kind may be relayed. Requests that refer to the connection on which
+/// they arrive may not.
 fn may_be_relayed(kind: RequestKind) -> bool {
     !matches!(kind, RequestKind::Relay | RequestKind::Refuse | RequestKind::Epoch)
 }

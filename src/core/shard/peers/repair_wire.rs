@@ -1,15 +1,15 @@
 //! Questions that nodes and tools ask about journals, and the answers.
 //!
-//! Each question names a place by the entry before it: the position where that entry ends, and its
-//! checksum if it is known. The next entry lies at that position. If it didn't fit there, it lies
-//! at the start of the next segment.
+//! Each question identifies an entry by its predecessor: the position where that one ends, and its
+//! checksum if it is known. The wanted entry lies at that position. If it didn't fit into that
+//! segment, it lies at the start of the next.
 
 use crate::shard::peers::fields::{NotUnderstood, PeerFields, PeerReads};
 use crate::shard::peers::kinds::RequestKind;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::{Position, Term};
 
-/// A place in a group's journal.
+/// The location of an entry in a group's journal, given by the entry before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct JournalPlace {
     pub group: RaftGroupId,
@@ -57,7 +57,7 @@ pub struct Sums {
 }
 
 impl JournalPlace {
-    /// Appends this place in a group's journal to a message.
+    /// Appends this location to a message.
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.extend(self.group.0.to_le_bytes());
         out.extend(self.at.0.to_le_bytes());
@@ -65,7 +65,7 @@ impl JournalPlace {
         out.extend(self.previous_crc.unwrap_or(0).to_le_bytes());
     }
 
-    /// Reads the next place.
+    /// Reads a location from a message.
     ///
     /// # Errors
     /// If there is no valid one.
@@ -80,7 +80,7 @@ impl JournalPlace {
     }
 }
 
-/// Reads a place, which must be the last field.
+/// Reads a location, which must be the message's last field.
 pub(super) fn last_place(fields: &mut PeerFields<'_>) -> Result<JournalPlace, NotUnderstood> {
     let place = JournalPlace::decode(fields)?;
     fields.end()?;

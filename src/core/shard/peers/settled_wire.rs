@@ -13,7 +13,7 @@ use hutong_protocol::limits::SETTLED_QUESTION_ITEMS_MAX;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
 
-/// Offsets of a partition.
+/// A range of offsets in a partition.
 pub(crate) type Wanted = (PartitionKey, Range<Offset>);
 
 /// A question to another member of a group.
@@ -25,7 +25,8 @@ pub enum SettledQuestion {
     Cleaned(Vec<CleanedAsked>),
 }
 
-/// A partition whose tombstones the sender would like to drop.
+/// A partition whose tombstones the sender wants to drop. It first asks how far the other member
+/// had compacted the partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CleanedAsked {
     pub key: PartitionKey,

@@ -35,14 +35,14 @@ pub enum PartOf {
 /// Identifies a part of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartHead {
-    /// The index of the snapshot's last entry. It tells snapshots apart.
+    /// The index of the snapshot's last entry, which identifies the snapshot.
     pub snapshot: LogIndex,
     pub of: PartOf,
     /// Where the part begins: a byte offset in the checkpoint, or a journal position.
     pub at: u64,
 }
 
-/// How much of a snapshot a member has.
+/// A member's progress in installing a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Filled {
     pub offer: Offer,
@@ -54,7 +54,7 @@ pub struct Filled {
     pub flushed: Position,
 }
 
-/// How far a journal reaches.
+/// The last entry of a journal, and its last applied entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Reach {
     /// The last entry in the journal.
@@ -72,9 +72,9 @@ pub enum Standing {
     Reaches(Reach),
     /// The member has discarded its journal, or is about to, and waits for a snapshot. It has
     /// acknowledged nothing in a later term than `term`. `given_up` is the last discarded entry
-    /// that anyone may rely on, if it is known.
+    /// that other members may rely on it to have, if that is known.
     Empty { term: Term, given_up: Option<LogIndex> },
-    /// The member is receiving a snapshot.
+    /// The member is installing a snapshot.
     Filling(Filled),
 }
 

@@ -19,8 +19,8 @@ use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Wallclock;
 
 impl Peers {
-    /// Sends a Raft message for a group, with the pages of its entries. `at_once` asks for an
-    /// immediate answer. It is needed if somebody here waits until the receiver has the entries in
+    /// Sends a Raft message for a group, with the buffers that hold its entries. `at_once` asks for
+    /// an immediate answer, which is needed if a producer waits until a majority has the entries in
     /// memory. Returns whether the message was sent.
     pub(crate) fn send_raft(
         &mut self,
@@ -30,13 +30,13 @@ impl Peers {
         message: impl FnOnce(&mut Vec<u8>),
         pages: Vec<ResponseSlice>,
     ) -> bool {
-        // The message is written behind the rest of the request, without a copy.
+        // `message` is left empty here. The closure appends it to the request, which saves a copy.
         let request = Request::Raft { group, at_once, message: &[] };
         self.ask_member_with(to, group, Asked::Raft { group }, &request, message, pages)
     }
 
-    /// Sends a Raft message that nobody waits for. Like an answer, it is held back until something
-    /// else is sent, or until the next tick.
+    /// Queues a Raft message that isn't urgent. Like an answer, it is held back until something
+    /// else is sent on the connection, or until the next tick.
     pub(crate) fn hold_raft(
         &mut self,
         to: NodeId,
@@ -74,8 +74,7 @@ impl Peers {
         self.ask_member(to, group, Asked::Entry { group, at }, &request)
     }
 
-    /// Asks a node for the entry that it holds at a place, even if it doesn't know that this is
-    /// committed.
+    /// Asks a node for its entry at a location, even if the node doesn't know it to be committed.
     pub(crate) fn ask_held(&mut self, to: NodeId, place: JournalPlace) {
         let JournalPlace { group, at, .. } = place;
         let request = Request::Journal(JournalQuestion::Held(place));
@@ -101,10 +100,11 @@ impl Peers {
         !self.detours.leads_to(to) && self.ask(place, asked, &Request::Losses { question })
     }
 
-    /// Asks the leader of a group how far its members are. The answer comes with `request`. Returns
-    /// whether the question was sent.
+    /// Asks the leader of a group for the replication progress of its members. The answer comes
+    /// with `request`. Returns whether the question was sent.
     pub(crate) fn ask_quorum(&mut self, to: NodeId, group: RaftGroupId, request: u64) -> bool {
-        // It takes no detour, since the node at the end of one may speak an earlier version.
+        // The request isn't relayed, since the protocol version of a node without a direct link is
+        // unknown, and may be too old for it.
         let (place, asked) = (self.place_of(to, group), Asked::Quorum { request });
         !self.detours.leads_to(to) && self.ask(place, asked, &Request::Quorum { group })
     }
@@ -117,14 +117,15 @@ impl Peers {
         }
     }
 
-    /// Tells all connected nodes that this one shuts down in order, so that it can leave the list
-    /// of brokers at once.
+    /// Announces this node's clean shutdown to all connected nodes, so that they remove it from the
+    /// list of brokers at once.
     pub(crate) fn tell_leaves(&mut self) {
         self.tell_all(&Request::Leaves);
     }
 
-    /// Tells all connected nodes this one's time of day, and which restored partitions it spares.
-    /// Those come first, since a node deletes nothing by age before it has heard a clock.
+    /// Sends this node's time of day to all connected nodes, and the restored partitions that
+    /// retention must skip. The partitions are sent first. A node deletes nothing by age before it
+    /// has heard a clock, so it learns of them in time.
     pub(crate) fn tell_clock(&mut self, says: Wallclock, spared: Option<Spared>) {
         if let Some(spared) = spared {
             self.tell_all(&Request::Spared(spared));
@@ -132,12 +133,12 @@ impl Peers {
         self.tell_all(&Request::Clock(says));
     }
 
-    /// Tells all connected nodes how far this one's catalog is.
+    /// Sends the version of this node's catalog to all connected nodes.
     pub(crate) fn tell_catalog(&mut self, mark: CatalogMark) {
         self.tell_all(&Request::Catalog(mark));
     }
 
-    /// Sends news to shard 0 of a node.
+    /// Sends gossip to shard 0 of a node.
     pub(crate) fn tell_news(&mut self, to: NodeId, news: News) {
         self.ask(self.place_of(to, CATALOG_GROUP), Asked::Nothing, &Request::News(Box::new(news)));
     }
@@ -171,8 +172,8 @@ impl Peers {
         self.ask_member(to, group, Asked::Nothing, &Request::Transact { group, messages });
     }
 
-    /// Sends a message about log starts to the leader of a group. Only a cluster of level 6 has
-    /// such messages, so the nodes on a detour know them, too.
+    /// Sends a message about log starts to the leader of a group. It may be relayed: only a cluster
+    /// of level 6 has such messages, so all nodes on the route know them.
     pub(crate) fn tell_starts(&mut self, to: NodeId, group: RaftGroupId, message: &[u8]) {
         self.ask_member(to, group, Asked::Nothing, &Request::Starts { group, message });
     }
@@ -221,14 +222,14 @@ impl Peers {
         self.ask_member(to, group, Asked::Settled { group, number }, &request)
     }
 
-    /// Offers a snapshot to a member. It answers with its standing once it is ready. Returns
-    /// whether the offer was sent.
+    /// Offers a snapshot to a member. The member answers with its replica status once it is ready.
+    /// Returns whether the offer was sent.
     pub(crate) fn offer_snapshot(&mut self, to: NodeId, group: RaftGroupId, offer: Offer) -> bool {
         self.ask_member(to, group, Asked::Where { group }, &Request::Offer { group, offer })
     }
 
-    /// Sends a part of a snapshot. The member answers with its standing once the part is on its
-    /// disk. Returns whether the part was sent.
+    /// Sends a part of a snapshot. The member answers with its replica status once the part is on
+    /// its disk. Returns whether the part was sent.
     pub(crate) fn send_part(
         &mut self,
         to: NodeId,
@@ -250,8 +251,8 @@ impl Peers {
         self.ask_member(to, group, Asked::Nothing, &Request::Standing { group, standing })
     }
 
-    /// Answers a request. Each write wakes up the other side, so an answer that nobody waits for is
-    /// held back until something else is sent.
+    /// Answers a request. Each write wakes up the other side, so an answer that isn't urgent is
+    /// held back until something else is sent, or until the next tick.
     pub fn answer(&mut self, to: ReplyTo, payload: impl FnOnce(&mut Vec<u8>)) {
         if let Some(link) = self.links.get_mut(&to.connection) {
             link.answer(to.serial, payload);
@@ -267,7 +268,7 @@ impl Peers {
         self.dirty.extend(held.map(|(connection, _)| *connection));
     }
 
-    /// Sends a request to the shard of a node that runs a group, by a detour if the link is down.
+    /// Sends a request to the shard of a node that runs a group. It is relayed if the link is down.
     fn ask_member(
         &mut self,
         to: NodeId,

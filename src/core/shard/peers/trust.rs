@@ -1,4 +1,5 @@
-//! The right that each request of the peer protocol needs. `clients/access/gate` says who has it.
+//! Authorization in the peer protocol: the permission that each request needs.
+//! `clients/access/gate` decides which connections have it.
 
 use crate::shard::boundary::request_ids::ReplyTo;
 use crate::shard::peers::hello::{self, Refusal, VISITOR};
@@ -15,7 +16,7 @@ use hutong_protocol::security::acl::Operation;
 pub struct Trust {
     /// Whether the other end may say that it is a node. A node may send every request.
     pub as_node: bool,
-    /// The bits of the operations on the cluster that the other end may do as a tool.
+    /// A bit set of the ACL operations on the cluster that the other end may do as an admin client.
     pub operations: u16,
     /// Whether the other end has no rights only because this node's catalog is out of date.
     pub is_unknown: bool,
@@ -32,7 +33,8 @@ impl Trust {
         (self.as_node || !other.as_node) && other.operations & !self.operations == 0
     }
 
-    /// The action that is denied and the sentence for the sender, unless the request is allowed.
+    /// `None` if the request is allowed. Otherwise the denied action, for the audit log, and the
+    /// error message for the sender.
     fn denies(self, request: &Request<'_>) -> Option<(String, String)> {
         let operation = match (request, request.kind()) {
             (Request::Hello(hello), _) if hello.node != VISITOR => {

@@ -1,11 +1,11 @@
-//! Requests of visitors, which aren't nodes of the cluster: `hutong cluster`, which changes the
-//! cluster, and a node that wants to join and has no data yet. `docs/dev/peer-protocol.md` shows
-//! their bytes.
+//! *Admin calls*: the requests of *admin clients*, which use the peer protocol without being nodes
+//! of the cluster. These are `hutong cluster`, and a node that wants to join and has no data yet.
+//! `docs/dev/peer-protocol.md` shows the bytes.
 //!
-//! A visitor says hello under the id `hello::VISITOR`, and sends one request after the other.
-//! `trust` says which right each request needs.
+//! An admin client sends a hello with the id `hello::VISITOR`, and then one request after the
+//! other. `trust` says which permission each request needs.
 //!
-//! Each request is stamped with the version of the protocol that its receiver must speak at least.
+//! Each request has a *stamp*: the lowest version of the protocol that its receiver must speak.
 //! Release 0.5.0 sends stamps from 7 on, so a stamp may be below `PEER_PROTOCOL_OLDEST`.
 
 use std::collections::BTreeSet;
@@ -22,14 +22,15 @@ use crate::shard::peers::loads_wire::{self, put_loads};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 use hutong_protocol::model::release::{FeatureLevel, PEER_PROTOCOL_OLDEST};
 
-/// The start of each visit.
+/// The first bytes of each admin call.
 pub const MAGIC: &[u8; 8] = b"HUTONG\x7f\xfe";
 
-/// The refusal of a change while a node hears no controller. Commands know it by these words.
+/// The refusal of a change while a node knows no leader of group 0. The command-line tool
+/// recognizes the refusal by this text.
 pub const NO_MAJORITY: &str = "the cluster can't be changed now: the nodes that run are no \
     majority of it. Nothing was changed; 'hutong cluster status' tells which nodes are missing";
 
-/// Part of the refusal of a node that has dropped the catalog.
+/// Part of the text with which a node that is being removed, and has left group 0, refuses calls.
 pub const LEFT: &str = "is being removed, and decides nothing any more: ask another node";
 
 const JOIN: u8 = 1;
@@ -57,10 +58,12 @@ const SCHEMAS_CUT: u8 = 30;
 pub const SCHEMAS_FROM: u16 = 12;
 
 /// The first version of the protocol with [`Change::CancelRemoval`] and [`Visit::LostTopics`], and
-/// with pins and disks in loads. Its nodes refuse to forget a node that a group still has.
+/// whose loads include pinned groups and disk use. Nodes of this version refuse to forget a node
+/// that is still a member of a group.
 pub const REMOVALS_FROM: u16 = 12;
 
-/// Why `node` neither changes nor backs up its cluster, if its `level` is below the floor.
+/// The message with which `node` refuses to change or back up its cluster, if the cluster's feature
+/// `level` is below the floor.
 pub(crate) fn below_floor(node: NodeId, level: FeatureLevel) -> Option<String> {
     let floor = FeatureLevel::FLOOR;
     (level < floor).then(|| {
@@ -73,7 +76,7 @@ pub(crate) fn below_floor(node: NodeId, level: FeatureLevel) -> Option<String> {
     })
 }
 
-/// A request.
+/// An admin call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Visit {
     /// A node with an empty data directory asks for the cluster's fixed settings and its current
@@ -89,15 +92,15 @@ pub enum Visit {
     Pulse,
     /// Asks about the files of a group.
     Files { group: RaftGroupId, question: FileQuestion },
-    /// Asks for the shard's [`GroupCut`](super::backup_wire::GroupCut)s. For so many milliseconds
-    /// from now, the shard lets no client end a transaction.
+    /// Asks for the shard's [`GroupCut`](super::backup_wire::GroupCut)s. For the next `hold_ms`
+    /// milliseconds, the shard lets no client end a transaction.
     Cut { hold_ms: u32 },
-    /// Asks for the same only about the group that has the topic `_schemas`.
+    /// Asks for the Raft state of only the group that has the topic `_schemas`.
     SchemasCut,
     /// Asks for the [`GroupPacks`](super::backup_wire::GroupPacks) of the groups that the shard
     /// leads.
     Packs,
-    /// For so many milliseconds from now, the shard keeps its journals and files for this backup.
+    /// For the next `ms` milliseconds, the shard keeps its journals and files for this backup.
     Pin { backup: u64, ms: u32 },
     /// Tells a group's leader that an object is missing in the bucket.
     Lost { group: RaftGroupId, number: u32 },
@@ -116,7 +119,7 @@ pub enum Change {
     Add { node: NodeId, host: String, port: u16 },
     /// Removes a node. Its groups move to other nodes.
     Remove { node: NodeId },
-    /// Lets a node stay that is being removed.
+    /// Cancels the removal of a node.
     CancelRemoval { node: NodeId },
     /// Forgets a removed node that holds no groups any more.
     Forget { node: NodeId },
@@ -126,8 +129,9 @@ pub enum Change {
     Transfer { group: RaftGroupId, to: NodeId },
     /// Adds groups. If `copies` is 0, they get the usual number of replicas.
     AddGroups { count: u32, copies: u16 },
-    /// Spreads replicas and leaders over all shards, by these loads. So that the moves are those
-    /// that the sender has shown, the loads are the sender's, and the layout must have this epoch.
+    /// Spreads replicas and leaders over all shards, by these loads. The sender has shown its plan
+    /// to the operator. To get exactly the same moves, the node uses the sender's loads, and
+    /// requires that the layout still has this epoch.
     BalanceLoads { epoch: u64, loads: Loads },
 }
 
@@ -186,7 +190,7 @@ impl Change {
     /// The layout after this change, if the groups have these loads.
     ///
     /// # Errors
-    /// The reason why the change isn't possible. `is_up` tells whether a majority would be left.
+    /// The reason why the change isn't possible, such as that too few nodes run (`is_up`).
     pub fn made_to(
         &self,
         layout: &Layout,
@@ -222,7 +226,7 @@ impl Change {
 }
 
 impl Visit {
-    /// The request's stamp.
+    /// The lowest version of the protocol that the receiver must speak.
     fn version(&self) -> u16 {
         match self {
             Visit::Foreign { version } => *version,
@@ -287,10 +291,11 @@ impl Visit {
         out
     }
 
-    /// Reads a visitor's request. If it is in a later version, only that version is read.
+    /// Decodes an admin call. If it needs a later version of the protocol, only that version is
+    /// read.
     ///
     /// # Errors
-    /// If it is no valid request of a visitor.
+    /// If the bytes are no valid admin call.
     pub fn decode(payload: &[u8]) -> Result<Visit, NotUnderstood> {
         let rest = payload.strip_prefix(MAGIC).ok_or(NotUnderstood)?;
         let mut reader = PeerFields::new(rest);
@@ -369,8 +374,8 @@ pub fn names(bytes: &[u8]) -> Result<BTreeSet<String>, NotUnderstood> {
     std::iter::from_fn(|| (!reader.rest.is_empty()).then(|| reader.text())).collect()
 }
 
-/// Appends the answer to a visitor: the requested data, which may be empty, or the reason for the
-/// refusal.
+/// Appends the answer to an admin call: the requested data, which may be empty, or the reason for
+/// the refusal.
 pub(crate) fn put_answer(answer: &Result<Vec<u8>, String>, out: &mut Vec<u8>) {
     match answer {
         Ok(bytes) => {
@@ -384,7 +389,7 @@ pub(crate) fn put_answer(answer: &Result<Vec<u8>, String>, out: &mut Vec<u8>) {
     }
 }
 
-/// Reads the answer to a visit.
+/// Reads the answer to an admin call.
 ///
 /// # Errors
 /// If it is no valid answer.

@@ -54,8 +54,8 @@ impl Joining {
 }
 
 impl EndsPart {
-    /// Encodes the ends of the partitions. A log start above 0 follows its partition's end, under
-    /// the same key.
+    /// Encodes the ends of the partitions, as pairs of key and offset. If a partition's log start
+    /// is above 0, a second pair with the same key follows, which has the log start.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = self.next.unwrap_or(u32::MAX).to_le_bytes().to_vec();
         for (key, ends) in &self.ends {

@@ -24,15 +24,15 @@ use hutong_protocol::model::time::Wallclock;
 pub use crate::shard::peers::fields::{NotUnderstood, PROTOCOL_VERSION};
 pub use crate::shard::peers::snapshot_wire::Reach;
 
-/// The start of the first request on a connection. Read as a Kafka request, it would be Produce
-/// version 0, which is refused, with a client id that is longer than any hello.
+/// The start of the first request on a connection. No valid Kafka request begins like this: it
+/// would be Produce version 0, which is refused, with a client id that is longer than any hello.
 const MAGIC: &[u8; 8] = b"HUTONG\x7f\xff";
 
 /// A request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request<'a> {
     Hello(Hello),
-    /// From a visitor, which isn't a node of the cluster.
+    /// A request from an admin client, which isn't a node of the cluster.
     Visit(Visit),
     /// A Raft message for a group, in the format of `replica/wire`, followed by its entries.
     Raft {
@@ -63,7 +63,7 @@ pub enum Request<'a> {
     Losses {
         question: &'a [u8],
     },
-    /// Asks how far the members of a group are that the receiver leads, for a client's
+    /// Asks for the replication progress of a group that the receiver leads, for a client's
     /// DescribeQuorum request.
     Quorum {
         group: RaftGroupId,
@@ -81,13 +81,15 @@ pub enum Request<'a> {
         group: RaftGroupId,
         offer: Offer,
     },
-    /// A part of a snapshot. `bytes` may be empty here and be sent as a page behind the request.
+    /// A part of a snapshot. To avoid a copy, the sender may leave `bytes` empty, and send a buffer
+    /// right after the request.
     Part {
         group: RaftGroupId,
         head: PartHead,
         bytes: &'a [u8],
     },
-    /// The state of the sender's replica, for a leader that hasn't asked for a long time.
+    /// The status of the sender's replica, sent unasked if its leader has been silent for a long
+    /// time.
     Standing {
         group: RaftGroupId,
         standing: Standing,
@@ -98,22 +100,22 @@ pub enum Request<'a> {
         /// Whether the disk is full, or will be soon. Otherwise it hangs or is too slow.
         is_full: bool,
     },
-    /// The sender stops in order, and clients needn't be told of it once it is gone.
+    /// The sender shuts down cleanly, so it can leave the list of brokers as soon as it is gone.
     Leaves,
     /// The sender's time of day.
     Clock(Wallclock),
-    /// The sender's retention spares these restored partitions.
+    /// The restored partitions that the sender's time-based retention skips for a while.
     Spared(Spared),
-    /// News of the sender, or of a third node that the receiver doesn't reach.
+    /// Gossip about the sender, or about a third node that the receiver doesn't reach.
     News(Box<News>),
-    /// How far the sender's catalog is.
+    /// The version of the sender's catalog.
     Catalog(CatalogMark),
     /// A request about a group, on its way around a failed link.
     Relay {
         route: Route,
         request: &'a [u8],
     },
-    /// Bytes without a meaning, which show that the link passes packets of full size.
+    /// Filler bytes, which show that the link passes packets of the full MTU.
     Probe(&'a [u8]),
     /// The cluster is about to rise to this level. Asks the receiver to mark its data directory for
     /// it.
@@ -166,13 +168,13 @@ pub enum Request<'a> {
     },
 }
 
-/// The way of a relayed request.
+/// The route of a relayed request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Route {
     /// On each node, the shard of this group handles the request.
     pub group: RaftGroupId,
     pub origin: NodeId,
-    /// The nodes that a relayed request must still visit after the receiver. The request is meant
+    /// The nodes that a relayed request must still pass after the receiver. The request is meant
     /// for the last of them, or for the receiver if there are none.
     pub onward: Vec<NodeId>,
 }
@@ -189,7 +191,7 @@ impl Route {
     }
 }
 
-/// Whether a frame looks like the first one of a node or a visitor.
+/// Whether a frame looks like the first one of a node or an admin client.
 pub fn is_hello(frame: &[u8]) -> bool {
     // The magic bytes follow the serial of the first request, which is 0.
     frame.starts_with(&[0; 4]) && frame[4..].starts_with(MAGIC)
@@ -458,7 +460,7 @@ pub fn marked(payload: &[u8]) -> Result<Result<FeatureLevel, String>, NotUnderst
     }
 }
 
-/// Appends the answer to `Members`. It is empty if this node doesn't lead the group.
+/// Appends the answer to `Members`. It is empty if this node has no members to report.
 pub(crate) fn put_members(told: Option<&MembersTold>, out: &mut Vec<u8>) {
     if let Some(told) = told {
         out.extend(told.epoch.to_le_bytes());
