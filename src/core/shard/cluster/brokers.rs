@@ -1,4 +1,4 @@
-//! The cluster as Kafka clients are told it: each shard of each node is a broker, with an id and an
+//! The cluster as Kafka clients see it: each shard of each node is a broker, with an id and an
 //! address for each listener.
 //!
 //! A node that was lost *lingers* if it stays in the list of brokers for a few more seconds.
@@ -13,7 +13,7 @@ use hutong_protocol::model::ids::{
 use hutong_protocol::model::position::Term;
 use hutong_protocol::model::time::Time;
 
-/// How long producers and consumers are still told of a lost node, as in Kafka.
+/// How long a lost node stays in the list of brokers for producers and consumers, as in Kafka.
 pub(super) const LINGER_MS: u32 = 9000;
 
 /// A broker in a Metadata response.
@@ -48,8 +48,8 @@ impl Cluster {
         Some((broker_id(leader.node, shard), leader.term.0 as i32))
     }
 
-    /// The leader of a group that this shard doesn't lead. The result is never this shard, which
-    /// may not have heard yet that it was replaced.
+    /// The leader of a group that this shard doesn't lead. The result is never this shard, even if
+    /// the table of leaders doesn't show its successor yet.
     pub(crate) fn other_leader(&self, group: RaftGroupId) -> Option<(i32, i32)> {
         self.leader(group).filter(|(leader, _)| *leader != self.own_id())
     }
@@ -92,9 +92,9 @@ impl Cluster {
     /// The brokers for Metadata responses, which are the reachable ones, with the addresses for
     /// clients of a listener. Nodes without that listener are left out, as in Kafka.
     ///
-    /// A node that doesn't reach a majority can't know whether the others are down, or itself cut
-    /// off. So it returns all brokers. A client that only knows this node would never ask another
-    /// one.
+    /// A node that doesn't reach a majority can't know whether the others are down, or it is cut
+    /// off itself. So it returns all brokers. Otherwise a client would only know this node, and
+    /// never ask another one.
     pub fn brokers(&self, listener: ListenerId) -> impl Iterator<Item = Broker<'_>> {
         self.brokers_at(listener, Time::NEVER)
     }
@@ -133,9 +133,9 @@ impl Cluster {
         (self.runs(node) && !self.overview.out_of_date.contains(&node)) || !self.reaches_majority
     }
 
-    /// All brokers that have a listener, and whether each is reachable. If a node wasn't heard of
-    /// since this one started, only its shard 0 is known, at the address that nodes use. Only
-    /// clients of the first listener are told that address.
+    /// All brokers that have this listener, and whether each is reachable. If a node wasn't heard
+    /// of since this one started, only its shard 0 is known, at the address that nodes use. Only
+    /// clients of the first listener are given that address.
     pub(crate) fn all_brokers(
         &self,
         listener: ListenerId,
@@ -204,8 +204,8 @@ impl Cluster {
         heard.or_else(|| self.last_shards.get(&id).copied()).unwrap_or(1)
     }
 
-    /// Whether there are several nodes, and one of them has several brokers. Then it takes more
-    /// than different brokers to get different disks.
+    /// Whether there are several nodes, and one of them has several brokers. Replicas on different
+    /// brokers may then still share a disk.
     pub(crate) fn has_brokers_with_shared_disks(&self) -> bool {
         self.members.len() > 1 && self.count_brokers() > self.members.len()
     }
@@ -252,7 +252,8 @@ fn with_epoch_of(partition: PartitionPlacement, (broker, term): (i32, i32)) -> (
     (broker, partition.epoch(Term(term as u64)))
 }
 
-/// The address of a shard: its own name if it has one, and otherwise its own port.
+/// The address of a shard: its own host name on the shared port if `names` has one, and otherwise
+/// the node's host with the shard's own port.
 fn address_of<'a>(
     names: Option<&'a Vec<String>>,
     host: &'a str,

@@ -4,7 +4,7 @@
 //!
 //! 1. Any shard sends it to shard 0, which appends it to group 0's journal.
 //! 2. When it is committed, shard 0 applies it, and then every other shard does.
-//! 3. When all shards have acknowledged it, whoever asked for it gets the result.
+//! 3. When all shards have acknowledged it, the requester gets the result.
 //!
 //! So a client that was told that its topic exists finds it on every shard.
 
@@ -33,15 +33,15 @@ use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::model::time::Time;
 
 /// How many results of recent commands shard 0 remembers. If another node is the leader, its answer
-/// says which catalog version a proposal became. The command may already be applied here when that
-/// answer comes.
+/// to a proposal only names the resulting catalog version. The command may already be applied here
+/// when that answer comes, so its result is looked up by that version.
 const RESULTS_KEPT: usize = 4096;
 /// The error on a node that was removed and has dropped group 0. The client must ask another node.
 const NO_CATALOG: CatalogError = CatalogError::NoLeader;
 /// How many proposals of this node may wait for a leader of group 0. Further ones are refused.
 const PROPOSALS_MAX: usize = 16_384;
 
-/// A command that must be sent to another node.
+/// A catalog command that must be forwarded to the node that leads group 0.
 #[derive(Debug)]
 pub struct Proposal {
     pub number: u64,
@@ -58,15 +58,15 @@ pub enum CommandWaiter {
     ShareGroup { caller: Caller, part: usize, raft_group: RaftGroupId },
     /// The shard's next block of producer ids.
     ProducerIds,
-    /// A visitor that asked for a change of the layout or the level.
+    /// An admin client that asked for a change of the layout or of the feature level.
     Visitor(ReplyTo),
     /// The user of `--bootstrap-user`, which was proposed at this time.
     FirstUser { at: Time },
-    /// The node's first settings, which were proposed at this time.
+    /// The settings that the node was started with, which were proposed at this time.
     FirstSettings { at: Time },
-    /// The rise of old data to the lowest level that is served, which began at this time.
+    /// The automatic upgrade to the lowest supported feature level, which began at this time.
     Floor { at: Time },
-    /// The groups that the cluster adds by itself, for so many shards.
+    /// The automatic addition of `added` Raft groups, for a cluster with `shards` shards.
     Growth { added: u32, shards: u32 },
     /// The command with this number in the balancer's plan.
     Balancer { command: usize },
@@ -182,7 +182,8 @@ impl CatalogControl {
         own.into_iter().chain(&self.heard).max_by_key(|layout| layout.epoch)
     }
 
-    /// Another node follows this layout. Nodes only follow committed layouts.
+    /// Notes the layout that another node follows, if it is new. It can be trusted, since nodes
+    /// only follow committed layouts.
     pub(crate) fn hear_of_layout(&mut self, layout: Layout) {
         // The catalog of a checkpoint may be old, so `layout` doesn't use it until it is complete.
         // A layout of the same epoch from another node is still useful then.
@@ -219,9 +220,9 @@ impl CatalogControl {
         self.submit(request, command, cluster, groups, outputs);
     }
 
-    /// Deals with the catalog commands whose results were lost when group 0 changed its leader:
-    /// finds out whether each was committed, and proposes it again if need be. Called with every
-    /// tick of Raft's clock. `is_open` says whether an admin request still waits.
+    /// Handles the catalog commands whose results were lost when group 0 changed its leader: finds
+    /// out whether each was committed, and proposes it again if need be. Called with every tick of
+    /// Raft's clock. `is_open` says whether an admin request still waits.
     pub(crate) fn repeat_lost(
         &mut self,
         is_open: impl Fn(usize) -> bool,
@@ -306,7 +307,8 @@ impl CatalogControl {
     pub(crate) fn on_proposal(&mut self, command: &[u8], reply: ReplyTo, groups: &mut RaftGroups) {
         let group = groups.get_mut(CATALOG_GROUP).filter(|group| group.log.is_serving());
         match (group, Command::decode(command)) {
-            // A level that this release doesn't know would stop the nodes for good.
+            // Refuse a feature level that this release doesn't know: once committed, it would stop
+            // the nodes at every start.
             (_, Ok(Command::RaiseLevel { to, .. })) if to > FeatureLevel::NEWEST => {
                 self.answers.push(ProposalAnswer { to: reply, version: None });
             }
@@ -422,8 +424,8 @@ impl CatalogControl {
         cluster.tell_shards(&ShardMessage::Catalog { snapshot }, outputs);
     }
 
-    /// On shard 0: group 0 continues from a snapshot, and so does the catalog. The results of the
-    /// commands that it skips are unknown.
+    /// On shard 0: replaces the catalog by the one from a snapshot of group 0. The results of the
+    /// commands that the snapshot skips are unknown, so their requests fail.
     pub fn replace(
         &mut self,
         catalog: Catalog,
@@ -447,7 +449,7 @@ impl CatalogControl {
         }
     }
 
-    /// A group continues from a snapshot. Adapts its partitions to the catalog.
+    /// Adapts the groups' partitions to the catalog, after a group has installed a snapshot.
     pub(crate) fn adopt_partitions(&self, groups: &mut RaftGroups) {
         if self.has_catalog {
             adopt(&self.catalog, groups);
@@ -506,11 +508,11 @@ impl CatalogControl {
         }
     }
 
-    /// The command that has led to a version, if other shards have yet to acknowledge it. One
-    /// request can bring thousands of commands.
+    /// The command that has led to `version`, if other shards have yet to acknowledge it. The
+    /// search is binary, because one request can bring thousands of commands.
     fn spreading_of(&mut self, version: u64) -> Option<&mut Spreading> {
         let at = self.spreading.binary_search_by_key(&version, |spreading| spreading.version);
-        // A snapshot may have set the version back.
+        // Fall back to a linear search: after a snapshot, the versions may not be in order.
         let at = at.ok().or_else(|| self.spreading.iter().position(|it| it.version == version))?;
         self.spreading.get_mut(at)
     }

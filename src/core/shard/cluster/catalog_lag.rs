@@ -1,8 +1,8 @@
 //! On shard 0: notices that this node's catalog stays behind that of another node.
 //!
-//! Such a node would take records for deleted topics, and let deleted users in. So it steps back,
-//! as a fenced broker does in Kafka. Only news of a newer catalog has that effect, and never
-//! silence: produce and fetch don't depend on group 0.
+//! Such a node would accept records for deleted topics, and let deleted users log in. So it stops
+//! serving clients, as a fenced broker does in Kafka. Only gossip about a newer catalog has that
+//! effect, and never silence, so produce and fetch keep working while group 0 is unavailable.
 
 use std::time::Duration;
 
@@ -14,9 +14,9 @@ use hutong_protocol::model::time::Time;
 /// arrived. So a node may serve with an old catalog for twice this time, which must be well below
 /// ten seconds.
 const LAG_MAX: Duration = Duration::from_secs(4);
-/// After this node has lacked a change of the catalog for this long, a majority is asked whether
-/// the change exists. The node that has told of it may have kept entries that the cluster has lost,
-/// and must not stop all others.
+/// After this node has lacked a change of the catalog for this long, it asks a majority whether the
+/// change exists. The node that has reported the change may have kept entries that the cluster has
+/// lost. One such node must not make all the others stop serving.
 const DOUBT_AFTER: Duration = Duration::from_secs(1);
 
 /// The changes that this node's catalog lacks.
@@ -46,7 +46,8 @@ impl CatalogLag {
         }
     }
 
-    /// A majority has confirmed that this node has all that was committed before this time.
+    /// Handles a majority's confirmation that this node has all that was committed before `as_of`.
+    /// Earlier reports of a newer catalog are then dismissed.
     pub fn on_confirmed(&mut self, as_of: Time) {
         self.lacking.take_if(|lacking| lacking.newest_since < as_of);
     }

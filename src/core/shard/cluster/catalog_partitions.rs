@@ -16,8 +16,9 @@ pub(super) fn follow(
     for log in groups.iter_mut().map(|group| &mut group.log) {
         log.settled.erasures.follow_command(catalog, applied, log.id, &log.stores.moves);
     }
-    // Only the result shows whether a command about the trash has freed space. A member with a full
-    // disk then needs a snapshot of the catalog.
+    // Note the entry that has freed disk space, which for the trash only the command's result
+    // shows. A member whose full disk keeps it from storing that entry needs a snapshot of the
+    // catalog.
     if (matches!(applied, Applied::TopicDeleted { .. }) || !catalog.trash().purged().is_empty())
         && let Some(group) = groups.get_mut(CATALOG_GROUP)
     {
@@ -59,8 +60,8 @@ fn delete(keys: &[PartitionKey], groups: &mut RaftGroups, deleted: &mut Vec<Part
     deleted.extend(keys);
 }
 
-/// Adds an empty partition or copy to the group that the catalog names, if that group is on this
-/// shard and doesn't have it yet.
+/// Adds an empty partition, or the hidden copy of a moving one, to the group that the catalog
+/// names. Does nothing unless that group is on this shard and lacks the partition.
 pub(super) fn add_partition(catalog: &Catalog, key: PartitionKey, groups: &mut RaftGroups) {
     let group = catalog.placement(key).map(|placement| placement.group);
     let group = group.or_else(|| Some(catalog.move_to(key)?.target));

@@ -9,7 +9,7 @@ use hutong_protocol::security::audit::AuditEvent;
 /// The changes that are audited.
 #[derive(Debug, Default)]
 pub struct Changes {
-    /// The client for which the shard works at this moment. `None` if nothing is audited.
+    /// The client whose request the shard is handling at this moment. `None` if nothing is audited.
     pub author: Option<AuditEvent>,
     proposed: BTreeMap<u64, AuditEvent>,
     done: Vec<AuditEvent>,
@@ -28,7 +28,7 @@ impl Changes {
         }
     }
 
-    /// Notes an action that isn't proposed now, so that its result won't be known here.
+    /// Notes an action that has no proposal of its own, so that it is audited without a result.
     pub fn note(&mut self, action: impl FnOnce() -> String) {
         self.done.extend(self.event(action));
     }

@@ -1,12 +1,12 @@
-//! On shard 0: finds out that this node's catalog has every change which was committed before some
-//! moment. `log/evidence` says what that is for.
+//! On shard 0: a quorum read of group 0. It confirms that this node's catalog has every change that
+//! was committed before some moment. The read barrier for deletions needs that (`log/evidence`).
 //!
 //! A *round* asks the voters of group 0 where their journals end. Each committed entry is in the
 //! journal of at least one node of every majority. So the catalog is confirmed once this node has
-//! applied all that may be committed in the journals of a majority. A change of the voters is such
-//! an entry, too.
+//! applied every entry that may be committed in the journals of a majority. That includes any entry
+//! that changes the voters.
 //!
-//! A round needs no leader and no room on a disk.
+//! Unlike Raft's read index, a round needs no leader. It needs no disk space either.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,8 +1,9 @@
-//! On shard 0: which nodes run, and which of them don't reach each other.
+//! On shard 0: a gossip-based failure detector. It finds out which nodes run, and which of them
+//! don't reach each other.
 //!
-//! Each node sends news that names the nodes which it hears. A third node passes that news on to
-//! the nodes that lack a link to its origin. So all nodes that are connected in any way come to the
-//! same picture. In a healthy cluster, nothing is passed on.
+//! Each node's gossip names the nodes that it hears. A third node forwards that gossip to the nodes
+//! that have no link to its origin. So all nodes that are connected in any way come to the same
+//! view. In a healthy cluster, nothing is forwarded.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,16 +13,15 @@ use crate::shard::peers::news_wire::News;
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::time::Time;
 
-/// How long a node's news about its links stays valid.
+/// How long a node's gossip about its links stays valid.
 const NEWS_LIFE: Duration = Duration::from_secs(3);
-/// The age of a node's news grows by this much with each node that passes it on, so that no news
-/// circles forever.
+/// Each node that forwards gossip adds this much to its age, so that no gossip circulates forever.
 const HOP: Duration = Duration::from_millis(100);
-/// A link has failed once it is missing for this long. A node that has just started is dialed
-/// within a second, and the news of that takes another half.
+/// A link counts as failed once it is missing for this long. A node that has just started is dialed
+/// within a second, and the gossip about the new link takes another half second.
 const MISSING_MAX: Duration = Duration::from_secs(2);
 
-/// The latest news of all nodes, this one included.
+/// The latest gossip of all nodes, this one included.
 #[derive(Debug, Default)]
 pub(crate) struct Links {
     news: BTreeMap<NodeId, Held>,
@@ -36,8 +36,8 @@ struct Held {
 }
 
 impl Links {
-    /// Stores the news of a node, unless newer news of that node is known. Returns whether it was
-    /// stored.
+    /// Stores the gossip of a node, unless newer gossip of that node is known. Returns whether it
+    /// was stored.
     pub fn hear(&mut self, news: &News, now: Time) -> bool {
         let expires = now + NEWS_LIFE.saturating_sub(Duration::from_millis(news.age_ms.into()));
         let is_latest = self.news.get(&news.node).is_none_or(|held| held.expires <= expires);
@@ -47,19 +47,20 @@ impl Links {
         is_latest
     }
 
-    /// Forgets the news of nodes that have left the cluster. No link to them is missing.
+    /// Forgets the gossip of nodes that have left the cluster, so that no link to them counts as
+    /// missing.
     pub fn keep_only(&mut self, members: &[NodeId]) {
         self.news.retain(|node, _| members.contains(node));
     }
 
-    /// The latest news of a node, unless it is too old.
+    /// The latest gossip of a node, unless it has expired.
     pub fn news_of(&self, node: NodeId) -> Option<&News> {
         self.news.get(&node).map(|held| &held.news)
     }
 
-    /// The connection to a node was closed, so the news that came straight from that node no longer
-    /// shows that it runs. The news stays if the link had already failed, since such a link may
-    /// open and close again and again.
+    /// Called when the connection to a node was closed. Drops the gossip that came directly from
+    /// that node, since the node may have stopped. The gossip stays if the link had already failed,
+    /// since such a link may open and close again and again while the node runs.
     pub fn on_down(&mut self, own: NodeId, node: NodeId, now: Time) {
         let has_failed =
             self.missing.get(&(own, node)).is_some_and(|since| now.since(*since) >= MISSING_MAX);
@@ -68,7 +69,8 @@ impl Links {
         }
     }
 
-    /// The news of third nodes that the node `own` must pass on to another one.
+    /// The gossip of third nodes that this node (`own`) must forward to the node `to`, because they
+    /// have no direct link to it.
     pub fn to_pass_on(&self, own: NodeId, to: NodeId, now: Time) -> impl Iterator<Item = News> {
         let lacks = move |node| node != own && node != to && !self.are_linked(node, to);
         self.news.values().filter(move |held| lacks(held.news.node)).map(move |held| {
@@ -83,8 +85,8 @@ impl Links {
         hears(one, other) && hears(other, one)
     }
 
-    /// Forgets old news, and sums up for the node `own` which nodes run, which are out of date, and
-    /// which don't reach each other.
+    /// Forgets expired gossip, and sums up for this node (`own`) which nodes run, which are out of
+    /// date, and which don't reach each other.
     pub fn overview(&mut self, own: NodeId, staleness: Staleness, now: Time) -> Overview {
         self.news.retain(|_, held| now < held.expires);
         let before = std::mem::take(&mut self.missing);

@@ -1,12 +1,12 @@
-//! The members that each group really has, as its leader has last told them.
+//! The actual members of each Raft group, as its leader has last reported them.
 //!
-//! The layout only says which nodes should hold a group, and a copy may take hours. So whatever
-//! depends on where the records are goes by these members. A shard asks the leader of each of its
-//! groups until the members match the layout (`turn/layout`), and tells the other shards. At rest,
-//! no message is sent.
+//! The layout only says which nodes should hold a group, and copying a replica may take hours. So
+//! code that depends on where the records are uses these members. A shard asks the leader of each
+//! of its groups until the members match the layout (`turn/layout`), and tells the other shards.
+//! Once they match, no more messages are sent.
 //!
 //! A node that starts while a group has no leader asks the other nodes what they remember of the
-//! group. Such an answer has term 0. It may be out of date, so it only serves to tell clients.
+//! group. Such an answer has term 0. It may be out of date, so it is only used to inform clients.
 
 use crate::metadata::layout::Layout;
 use crate::replica::Members;
@@ -27,11 +27,12 @@ impl MembersTold {
     }
 }
 
-/// On the leader of group 0: makes sure that a new layout is refused if it forgets a member of that
-/// group. The node that has planned the layout may not know that a node was taken in again.
+/// On the leader of group 0: makes sure that a new layout is refused if it drops a node for good
+/// that is still a member of group 0. The layout's planner may not know that group 0 has added that
+/// node again.
 ///
-/// The layout gets an epoch that has passed. So each node refuses it as overtaken, and the planner
-/// learns of that in the usual way.
+/// The layout is given the present epoch in place of the next. So each node refuses it as outdated
+/// when it is applied, and the planner gets the usual error for that.
 pub(super) fn keep_members(next: &mut Layout, present: &Layout, log: &Log) {
     let mut forgotten = present.nodes.keys().filter(|node| next.forgotten.contains(node));
     if forgotten.any(|node| log.may_have_member(*node)) {
@@ -46,7 +47,7 @@ impl Cluster {
         self.told_by_leader(group).map(|told| &told.members)
     }
 
-    /// The same, or else the latest members that any node remembers.
+    /// Like `members_of`, but falls back to the latest members that any node remembers.
     pub(crate) fn last_known_members(&self, group: RaftGroupId) -> Option<&Members> {
         self.told_members.get(&group).map(|told| &told.members)
     }
@@ -69,7 +70,7 @@ impl Cluster {
         is_current.then_some(&told.members)
     }
 
-    /// Whether a group is known to have the members that the layout demands.
+    /// Whether a group's members are known to match the layout.
     pub(crate) fn is_in_place(&self, group: RaftGroupId) -> bool {
         self.current_members(group).is_some_and(|members| members.are(self.holders(group)))
     }
@@ -85,8 +86,9 @@ impl Cluster {
         is_new
     }
 
-    /// A group that is in place stays so if the very next layout leaves it alone. So a group
-    /// without a leader doesn't hold up the removal of a node that it doesn't have.
+    /// If a group's members match the layout, and the directly following layout `next` doesn't
+    /// change them, marks them as valid for `next`, too. Otherwise a group without a leader would
+    /// block the removal of a node that isn't even its member.
     pub(super) fn carry_members_over(&mut self, next: &Layout) {
         if next.epoch != self.epoch + 1 {
             return;
@@ -113,7 +115,8 @@ impl Cluster {
                 true => self
                     .current_members(group)
                     .map_or(is_voter, |members| members.voters.contains(&node)),
-                // A dead voter weakens group 0, so it only stays for a group that waits for it.
+                // A dead voter lowers the fault tolerance of group 0. So it only stays if another
+                // group has no majority without it.
                 false => is_voter && self.waits_for(group, node),
             })
         };
@@ -121,7 +124,7 @@ impl Cluster {
         layout.holders(CATALOG_GROUP).iter().copied().chain(leaving).collect()
     }
 
-    /// Whether a node is a voter of a group whose running voters are no majority.
+    /// Whether `node` is a voter of the group, and the group's running voters are no majority.
     fn waits_for(&self, group: RaftGroupId, node: NodeId) -> bool {
         self.members_of(group).is_some_and(|Members { voters, .. }| {
             let running = voters.iter().filter(|voter| self.runs(**voter));

@@ -1,18 +1,18 @@
 //! Which nodes lead which groups, and their addresses. Each shard of each node is a Kafka broker.
 //!
-//! - `brokers`: the brokers and their addresses, as clients are told them
+//! - `brokers`: the brokers and their addresses, as reported to clients
 //! - `catalog_partitions`: creates and removes the partitions of groups as the catalog says
 //! - `catalog_control`: holds this shard's copy of the catalog, and changes the catalog
 //! - `changes`: remembers who asked for each change, for the audit log
-//! - `repeats`: finds out what became of a change whose leader was lost, and repeats it if need be
-//! - `confirmations`: has a majority confirm that the catalog is current
+//! - `repeats`: finds out whether a change whose leader was lost was committed, and retries it
+//! - `confirmations`: a quorum read, by which a majority confirms that the catalog is current
 //! - `catalog_lag`: notices that the catalog stays behind that of another node
 //! - `links`: which nodes run, and which of them don't reach each other
-//! - `members`: the members that each group really has
+//! - `members`: the actual members of each group, which may differ from the layout
 //! - `reports`: the sizes and the traffic of all groups
 //! - `partition_traffic`: finds the busiest partitions of this shard
 //! - `traffic_window`: finds the shards that stay overloaded
-//! - `replicas`: the replicas of a group as clients are told them, and which are in sync
+//! - `replicas`: the replicas of a group as reported to clients, and which are in sync
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -63,14 +63,15 @@ pub struct Cluster {
     racks: BTreeMap<NodeId, String>,
     /// How many shards the nodes had when they were last seen, as far as the layout says.
     last_shards: BTreeMap<NodeId, u16>,
-    /// The name of each shard, for the hosts of listeners with one port.
+    /// For listeners with one port for all shards: the host name of each shard, by the host
+    /// pattern.
     shard_hosts: BTreeMap<String, Vec<String>>,
     /// Each group's latest known leader.
     leaders: Vec<Option<Leader>>,
     /// The replicas that are in sync, as the leader of each group has last told them.
     in_sync: BTreeMap<RaftGroupId, InSync>,
-    /// The nodes that were ever reported as in sync. They count as voters until a leader has told
-    /// the members.
+    /// For each group, the nodes that were ever reported as in sync. They count as voters until the
+    /// group's leader has reported its members.
     once_in_sync: BTreeMap<RaftGroupId, BTreeSet<NodeId>>,
     /// The members of each group, as its leader has last told them.
     told_members: BTreeMap<RaftGroupId, MembersTold>,
@@ -86,10 +87,12 @@ pub struct Cluster {
     pub has_leavers: bool,
     /// Until when each lost node is still listed as a broker for producers and consumers.
     lingering: BTreeMap<NodeId, Time>,
-    /// Whether this node has coordinated offsets for a producer that may be librdkafka's.
+    /// Whether this node has coordinated a transaction's offsets for a producer that may use
+    /// librdkafka. If so, it must stay in the list of brokers for a while after it stops
+    /// (`linger`).
     pub must_linger: bool,
-    /// The nodes that shut down in order and needn't stay in the list of brokers, each with the
-    /// time until which that holds.
+    /// The nodes that have announced a clean shutdown, and so leave the list of brokers at once.
+    /// Each has the time at which its announcement expires.
     leaving: BTreeMap<NodeId, Time>,
 }
 
@@ -228,7 +231,7 @@ impl Cluster {
         true
     }
 
-    /// This node no longer leads a group. Returns whether that is new.
+    /// Notes that this node no longer leads a group. Returns false if that was already known.
     pub(crate) fn resign(&mut self, group: RaftGroupId) -> bool {
         let led = self.leading(group).is_some_and(|leader| leader.node == self.node);
         led && self.resigned.insert(group)
@@ -261,7 +264,7 @@ impl Cluster {
         Some(node)
     }
 
-    /// Whether every group has had a leader, except for groups that were given up.
+    /// Whether every group has had a leader, except for abandoned groups that no node should hold.
     pub(crate) fn is_complete(&self) -> bool {
         let is_given_up = |group: usize| self.holders.get(group).is_some_and(Vec::is_empty);
         let mut leaders = self.leaders.iter().enumerate();
@@ -322,7 +325,8 @@ impl Cluster {
         self.node
     }
 
-    /// Whether there are other nodes, or groups that aren't done with removed ones.
+    /// Whether the cluster has other nodes, or a group still has a removed node as a member or
+    /// keeps data for it.
     pub fn has_others(&self) -> bool {
         self.members.len() > 1 || self.has_leavers
     }

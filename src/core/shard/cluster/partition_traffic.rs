@@ -1,5 +1,5 @@
-//! The recent traffic of a shard's partitions. It is only counted while the balancer may move
-//! partitions, and costs a comparison otherwise.
+//! The recent traffic of a shard's partitions, as counters with exponential decay. It is only
+//! counted while the balancer may move partitions, and costs one comparison otherwise.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -12,7 +12,7 @@ use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 /// How many partitions a shard reports.
 const BUSIEST_MAX: usize = 64;
 
-/// The bytes that partitions have got. They fade with their age.
+/// The bytes that were committed to each partition. Older bytes count less.
 #[derive(Debug, Default)]
 pub(crate) struct PartitionTraffic {
     /// `None` while nothing is counted.
@@ -39,9 +39,9 @@ impl PartitionTraffic {
         }
     }
 
-    /// The busiest partitions, each with its share of its group's traffic in parts per million. It
-    /// is called once a second, and lets older traffic than `window` fade. `group_of` tells a
-    /// partition's group if this shard leads that.
+    /// Returns the busiest partitions, each with its share of its group's traffic in parts per
+    /// million. Must be called once a second, since it also decays the counters, with `window` as
+    /// the time constant. `group_of` returns a partition's group if this shard leads that group.
     pub fn busiest(
         &mut self,
         window: Duration,

@@ -1,17 +1,18 @@
-//! Repeats the commands of admin requests that a change of the catalog's leader has left in doubt.
+//! Retries the catalog commands of admin requests whose results were lost when group 0 changed its
+//! leader. Such a command is *in doubt*.
 //!
-//! A lost answer doesn't say whether the command was committed. To repeat it blindly could refuse a
-//! topic because it exists, or bring it back after its deletion. So a *probe* goes first, a command
-//! that changes nothing. Once this shard has applied the probe, it has also applied the command in
-//! doubt, or that one is gone.
+//! A lost answer doesn't say whether the command was committed. A blind retry could fail because
+//! the first attempt has created the topic, or could bring a topic back after its deletion. So a
+//! *probe* is proposed first: a no-op command that acts as a barrier. Once this shard has applied
+//! the probe, the command in doubt is applied, too, or never will be.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use crate::metadata::{Applied, Catalog, CatalogError, Command};
 
-/// A command that changes nothing: each release refuses it, so it only takes a place in the log of
-/// group 0.
+/// A no-op command: each release refuses it when it is applied, so it only takes a position in the
+/// log of group 0.
 pub(super) const PROBE: Command = Command::AllocateProducerIds { count: 0 };
 
 /// How many commands with an unknown result may wait to be repeated. The clients of further ones
@@ -87,7 +88,8 @@ impl Repeats {
         }
     }
 
-    /// This shard has skipped commands, because it has got a snapshot of the catalog.
+    /// Notes that this shard has skipped commands by installing a snapshot of the catalog. The
+    /// watched commands may be among them, so their results are unknown.
     pub(super) fn on_skipped(&mut self) {
         for watched in self.watched.values_mut() {
             watched.seen.get_or_insert(Err(CatalogError::NoLeader));

@@ -1,8 +1,8 @@
-//! The replicas of a partition, as clients are told them.
+//! The replicas of a partition, as they are reported to Kafka clients.
 //!
 //! The voters of the partition's Raft group have its records. The layout or a move may plan other
 //! brokers. As in Kafka, both kinds are listed until the *reassignment* is over. A group's leader
-//! decides which voters are in sync (`replication/in_sync`), and its news brings that to all shards
+//! decides which voters are in sync (`replication/in_sync`), and gossip spreads that to all shards
 //! of all nodes.
 
 use crate::metadata::{Assignment, Catalog, PartitionPlacement};
@@ -29,14 +29,16 @@ pub(crate) enum Naming {
 /// The brokers that have a partition, and those that will have it.
 #[derive(Debug)]
 pub(crate) struct Replicas {
-    /// The brokers that have the partition in the end, with their preferred leader first. The order
-    /// doesn't depend on which nodes run, since Kafka's tools would take that for a reassignment.
+    /// The brokers that will have the partition once any reassignment is over, with the preferred
+    /// leader first. The order doesn't depend on which nodes run, since Kafka's tools would take a
+    /// changed order for a reassignment.
     pub planned: Vec<Replica>,
     /// The voters of the partition's group.
     pub voters: Vec<Replica>,
     /// The planned brokers, and then the others that have the records or are getting them.
     pub all: Vec<Replica>,
-    /// The number of replicas that the partition both has and keeps in its present group.
+    /// The replication factor: the lesser of the present group's numbers of voters and of planned
+    /// replicas.
     pub factor: usize,
     is_moving: bool,
 }
@@ -49,8 +51,9 @@ impl Replicas {
 
     /// The brokers that are getting the partition.
     ///
-    /// A move between two groups on the same brokers names its future leader, which does get a new
-    /// copy. Kafka's tool only cancels a reassignment that adds or removes a replica.
+    /// For a move between two groups on the same brokers, the future leader is returned, which does
+    /// get a new copy. The list must not be empty, because Kafka's tool only cancels a reassignment
+    /// that adds or removes a replica.
     pub fn adding(&self) -> impl Iterator<Item = &Replica> {
         let has_same_brokers = self.all.len() == self.planned.len().min(self.voters.len());
         let leader = self.planned.first().filter(|_| self.is_moving && has_same_brokers);
@@ -121,9 +124,10 @@ impl Cluster {
         self.replicas_on(group, self.holders(group).to_vec(), assignment, naming)
     }
 
-    /// Names and orders a group's replicas on these nodes. An assignment can't change what clients
-    /// must know: the leader and the preferred leader are the brokers that run them, and the
-    /// preferred one comes first.
+    /// Chooses a broker for the group's replica on each of these nodes, and orders them, following
+    /// the operator's assignment if there is one. Clients must still find the leader. So the leader
+    /// and the preferred leader are always listed by the brokers that really run them, and the
+    /// preferred leader comes first.
     fn replicas_on(
         &self,
         group: RaftGroupId,
@@ -152,7 +156,7 @@ impl Cluster {
     pub(crate) fn voters(&self, group: RaftGroupId) -> Vec<NodeId> {
         let told = self.last_known_members(group).filter(|_| self.has_others());
         let mut voters = told.map_or(self.holders(group), |members| &members.voters).to_vec();
-        // A leader's news may be known before its members are.
+        // Gossip may name a group's in-sync replicas before the leader has reported the members.
         let in_sync = self.once_in_sync.get(&group).filter(|_| self.members_of(group).is_none());
         let in_sync = in_sync.into_iter().flatten().copied();
         for node in in_sync.chain(self.leading(group).map(|leader| leader.node)) {

@@ -1,8 +1,9 @@
 //! On shard 0: the sizes and the traffic of all Raft groups, as their leaders report them.
 //!
-//! A leader reports where its journal ends, and no rate. A position is the same on every node, so
-//! the average goes on when another node takes the group over. Every node hears the reports, so a
-//! new leader of group 0 has the averages at once.
+//! The traffic is an exponentially weighted moving average (EWMA). A leader reports where its
+//! journal ends, and not a rate. A position is the same on every node, so the average continues
+//! when another node takes the group over. Every node gets the reports, so a new leader of group 0
+//! has the averages at once.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,9 +15,10 @@ use hutong_protocol::model::ids::{RaftGroupId, ShardId};
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::Time;
 
-/// Traffic that is this many seconds old counts about a third as much as that of the moment.
+/// The time constant of the average: traffic of this age counts about a third as much as new
+/// traffic.
 const WINDOW_SECONDS: f64 = 120.0;
-/// For how long a report says where a journal ends.
+/// For how long a reported end of a journal counts as current.
 pub(crate) const REPORT_LIFE: Duration = Duration::from_secs(3);
 
 /// The latest reports.
@@ -34,17 +36,18 @@ struct Traffic {
     heard_at: Time,
     /// The bytes between the last two reports.
     last_written: u64,
-    /// The positions that were passed over where segments were closed early.
+    /// The total size of the gaps that segments which were closed early have left in the positions.
     skipped: u64,
-    /// The bytes that were written, and the seconds that this took. Both fade with their age.
+    /// The bytes that were written, and the seconds that this took. Both decay exponentially, and
+    /// their quotient is the average rate.
     written: f64,
     seconds: f64,
 }
 
 impl Traffic {
-    /// How many of the positions from the last report up to `end` were not written. A small disk
-    /// or an idle journal closes a segment early, and no report says where. So the rest of the
-    /// segment only counts as far as the traffic before and after it makes that plausible.
+    /// Estimates how many bytes between the last report and `end` were skipped, and not written. A
+    /// journal that is idle or on a small disk closes a segment early, and no report says where. So
+    /// the rest of the segment counts as traffic only up to twice the traffic before or after it.
     fn skipped_before(&self, end: Position, segment_bytes: u64) -> u64 {
         let next_segment = self.last.end.0.next_multiple_of(segment_bytes);
         let Some(after) = end.0.checked_sub(next_segment) else { return 0 };
@@ -95,7 +98,7 @@ impl Reports {
             let skipped = traffic.skipped_before(report.end, self.segment_bytes);
             let written = passed - skipped;
             traffic.skipped += skipped;
-            // A report is repeated with each news, until its shard makes the next one.
+            // Each gossip repeats a report until its shard makes the next one. Ignore such repeats.
             if written > 0 {
                 traffic.last_written = written;
             }
@@ -107,16 +110,16 @@ impl Reports {
         }
     }
 
-    /// Where a group's journal would end without its skipped positions, if its end was reported a
-    /// moment ago.
+    /// The end of a group's journal minus the skipped bytes, so that it only grows with real
+    /// traffic. `None` unless the group was reported within `REPORT_LIFE`.
     pub fn end_of(&self, group: RaftGroupId, now: Time) -> Option<Position> {
         let traffic = self.groups.get(&group)?;
         (now.since(traffic.heard_at) <= REPORT_LIFE)
             .then_some(Position(traffic.last.end.0 - traffic.skipped))
     }
 
-    /// The loads of the catalog's groups. They only have the numbers of partitions while a group
-    /// with partitions was never reported, since that group would seem light beside the others.
+    /// The loads of the catalog's groups. While any group with partitions has never been reported,
+    /// all sizes and rates are 0, since that group would otherwise seem lighter than the others.
     pub fn loads(&self, catalog: &Catalog) -> Loads {
         let groups = || catalog.layout().group_ids();
         let is_complete = groups()

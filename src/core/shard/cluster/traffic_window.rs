@@ -1,8 +1,9 @@
-//! The traffic of all groups during the last `hutong.balance.delay.ms`, in a few periods.
+//! A sliding window over the traffic of all groups. It covers the last `hutong.balance.delay.ms`,
+//! divided into a few periods.
 //!
-//! An average would take a short burst for lasting load. So a shard must be overloaded in each
-//! period. And the window only has traffic of the present layout, so no move is made for a load
-//! that an earlier move has already taken away.
+//! An average would mistake a short burst for lasting load. So a shard only counts as overloaded if
+//! it is so in each period. The window is cleared when the layout changes, so no move is made for a
+//! load that an earlier move has already taken away.
 
 use std::collections::VecDeque;
 use std::time::Duration;
