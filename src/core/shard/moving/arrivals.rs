@@ -1,7 +1,8 @@
 //! The steps of a move at the leader of its target.
 //!
-//! The leader takes one offer at a time into its journal. It answers once that is applied, with the
-//! committed state of the copy. So an offer that doesn't fit needs no error of its own.
+//! The leader appends one offer at a time to its journal. Once that is applied, it answers with the
+//! committed state of the copy. An offer that doesn't continue the copy needs no error: the answer
+//! shows the source where to continue.
 
 use super::intake::Fitting;
 use super::room::Room;
@@ -28,13 +29,14 @@ pub(super) struct Offered {
 
 #[derive(Debug)]
 enum Stage {
-    /// The offer waits for the journal, or for room.
+    /// The offer waits until the journal can take it, and the disks have room.
     New { header: Header, offer: Offer },
-    /// The offer fits. An image waits here until the group takes part in its open transactions.
+    /// The offer has passed its checks. A state snapshot waits here until the target has become a
+    /// participant of the partition's open transactions.
     Fits(Fitting),
-    /// The journal has all that fits of the offer.
+    /// The offer is queued for the journal, or was dropped because it doesn't continue the copy.
     Taken,
-    /// That is applied by this entry.
+    /// The offer's effects are applied as of this entry, so it can be answered.
     Applied(LogIndex),
 }
 
@@ -56,8 +58,8 @@ impl Moving<'_> {
         self.measure_disk();
     }
 
-    /// Has the work on dense files planned in the groups whose consumers wait for the compaction of
-    /// a partition that has arrived.
+    /// Plans the jobs on dense files at once in each group that has received a partition which must
+    /// be compacted before consumers may read it.
     pub(super) fn hurry_owed_compaction(&mut self) {
         for log in self.groups.iter_mut().map(|group| &mut group.log) {
             let keys = log.stores.moves.with_source_ends();
@@ -70,8 +72,9 @@ impl Moving<'_> {
         }
     }
 
-    /// Answers the offers that are applied, and then lets each group take its next one. The offer
-    /// that has waited longest has no claim to be first, since a source pauses after each excerpt.
+    /// Answers the offers that are applied, and then lets each group take its next one. Offers
+    /// needn't be taken in order of arrival: none starves, since a source pauses after each copied
+    /// range.
     pub(super) fn take_offers(&mut self) {
         let mut offers = Vec::from_iter(std::mem::take(&mut self.state.offers));
         offers.sort_by_key(|(_, offered)| matches!(offered.stage, Stage::New { .. }));
@@ -91,7 +94,8 @@ impl Moving<'_> {
         }
     }
 
-    /// Takes an offer as far as it can go now. Returns the answer once there is one.
+    /// Advances an offer through its stages as far as possible. Returns the answer once there is
+    /// one.
     fn step(&mut self, moving: &Move, offered: &mut Offered) -> Option<Body> {
         let (now, has_deadline) = (self.now, self.deadline_of(moving).is_some());
         let log = &mut self.groups.get_mut(offered.target)?.log;
@@ -134,7 +138,8 @@ impl Moving<'_> {
                         offered.stage = Stage::Fits(fitting);
                         return None;
                     }
-                    // The journal must open the transactions before it adopts the copy.
+                    // Queue the records that open these transactions in the target first. They must
+                    // precede the copy's adoption in the journal.
                     log.take_decisions::<transactions::Leader>();
                 }
                 fitting.queue(log, moving.copy);
@@ -151,8 +156,9 @@ impl Moving<'_> {
         }
     }
 
-    /// The state of a copy after the entry `index`. `None` while an adoption is on its way to the
-    /// last voters. With it on all of them, the last node of a cluster never has half a partition.
+    /// The state of a copy as of the entry `index`, for the answer to the source. `None` while the
+    /// copy's adoption hasn't reached all voters. Waiting for all of them ensures that a cluster's
+    /// last surviving node never has half a partition.
     fn holding(
         &mut self,
         target: RaftGroupId,
@@ -180,7 +186,7 @@ impl Moving<'_> {
     }
 }
 
-/// Whether producers are held back in this group. An excerpt must not overtake them.
+/// Whether this group is throttling its producers. A copied range must then wait like them.
 fn is_busy(log: &mut Log, now: Time) -> bool {
     log.settled.write_throttle.holds(now) || log.is_too_far_ahead()
 }

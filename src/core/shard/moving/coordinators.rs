@@ -1,8 +1,9 @@
-//! Finds out whether a partition's open transactions can move along, before it is closed.
+//! Checks that a partition's open transactions can move with it, before the partition is fenced.
 //!
-//! The target only adopts a copy once the coordinators of these transactions have committed that it
-//! takes part. So the source first asks each coordinator to commit something, too. A partition
-//! whose coordinators can't do that stays open to its clients.
+//! The target only adopts a copy once the coordinators of these transactions have committed the
+//! target as a participant. So the source first tests each coordinator, by asking it to renew the
+//! source's own *admission* to the transaction, which also needs a commit. If a coordinator can't
+//! do that, the partition stays open to its clients.
 
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ const ADMISSION_LIFE: Duration = Duration::from_secs(2);
 /// is this old.
 const QUESTION_PAUSE: Duration = Duration::from_secs(1);
 
-/// A departure's questions to the coordinators.
+/// The state of testing the coordinators, for one move at its source.
 #[derive(Debug, Default)]
 pub(super) struct Questions {
     next: Time,

@@ -1,8 +1,8 @@
 //! The steps of one move at the leader of its source.
 //!
-//! The source makes one offer at a time, and waits for the answer. After an excerpt, it pauses for
-//! as long as the target has taken. So a copy takes at most half of the time of the target's
-//! journal, and slows down when producers make that journal slow.
+//! The source makes one offer at a time, and waits for the answer. After a copied range, it pauses
+//! for as long as the target took to answer. So a move takes at most half of the time of the
+//! target's journal, and slows down when producers make that journal slow.
 
 use std::time::Duration;
 
@@ -26,31 +26,32 @@ use hutong_protocol::model::time::Time;
 
 /// After this long without an answer, the source asks the target or the catalog again.
 const REPEAT_MS: u32 = 250;
-/// The same for an excerpt, which may wait for the target's disks.
+/// Replaces `REPEAT_MS` after a copied range, which may have to wait for the target's disks.
 const EXCERPT_REPEAT_MS: u32 = 1000;
-/// A target that is silent for this long counts as an obstacle.
+/// If the target is silent for this long, that is reported as the reason why the move waits.
 const SILENCE: Duration = Duration::from_secs(3);
-/// A sealed partition is reopened if its move makes no progress for this long.
+/// A fenced partition is reopened if its move makes no progress for this long.
 const SEAL_PATIENCE: Duration = Duration::from_secs(2);
-/// The longest pause after an excerpt. A target that has taken longer was probably down.
+/// The longest pause after a copied range. A target that took longer to answer was probably down.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The pause after an offer of which the target has taken nothing.
 const IDLE_MS: u32 = 5;
-/// A copy isn't compacted. So a move that waits for longer than its topic's deadline is cancelled,
-/// but not before this time.
+/// A copy isn't compacted. So a move that waits for longer than its topic's `max.compaction.lag.ms`
+/// is cancelled, but only after it has waited at least this long.
 const DEADLINE_PATIENCE: Duration = Duration::from_secs(60);
-/// The pause after a failed attempt to close the partition, in which its clients catch up. It
-/// doubles with each failure, up to the second value.
+/// The pause after a fenced partition had to be reopened, in which its clients catch up. It doubles
+/// with each failed attempt, up to `CLOSING_PAUSE_MAX` (exponential backoff).
 const CLOSING_PAUSE: Duration = Duration::from_secs(5);
 const CLOSING_PAUSE_MAX: Duration = Duration::from_secs(60);
-/// A target that takes no excerpt of tiered records for this long is waiting for its uploads.
+/// If the target takes no tiered records for this long, it is assumed to wait for its uploads.
 const UPLOAD_PATIENCE: Duration = Duration::from_secs(10);
 /// The move is cancelled if the partition's records can't be read for this long.
 const READ_PATIENCE: Duration = Duration::from_secs(60);
-/// How often the source checks that the copy gains on the producers, and logs an obstacle.
+/// How often the source checks that the copy is catching up with the producers, and logs why a move
+/// waits.
 const WATCH_MS: u32 = 30_000;
 
-/// A move at the leader of its source, for one term.
+/// The state of a move at the leader of its source. It lasts for one term.
 #[derive(Debug)]
 pub(super) struct Departure {
     /// The partition in words, for the log.
@@ -60,50 +61,52 @@ pub(super) struct Departure {
     /// Where the copy ended at the target's last answer.
     pub end: Offset,
     pub obstacle: Option<Obstacle>,
-    /// The answer to the last offer, until the next offer is made.
+    /// The target's answer to the last offer. `None` while an offer is unanswered.
     holding: Option<Holding>,
     /// The number of the last offer.
     serial: u64,
-    /// When an excerpt or a part of an image was offered, until the target answers. The questions
-    /// that are repeated meanwhile don't count.
+    /// When a copied range or a part of the state snapshot was offered, until the target answers.
+    /// The empty offers that are sent meanwhile as retries don't change it.
     offered_at: Option<Time>,
     answered_at: Time,
     /// When the next step is taken.
     due: Time,
     reading: Reading,
-    /// Whether the last excerpt had all records that the partition had then.
+    /// Whether the last copied range reached the partition's end at the time of the read.
     is_near: bool,
     unreadable_since: Option<Time>,
     /// Since when the move has had an obstacle.
     waiting_since: Option<Time>,
-    /// Since when excerpts of tiered records have been offered, and none was taken.
+    /// Since when tiered records have been offered without the target taking any.
     held_since: Option<Time>,
-    /// How far the partition was compacted when the copy got its first records. It is 0 if these
-    /// came from an earlier leader, and `None` until this leader reads any.
+    /// How far the partition was compacted when the copy got its first records. It is 0 if an
+    /// earlier leader has sent those, and `None` until this leader reads any.
     compacted_at_first: Option<Offset>,
     questions: Questions,
     may_close_at: Time,
-    /// The pause that follows if the next attempt to close the partition fails.
+    /// The pause that follows if the next attempt to fence the partition fails.
     closing_pause: Duration,
     sealed: Option<Sealed>,
-    /// The command that ends the move or its attempt. It is proposed until the catalog shows that.
+    /// The catalog command that finishes or cancels the move, or reopens the partition. It is
+    /// proposed again and again until the catalog shows its effect.
     decided: Option<MoveChange>,
-    /// When the progress is next checked, and how many offsets the copy lacked at the last check.
+    /// When the progress is next checked. `lacked` is how many offsets the copy lacked at the last
+    /// check.
     next_watch: Time,
     lacked: i64,
 }
 
-/// The state of a departure while its seal is applied.
+/// The state of a move at its source while the partition is fenced.
 #[derive(Debug)]
 struct Sealed {
     attempt: u32,
-    /// When the copy or its image has last grown.
+    /// When the target last got more records, or more of the state snapshot.
     progress_at: Time,
-    /// The end of the sealed partition. Only markers move it.
+    /// The end of the fenced partition. Only transaction markers can still move it.
     end: Offset,
-    /// The encoded image with its checksum, once it is needed.
+    /// The encoded state snapshot with its checksum. It is made when it is first needed.
     image: Option<(Vec<u8>, u32)>,
-    /// How many bytes of the image the target has.
+    /// How many bytes of the state snapshot the target has.
     delivered: usize,
 }
 
@@ -136,17 +139,18 @@ impl Departure {
         }
     }
 
-    /// When the next step is due. The end of a read causes a turn by itself.
+    /// When the next step is due. A disk read needs no timer, since its completion causes a turn.
     pub fn deadline(&self) -> Time {
         if self.reading.is_under_way { Time::NEVER } else { self.due }
     }
 
-    /// Whether the move uses the disks, and so counts against those that wait for their turn.
+    /// Whether the move is using the disks, and so counts towards the limit of concurrent copies.
     pub fn is_copying(&self) -> bool {
         matches!(self.obstacle, None | Some(Obstacle::Outrun | Obstacle::Backup))
     }
 
-    /// Follows the partition's seal. A seal of an attempt that is over is about to be lifted.
+    /// Updates this state from the partition's applied fence. The fence of an attempt that is over
+    /// is ignored, since it is about to be lifted.
     fn follow_seal(&mut self, log: &Log, moving: &Move, now: Time) {
         let seal = log.stores.moves.seals().get(&moving.from);
         let seal = seal.filter(|seal| seal.copy == moving.copy && seal.attempt >= moving.attempt);
@@ -160,7 +164,8 @@ impl Departure {
             delivered: 0,
         });
         if self.sealed.as_ref().map(|sealed| sealed.attempt) == attempt {
-            // The target may be waiting to inherit the transaction that has just ended.
+            // A marker has ended a transaction in the fenced partition. Start over with a new state
+            // snapshot, since the target may be waiting to join that transaction.
             if self.sealed.as_ref().is_some_and(|sealed| sealed.end != end) {
                 (self.sealed, self.due) = (sealed, now);
             }
@@ -176,16 +181,17 @@ impl Departure {
         }
     }
 
-    /// Whether the partition can be sealed now, since the copy has nearly everything. Otherwise it
-    /// notes the obstacle, if there is one.
+    /// Whether the partition can be fenced now: the copy has nearly all records, and nothing else
+    /// is in the way. If something is, it is noted in `obstacle`.
     fn may_seal(&mut self, log: &Log, moving: &Move, now: Time, held_until: Time) -> bool {
         let Some(partition) = log.partitions.by_key(moving.from) else { return false };
         let is_near = self.is_near || self.end >= partition.high_watermark();
         let Some(holding) = self.holding.filter(|_| is_near && self.may_close_at <= now) else {
             return false;
         };
-        // The copy can't show a transaction whose first records were deleted. And the target can
-        // only join one of which this group knows the coordinator.
+        // Two kinds of open transactions can't move, and must end first. One whose first records
+        // were deleted wouldn't appear as open in the copy. And the target can't join one whose
+        // coordinator this group doesn't know.
         let must_end = |(producer_id, first)| {
             first < partition.log_start() || log.stores.transactions.opened(producer_id).is_none()
         };
@@ -207,7 +213,8 @@ impl Departure {
         if is_outdated { reached } else { Offset(0) }
     }
 
-    /// Decides how a sealed partition's attempt ends, once that is clear.
+    /// Decides the outcome for a fenced partition: the move finishes once the target has adopted
+    /// the copy, and the partition is reopened if there is no progress.
     fn decide(&mut self, partition: &Partition, copy: PartitionKey, now: Time) {
         let Some(Sealed { attempt, progress_at, .. }) = self.sealed else { return };
         let adoption = self.holding.and_then(|holding| holding.adoption);
@@ -228,7 +235,8 @@ impl Departure {
         self.due = now;
     }
 
-    /// Cancels the move if its copy has kept old values past the `deadline` while it waited.
+    /// Cancels the move if it has been blocked for longer than the topic's compaction `deadline`,
+    /// since the copy keeps old values meanwhile.
     fn keep_deadline(&mut self, copy: PartitionKey, deadline: Option<Duration>, now: Time) {
         self.waiting_since = self.obstacle.map(|_| self.waiting_since.unwrap_or(now));
         let waited = self.waiting_since.map(|since| now.since(since));
@@ -238,7 +246,7 @@ impl Departure {
         }
     }
 
-    /// The next part of a sealed partition's image.
+    /// The next part of a fenced partition's state snapshot.
     fn image_part(&mut self, log: &Log, moving: &Move, holding: &Holding) -> Option<ImagePart> {
         let (sealed, partition) = (self.sealed.as_mut()?, log.partitions.by_key(moving.from)?);
         let (image, sum) = sealed.image.get_or_insert_with(|| {
@@ -253,7 +261,8 @@ impl Departure {
         Some(ImagePart { attempt: sealed.attempt, sum: *sum, at: at as u64, bytes, is_last })
     }
 
-    /// Finds out now and then whether the copy gains. Returns a warning if the move waits.
+    /// Updates the reason why the move waits, and checks every `WATCH_MS` whether the copy is
+    /// catching up. At each such check, returns a warning for the log if the move waits.
     fn watch(&mut self, partition: &Partition, now: Time) -> Option<String> {
         if now.since(self.answered_at) >= SILENCE && self.holding.is_none() {
             (self.obstacle, self.held_since) = (Some(Obstacle::NoAnswer), None);
@@ -276,7 +285,7 @@ impl Departure {
 }
 
 impl Moving<'_> {
-    /// Takes the steps of all departures that are due.
+    /// Runs the steps that are due, for all moves whose source this shard leads.
     pub(super) fn drive_departures(&mut self) {
         let mut found = self.fetches.take_found_for_moves();
         for (copy, mut departure) in std::mem::take(&mut self.state.departures) {
@@ -386,7 +395,7 @@ impl Moving<'_> {
                 let part = departure.image_part(log, moving, &holding);
                 self.offer(departure, moving, part.map_or(Offer::Nothing, Offer::Image));
             }
-            // The copy is as long as the partition, which isn't sealed yet. The target is asked
+            // The copy has all records, but the partition isn't fenced yet. The target is asked
             // again after a while, since its replicas may have caught up or fallen behind.
             Some(_) if now < departure.answered_at.after_ms(REPEAT_MS) => {
                 departure.due = departure.answered_at.after_ms(REPEAT_MS);
@@ -395,7 +404,7 @@ impl Moving<'_> {
         }
     }
 
-    /// Closes the partition if nothing is known that would keep the target from adopting it.
+    /// Fences the partition, unless something is known that would keep the target from adopting it.
     fn seal_if_ready(&mut self, departure: &mut Departure, moving: &Move) {
         let (source, now) = (departure.placement.group, self.now.time);
         let log = self.led(source).expect("it is led");
@@ -413,7 +422,8 @@ impl Moving<'_> {
     }
 
     /// Below level 6, a target can't be told that it must compact a copy before it serves it. So
-    /// the move of a topic with a deadline is cancelled once its copy is outdated.
+    /// for a topic with a compaction deadline, the move is cancelled once the copy may have values
+    /// that compaction has since removed at the source.
     fn cancel_if_values_would_return(&mut self, departure: &mut Departure, moving: &Move) {
         let log = self.led(departure.placement.group).expect("it is led");
         let is_outdated = |partition| departure.outdated_until(log, partition) > Offset(0);
@@ -431,7 +441,7 @@ impl Moving<'_> {
         }
     }
 
-    /// Offers the batches that were read, or tries again.
+    /// Offers the batches that were read to the target. If the read has failed, schedules a retry.
     fn on_read(
         &mut self,
         departure: &mut Departure,
@@ -505,7 +515,8 @@ impl Moving<'_> {
             return header;
         };
         let has_deadline = topic.config.compaction.is_some_and(|rules| rules.has_deadline());
-        // An image comes after the seal, so no client has seen a later round of compaction.
+        // The state snapshot is sent after the fence, so no client can have seen the effects of a
+        // later round of compaction than this value shows.
         let compacted = match has_deadline && !is_excerpt {
             true => departure.outdated_until(log, partition),
             false => Offset(0),

@@ -1,4 +1,5 @@
-//! Chooses the partitions that the sources on this shard send now, and cleans up after moves.
+//! Chooses which moves run now, among those whose source this shard leads, and cleans up after
+//! moves.
 
 use std::collections::BTreeMap;
 
@@ -13,10 +14,10 @@ use hutong_protocol::limits::STEP_ITEMS;
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::moves::Obstacle;
 
-/// How many partitions a group copies at a time. Each has one excerpt under way. A partition takes
-/// room on both disks until its move ends, so few are copied at once.
+/// How many partitions a group copies at a time. Each has one copied range in flight. A partition
+/// takes space at both the source and the target until its move ends, so few are copied at once.
 const COPIES_MAX: usize = 2;
-/// How many moves a group has begun at most, including those that wait for something.
+/// How many moves a source group has in progress at most, including those that are blocked.
 const DEPARTURES_MAX: usize = 32;
 
 impl Moves {
@@ -32,7 +33,7 @@ impl Moves {
 }
 
 impl Moving<'_> {
-    /// Lifts the seals that the catalog has made void.
+    /// Lifts the fences whose move, or attempt at it, is over according to the catalog.
     pub(super) fn lift_seals(&mut self) {
         let logs = self.groups.iter_mut().map(|group| &mut group.log);
         for log in logs.filter(|log| log.has_closed(u64::MAX) && is_led(log)) {
@@ -49,8 +50,9 @@ impl Moving<'_> {
         }
     }
 
-    /// Forgets the arrivals of deleted keys, and has their values erased if these have a deadline.
-    /// Returns whether there were any such keys.
+    /// Drops the state that moves have stored for deleted partitions. If such a partition had a
+    /// compaction deadline, has its records erased from the disk. Returns whether there is anything
+    /// to clean up.
     pub(super) fn forget_deleted(&mut self) -> bool {
         let mut forgets = false;
         for log in self.groups.iter_mut().map(|group| &mut group.log).filter(|log| is_led(log)) {
@@ -71,7 +73,8 @@ impl Moving<'_> {
         forgets
     }
 
-    /// Ends the departures that are over or have lost their leader, and begins the next ones.
+    /// Drops the state of moves that are over, or whose source this shard no longer leads. Then
+    /// begins further moves, up to the limits.
     pub(super) fn choose_departures(&mut self) {
         let mut counts: BTreeMap<RaftGroupId, (usize, usize)> = BTreeMap::new();
         for (copy, departure) in std::mem::take(&mut self.state.departures) {
@@ -105,7 +108,7 @@ impl Moving<'_> {
         }
     }
 
-    /// Whether this shard still leads a departure's group in the term in which it began.
+    /// Whether this shard still leads a move's source group, in the term in which it began to send.
     pub(super) fn leads(&self, departure: &Departure) -> bool {
         self.led(departure.placement.group).is_some_and(|log| log.replica.term() == departure.term)
     }
@@ -121,8 +124,8 @@ impl Moving<'_> {
     }
 }
 
-/// The record that lifts a seal, if the catalog shows that its attempt is over. A catalog that is
-/// behind shows nothing of the kind, so the seal holds.
+/// The record that lifts a fence, if the catalog shows that the fence's attempt is over. An
+/// outdated catalog never shows that too early, so the fence is safe with it.
 fn lifted(catalog: &Catalog, key: PartitionKey, seal: &Seal) -> Option<Record> {
     if catalog.was_deleted(key) {
         return Some(Record::Unsealed { key, left_by: catalog.version });

@@ -1,5 +1,5 @@
-//! Reads the batches of excerpts at the source, and checks them at the target. They are read like a
-//! consumer's, so they may come from the cache, the journal, dense files or the bucket.
+//! Reads the batches of copied ranges at the source, and checks them at the target. They are read
+//! like a consumer's, so they may come from the cache, the journal, dense files or the bucket.
 
 use super::Moving;
 use crate::metadata::{Move, PartitionPlacement};
@@ -14,24 +14,25 @@ use hutong_protocol::kafka::record_batch::batches;
 use hutong_protocol::limits::{MOVE_PART_BYTES, STORED_BATCH_BYTES_MAX};
 use hutong_protocol::model::position::Offset;
 
-/// A departure's reads of its partition.
+/// The state of reading a moving partition at its source.
 #[derive(Debug, Default)]
 pub(super) struct Reading {
     pub is_under_way: bool,
     /// The partition's high watermark when the last read began.
     until: Offset,
-    /// A copy that ends at the first offset needs no batch before the second one, since compaction
-    /// has removed them all.
+    /// A range of offsets in which compaction has left no batch. If the copy ends at the start of
+    /// this range, the next read begins at its end.
     gap: Option<(Offset, Offset)>,
 }
 
 impl Reading {
-    /// The excerpt for a copy that ends at `from`, and whether it reaches the end of the partition.
-    /// `None` if the batches begin later than the read has come.
+    /// Makes the next copied range for a copy that ends at `from`, and says whether it reaches the
+    /// end of the partition. `None` if the read has found no batch, and must be continued.
     pub fn excerpt(&mut self, found: &Found, from: Offset) -> Option<(Excerpt, bool)> {
         let (mut bytes, mut epoch, mut end) = (Vec::new(), None, from.0);
         for (batch, header) in found.batches().filter(|(_, header)| header.base_offset >= from.0) {
-            // A dense file takes a run with two leader epochs for a damaged one.
+            // A range ends where the leader epoch changes, because it becomes one run, and a dense
+            // file treats a run with two leader epochs as damaged.
             let has_room = bytes.is_empty() || bytes.len() + batch.len() <= MOVE_PART_BYTES;
             if !has_room || *epoch.get_or_insert(header.leader_epoch) != header.leader_epoch {
                 break;
@@ -44,7 +45,8 @@ impl Reading {
                 self.gap = Some((from, Offset(found.covered.end)));
                 return None;
             }
-            // All records were deleted, and the copy must still end at the same offset.
+            // All remaining records were deleted. An empty filler batch makes the copy end at the
+            // same offset as the partition.
             (bytes, end) = (filler(self.until.0 - 1, 0).to_vec(), self.until.0);
         }
         Some((Excerpt { from, batches: bytes.into() }, end >= self.until.0))
@@ -87,7 +89,8 @@ impl Moving<'_> {
     }
 }
 
-/// About how many bytes a partition has, and how many of them a copy lacks that ends at an offset.
+/// Estimates a partition's size in bytes, and how many of these bytes a copy lacks that ends at the
+/// offset `copied`.
 pub(crate) fn sizes(log: &Log, partition: &Partition, copied: Option<Offset>) -> (u64, u64) {
     let kept = log.kept(partition);
     let (start, end) = (partition.log_start(), partition.high_watermark());
@@ -102,7 +105,7 @@ pub(crate) fn sizes(log: &Log, partition: &Partition, copied: Option<Offset>) ->
     (bytes, share(bytes, end.0 - next.0, end.0 - start.0))
 }
 
-/// Whether an excerpt has only intact batches, which every replica of the target can replay.
+/// Whether a copied range has only intact batches, which every replica of the target can replay.
 pub(super) fn is_intact(excerpt: &Excerpt) -> bool {
     let (all, mut next, mut epoch, mut end) = (&excerpt.batches, excerpt.from.0, None, 0);
     for (place, header) in batches(all) {

@@ -1,5 +1,5 @@
-//! Checks at a move's target whether an offer fits the copy. No replica can refuse what is
-//! committed, so all checks come before the journal.
+//! Checks at a move's target whether an offer continues the copy, and is valid. No replica can
+//! refuse a committed entry, so all checks come before the offer is appended.
 
 use super::excerpts;
 use crate::journal::format::checksum;
@@ -14,18 +14,19 @@ use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::moves::Cancellation;
 use hutong_protocol::model::position::Offset;
 
-/// An offer that fits, in the form in which the journal gets it.
+/// An offer that has passed the checks, in the form in which it is appended to the journal.
 #[derive(Debug)]
 pub(super) struct Fitting {
     log_start: Offset,
     records: Vec<Record>,
     excerpt: Option<Excerpt>,
-    /// The open transactions of an image that is now whole.
+    /// The partition's open transactions, if this offer completes the state snapshot.
     pub open: Vec<Opened>,
 }
 
 impl Fitting {
-    /// `None` if the offer is late or early.
+    /// Checks an offer. `None` if it doesn't continue the copy, because it is a repeat or too
+    /// early.
     ///
     /// # Errors
     /// Why the move must be cancelled.
@@ -60,8 +61,9 @@ impl Fitting {
                 fitting.records.push(Record::Image(key, log.replica.term(), part));
                 bytes
             }
-            // The copy of a waiting move gets only such offers, and has no retention of its own.
-            // A full disk cancels no move here, and takes the log start if that frees a file.
+            // An empty offer only brings the source's log start. The copy of a blocked move needs
+            // that, since it has no retention of its own. So a full disk doesn't cancel the move
+            // here: the journal still takes a log start if that frees a file.
             Offer::Nothing => return Ok(Some(Fitting { records: Vec::new(), ..fitting })),
             _ => return Ok(None),
         };
@@ -72,7 +74,8 @@ impl Fitting {
     pub fn queue(self, log: &mut Log, key: PartitionKey) {
         let Some(copy) = log.partitions.by_key(key) else { return };
         let offset = self.log_start.min(copy.high_watermark());
-        // Offers are repeated, also while the journal takes no entries.
+        // Offers are repeated even while the journal takes no entries, so avoid queueing the same
+        // log start again and again.
         let is_queued = log.control.iter().any(|item| {
             matches!(item, ControlItem::LogStart { partition, offset: queued, .. }
                 if *partition == key && *queued >= offset)
@@ -93,8 +96,9 @@ fn fits(excerpt: &Excerpt, copy: &Partition) -> Result<bool, Cancellation> {
     }
 }
 
-/// `None` unless a part of an image is the next one. The last part must make an image that fits the
-/// copy. For that part, the result has the image's open transactions.
+/// Checks a part of a state snapshot. `None` unless it is the next part. The last part must
+/// complete a snapshot that matches the copy. For that part, the result has the partition's open
+/// transactions, and for earlier parts it is empty.
 fn follows(
     part: &ImagePart,
     log: &Log,
@@ -102,7 +106,8 @@ fn follows(
 ) -> Result<Option<Vec<Opened>>, Cancellation> {
     let draft = log.stores.moves.draft(copy.key).filter(|draft| draft.is_followed_by(part));
     let earlier = match (log.stores.moves.arrivals().get(&copy.key), draft) {
-        // This attempt may have finished by now, so no late image may replace its state.
+        // The move may already have finished with this attempt, so a delayed snapshot must not
+        // replace the adopted state.
         (Some(Arrival::Adopted { attempt, .. }), _) if *attempt >= part.attempt => return Ok(None),
         _ if part.at == 0 => &[][..],
         (_, Some(draft)) => &draft.bytes,
@@ -118,7 +123,8 @@ fn follows(
         return Ok(None);
     }
     let (_, queues) = moves::contents(&image).or(Err(Cancellation::Misfit))?;
-    // A transaction whose marker was deleted before it was copied has no records either.
+    // Ignore transactions that begin before the log start. They only look open because their
+    // markers were deleted before they were copied, and their records are deleted, too.
     let open = copy.open_transactions().filter(|(_, first)| *first >= image.log_start);
     let open = Vec::from_iter(open.map(|(producer_id, _)| producer_id));
     let is_listed = |id: &i64| image.open.iter().any(|opened| opened.producer.id == *id);
@@ -128,8 +134,8 @@ fn follows(
     let others = log.stores.queues.iter().len() - log.stores.queues.ids_of(copy.key).count();
     match queues.iter().len() {
         count @ 1.. if others + count > QUEUES_MAX => Err(Cancellation::TooManyQueues),
-        // The copy can't show a transaction whose first records were deleted. So that must end
-        // first.
+        // An open transaction whose first records were deleted doesn't appear in the copy. The
+        // snapshot is then not taken, and the move waits until that transaction ends.
         _ => Ok((open.len() == image.open.len()).then_some(image.open)),
     }
 }

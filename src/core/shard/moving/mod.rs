@@ -1,15 +1,21 @@
-//! Takes the steps of moves, for the groups that this shard leads. `crate::moves` explains them.
+//! Moves partitions between Raft groups, at the leaders on this shard. `crate::moves` explains the
+//! protocol.
 //!
-//! - `departures`: which partitions a source sends now, and what it forgets after a move
+//! The *source* group sends a series of *offers* to the *target* group, which builds a hidden
+//! *copy* of the partition. An offer has a *copied range* of batches, a part of the partition's
+//! state snapshot, or nothing, just to ask for the copy's state. Before the last ones, the source
+//! *fences* the partition, which closes it to clients. The target then *adopts* the copy.
+//!
+//! - `departures`: chooses which partitions a source sends now, and cleans up after a move
 //! - `departure`: the steps of one move at its source
-//! - `excerpts`: reads and checks the batches of excerpts
-//! - `coordinators`: whether open transactions can move along
-//! - `arrivals`: the steps at the target
-//! - `intake`: whether an offer fits the copy
-//! - `room`: whether it fits the target's disks
+//! - `excerpts`: reads and checks the batches of copied ranges
+//! - `coordinators`: checks whether open transactions can move with the partition
+//! - `arrivals`: the steps of a move at its target
+//! - `intake`: checks whether an offer continues the copy
+//! - `room`: checks whether the target's disks have room for an offer
 //!
-//! Nothing here is stored. A new leader goes on from the catalog, the seals and the copies.
-//! Messages take the same way as those of transactions (`clients/transactions/post`).
+//! The state here is only in memory. A new leader resumes a move from the catalog, the fences and
+//! the copies. Messages are routed like those of transactions (`clients/transactions/post`).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -53,24 +59,26 @@ const REVIEW_MS: u32 = 100;
 /// A shard's state between the steps of moves.
 #[derive(Debug, Default)]
 pub(crate) struct Moves {
-    /// Whether the shard has to do with a move. Otherwise, a turn does nothing for moves.
+    /// Whether the shard takes part in any move. If not, a turn skips all work on moves.
     pub is_used: bool,
-    /// Changes of the catalog to propose. Each is proposed again until the catalog shows its end.
+    /// Changes of the catalog to propose. Each is proposed again until the catalog shows its
+    /// effect.
     pub proposals: Vec<Command>,
-    /// Until when no partition is sealed, because a backup is choosing where its journals end.
+    /// Until when no partition is fenced, because a backup is choosing its backup point.
     pub held_until: Time,
     next_measurement: Time,
     /// Since when each copy has waited for a disk that is too full.
     too_full_since: BTreeMap<PartitionKey, Time>,
-    /// Messages with their groups, and whether they may still be passed on to another node.
+    /// Received messages, each with its group, and whether it may still be forwarded to another
+    /// node.
     inbox: Vec<(RaftGroupId, Bytes, bool)>,
-    /// The moves that are being sent, and the latest offer for each copy. Both are by the keys of
-    /// the copies.
+    /// The moves whose source this shard leads. `offers` has the latest offer for each move whose
+    /// target it leads. Both are indexed by the partition key of the copy.
     departures: BTreeMap<PartitionKey, Departure>,
     offers: BTreeMap<PartitionKey, Offered>,
     last_serial: u64,
     next_review: Time,
-    /// The catalog's version at the last review.
+    /// The catalog's version when the moves were last compared with it.
     reviewed: u64,
 }
 
@@ -101,19 +109,19 @@ impl Moves {
         self.inbox.push((group, message, is_own_node));
     }
 
-    /// Drops the messages of a shard that doesn't serve. Their senders repeat them.
+    /// Drops the received messages, because the shard doesn't serve. Their senders repeat them.
     pub(crate) fn drop_messages(&mut self) {
         self.inbox.clear();
     }
 
-    /// When there is next something to do without a message.
+    /// The earliest timer of the moves.
     pub(crate) fn next_deadline(&self) -> Time {
         self.departures.values().map(Departure::deadline).fold(self.next_review, Time::min)
     }
 }
 
 impl Moving<'_> {
-    /// Takes the steps that are due. Returns whether the next turn has work.
+    /// Runs the steps of moves that are due. Returns whether work is left for the next turn.
     pub(crate) fn advance(&mut self) -> bool {
         let waiting = self.count_unappended();
         let is_reviewed =
@@ -140,7 +148,7 @@ impl Moving<'_> {
         self.count_unappended() > waiting || !self.state.inbox.is_empty()
     }
 
-    /// How many of the broker's own items wait for the journals.
+    /// How many control items wait to be appended to the journals.
     fn count_unappended(&self) -> usize {
         self.groups.iter().map(|group| group.log.control.len()).sum()
     }

@@ -1,8 +1,8 @@
-//! Decides whether the disks of a move's target have room for the next excerpt.
+//! Decides whether the disks of a move's target have room for the next copied range.
 //!
-//! Most copies need room for all their records. But records that belong in the bucket only *pass*
-//! through the disks: the target uploads them during the move, and frees its disks of them. Such a
-//! copy is kept to the speed of its uploads.
+//! Most copies need room for all their records. But tiered records only *pass* through the disks:
+//! the target uploads them during the move, and then frees their space. Such a copy is throttled to
+//! the speed of its uploads.
 
 use std::time::Duration;
 
@@ -16,16 +16,17 @@ use crate::shard::boundary::output::Output;
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::release::FeatureLevel;
 
-/// On a disk that is fuller than this, a copy keeps no uploaded records for `local.retention.*`.
+/// On a disk that is fuller than this, a copy frees uploaded records at once, and doesn't keep them
+/// for `local.retention.*`.
 const KEEPING_PERCENT_MAX: u64 = 70;
-/// A copy waits while this many full packs of its settled records wait for their upload.
+/// A copy pauses while its settled records that aren't uploaded yet would fill this many packs.
 const WAITING_PACKS_MAX: u64 = 2;
 /// A copy whose records pass through the disks is cancelled if a disk stays too full for this long.
 const FULL_DISK_PATIENCE: Duration = Duration::from_secs(60);
 /// How often the disk is measured while a copy arrives.
 const MEASUREMENT_MS: u32 = 250;
 
-/// Whether the target can take an excerpt.
+/// Whether the target can take a copied range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Room {
     Enough,
@@ -46,7 +47,7 @@ fn would_fill(DiskSpace { total, free }: DiskSpace, bytes: u64) -> bool {
 }
 
 impl Moving<'_> {
-    /// Whether the target of a move, which this shard leads, can take the excerpt of this offer.
+    /// Whether the target of a move, which this shard leads, has room for the offered copied range.
     pub(super) fn room_for(&mut self, moving: &Move, header: &Header) -> Room {
         let (key, now) = (moving.copy, self.now.time);
         let log = &self.groups.get(moving.target).expect("it is led").log;
@@ -81,7 +82,8 @@ impl Moving<'_> {
             |space| exceeds(space, PLANNED_PERCENT) && would_fill(space, header.bytes_left);
         if spaces.clone().any(is_too_full) {
             let since = self.state.too_full_since.entry(key).or_insert(now);
-            // No file is removed during a backup.
+            // No file is removed during a backup, so that time doesn't count towards the
+            // cancellation.
             if log.settled.pinned_until.is_some() {
                 *since = now;
             }
@@ -93,16 +95,19 @@ impl Moving<'_> {
         }
         self.state.too_full_since.remove(&key);
 
-        // Records that the source hasn't uploaded either needn't wait for a bucket that is down.
+        // If the rest of the records isn't uploaded at the source either, and fits on the disks, it
+        // needn't wait for uploads. The bucket may be down.
         let is_rest_local =
             self.catalog.level() >= FeatureLevel::SOURCE_ENDS && packed_at_source <= copy.log_end();
         if is_rest_local && !spaces.clone().any(|space| would_fill(space, header.bytes_left)) {
             return Room::Enough;
         }
-        // Uploaded records only leave the disk once a checkpoint knows of their packs.
+        // Uploaded records only leave the disk once a checkpoint lists their packs, so they count
+        // as waiting until then.
         let saved_end = log.settled.packed.saved.end(key).max(copy.log_start());
         let waiting_bytes = log.settled_bytes_within(key, saved_end..upload_end);
-        // The last excerpts wait for no upload, since the partition may be closed meanwhile.
+        // The last copied ranges don't wait for uploads, since the partition may already be fenced,
+        // which blocks its clients.
         let pack_bytes = self.config.memory.packs.pack as u64;
         match waiting_bytes >= WAITING_PACKS_MAX * pack_bytes && header.bytes_left > pack_bytes {
             true => Room::Later,
