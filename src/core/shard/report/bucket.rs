@@ -1,4 +1,4 @@
-//! A shard's facts for the node's threads that look after the bucket.
+//! The facts that a shard reports to the node's threads that maintain the bucket.
 
 use crate::metadata::{BucketConfig, Layout};
 use crate::shard::Shard;
@@ -14,26 +14,29 @@ pub struct BucketFacts {
     /// The settings may be out of date, so nothing may be deleted by them. See
     /// [`BucketFacts::confirmed_after`].
     pub config: BucketConfig,
-    /// Only the shard with group 0 knows the owner, and whether this node leads that group.
+    /// The cluster's owner id in the bucket. Only the shard with group 0 knows it, and knows
+    /// whether this node leads that group (`is_controller`).
     pub owner: Option<u64>,
     pub is_controller: bool,
-    /// When the shard's last turn began, by its steady clock.
+    /// When the shard's last turn began, by its monotonic clock.
     pub at: Time,
-    /// The moment at which the shard's catalog was current, by its newest evidence.
+    /// The latest moment at which the shard's catalog is known to have been current, by its barrier
+    /// proof.
     confirmed_at: Option<Time>,
 }
 
 impl BucketFacts {
-    /// The settings, if there is evidence that they have all changes up to some moment after the
-    /// facts of the time `earlier` were told. `BucketEvent::WantsEvidence` asks for that evidence.
+    /// The settings, if a barrier proof shows that they were current at some moment after
+    /// `earlier`, the `at` of an earlier report. `BucketEvent::WantsEvidence` asks for such a
+    /// proof.
     pub fn confirmed_after(&self, earlier: Time) -> Option<BucketConfig> {
         self.confirmed_at.is_some_and(|at| at > earlier).then_some(self.config)
     }
 }
 
 impl Shard {
-    /// The cluster's facts for the threads that look after the bucket. `None` until the shard knows
-    /// its cluster.
+    /// The cluster's facts for the threads that maintain the bucket. `None` until the shard's
+    /// catalog is complete.
     pub fn bucket_facts(&self) -> Option<BucketFacts> {
         let catalog = &self.control.catalog;
         let first = self.groups.get(CATALOG_GROUP);

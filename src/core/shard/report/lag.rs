@@ -1,8 +1,8 @@
 //! The data from which the lag of consumer groups is computed: their committed offsets, and where
 //! partitions begin and end.
 //!
-//! Both are returned in parts, with a turn between any two. There may be millions of them, and a
-//! shard does nothing else while it collects a part.
+//! Both are returned in parts, with a turn between any two parts. There may be millions of offsets,
+//! and a shard does nothing else while it collects a part.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use crate::shard::log::partitions::PartitionSlot;
 use hutong_protocol::limits::METRICS_PART_MAX;
 use hutong_protocol::model::ids::{FirstKey, PartitionKey, RaftGroupId};
 
-/// Where a part of the committed offsets begins.
+/// A cursor: where the next part of the committed offsets begins.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OffsetsFrom {
     raft_group: RaftGroupId,
@@ -25,7 +25,7 @@ pub struct OffsetsFrom {
 }
 
 impl OffsetsFrom {
-    /// The place before all offsets.
+    /// The cursor for the first part.
     pub const START: OffsetsFrom =
         OffsetsFrom { raft_group: RaftGroupId(0), consumer_group: String::new(), key: FirstKey(0) };
 }
@@ -60,12 +60,13 @@ pub struct CommittedAt {
     /// lag report.
     pub topic: usize,
     pub partition: i32,
-    /// `None` if a member has the partition, and nothing is committed there.
+    /// `None` if the partition is assigned to a member, but no offset is committed for it.
     pub offset: Option<i64>,
 }
 
 impl Shard {
-    /// The consumer groups that this shard coordinates, with their offsets, from a place on.
+    /// One part of the consumer groups that this shard coordinates, with their offsets, beginning
+    /// at the cursor `from`.
     pub fn committed_offsets(&self, from: &OffsetsFrom) -> OffsetsPart {
         let mut part = OffsetsPart::default();
         let mut room = METRICS_PART_MAX;
@@ -96,7 +97,7 @@ impl Shard {
     /// # Errors
     /// The group isn't here. The error has the address of its leader, if there is one.
     pub fn ends(&self, group: RaftGroupId, from: u32) -> Result<EndsPart, Option<(String, u16)>> {
-        // A group that is still being filled from a snapshot has no partitions yet.
+        // A group that is still installing a snapshot has no partitions yet.
         let Some(group) = self.groups.get(group).filter(|group| !group.is_filling()) else {
             let leader = self.cluster.leader(group);
             return Err(leader.and_then(|(broker, _)| self.cluster.address_for_nodes(broker)));
@@ -134,7 +135,8 @@ impl OffsetsPart {
         let mut offsets = Vec::new();
         let mut next = None;
         let committed = stored.offsets.range(from..).take(*room + 1);
-        // The lag leaves deleted records out, so 0 stands for the first record of a new partition.
+        // A new partition without a committed offset counts as read up to offset 0. That stands for
+        // its first record, since the lag leaves deleted records out.
         let new = new_partitions(catalog, stored).filter(|key| *key >= from).map(|key| (key, 0));
         let known = committed.map(|(key, committed)| (*key, committed.offset)).chain(new);
         let mut all = BTreeMap::from_iter(known.map(|(key, offset)| (key, Some(offset))));
@@ -149,7 +151,7 @@ impl OffsetsPart {
                 break;
             }
             *room -= 1;
-            // Offsets of deleted topics aren't removed at once.
+            // Skip the offsets of deleted topics, which are only removed later.
             let key = catalog.present_key(key);
             let Some((topic, partition)) = catalog.live_partition(key) else { continue };
             if self.topics.last().is_none_or(|last| **last != *topic.name) {

@@ -1,4 +1,4 @@
-//! The state of a shard in numbers. They are plain values, which are copied between two turns.
+//! A shard's metrics. They are plain values, which are copied between two turns.
 
 use std::time::Duration;
 
@@ -66,20 +66,20 @@ pub struct ShardNumbers {
     pub racks: Vec<(String, usize)>,
     /// How many problems with the bucket the shard knows of.
     pub bucket_problems: usize,
-    /// How many leaders the balancer has moved on this shard's decision.
+    /// How many leaders this shard's balancer has moved.
     pub leader_moves: u64,
-    /// The same for partitions.
+    /// How many partitions this shard's balancer has moved.
     pub partition_moves: u64,
 }
 
-/// The journal cache of a shard, and the clients that it hasn't served.
+/// The size of a shard's journal cache, and the clients whose reads have missed it.
 #[derive(Clone, Debug)]
 pub struct CacheNumbers {
     /// The size of the recent and the older entries together.
     pub bytes: usize,
     /// How much memory the node gives the shard for them now.
     pub limit_bytes: usize,
-    /// All entries that the shard has appended in this time are in the cache.
+    /// How far back the cache reaches: it has all entries that were appended within this time.
     pub covers: Duration,
     pub disk_readers: Vec<DiskReader>,
 }
@@ -101,7 +101,7 @@ pub struct ReplicaLag {
     /// The bytes that the member lacks, if the leader knows that.
     pub bytes: Option<u64>,
     pub loses_ground: bool,
-    /// Whether producers are slowed until the member gains.
+    /// Whether producers are throttled until the member catches up fast enough.
     pub slows_producers: bool,
 }
 
@@ -124,7 +124,7 @@ pub struct GroupNumbers {
     /// The counters of sent and received snapshots. Members need a snapshot if they lack entries
     /// that have been deleted.
     pub snapshots: SnapshotMetrics,
-    /// Whether this member is being filled from a snapshot.
+    /// Whether this member is installing a snapshot.
     pub filling: bool,
     /// Whether records are refused because the disk is full. For a follower, whether its disk would
     /// make the leader refuse them.
@@ -135,7 +135,8 @@ pub struct GroupNumbers {
     pub damaged_messages: u64,
     /// Where the oldest segment begins.
     pub start: u64,
-    /// The bytes from `start` to `append`, without the rests of segments that have no disk space.
+    /// The bytes from `start` to `append`, without the unallocated ends of segments that were
+    /// closed early.
     pub kept_bytes: u64,
     pub checkpoint: u64,
     pub apply: u64,
@@ -145,14 +146,14 @@ pub struct GroupNumbers {
     pub append: u64,
     /// Where the journal cache begins.
     pub cache_start: u64,
-    /// How far the scrub has come in this round.
+    /// The position that the scrub has reached in its current round.
     pub scrub: u64,
     pub partitions: usize,
     /// How many batches wait to be appended.
     pub queued: usize,
     pub queued_bytes: usize,
     pub writes_in_flight: usize,
-    /// How many responses wait for each level, by the level's name.
+    /// How many responses wait for each ack level, by the level's name.
     pub pending: [(&'static str, usize); 4],
     pub expired: u64,
     pub entries: u64,

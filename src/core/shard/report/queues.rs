@@ -1,4 +1,5 @@
-//! The queues that a shard leads. They are returned in parts, with a turn between any two.
+//! Reports on the share groups' queues that a shard leads. They are returned in parts, with a turn
+//! between any two parts.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +11,7 @@ use hutong_protocol::limits::METRICS_PART_MAX;
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::time::{Now, Wallclock};
 
-/// The queue with which a part begins.
+/// A cursor: the queue with which the next part begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QueuesFrom {
     raft_group: RaftGroupId,
@@ -18,7 +19,7 @@ pub struct QueuesFrom {
 }
 
 impl QueuesFrom {
-    /// The place before all queues.
+    /// The cursor for the first part.
     pub const START: QueuesFrom = QueuesFrom {
         raft_group: RaftGroupId(0),
         queue: QueueId { partition: PartitionKey(0), subscription: 0 },
@@ -55,7 +56,8 @@ impl QueueSum {
 }
 
 impl Shard {
-    /// The queues that this shard leads, from one on, at this time of day.
+    /// One part of the queues that this shard leads, beginning at the cursor `from`. Their state is
+    /// computed for the time of day `wallclock`.
     pub fn queues(&self, from: QueuesFrom, wallclock: Wallclock) -> QueuesPart {
         let logs = self.groups.iter().map(|group| &group.log);
         let mut logs: Vec<_> =

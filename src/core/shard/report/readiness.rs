@@ -28,8 +28,8 @@ impl Shard {
     /// receive further ones after that stop.
     fn unready(&self, id: RaftGroupId) -> Option<Uncounted> {
         let Some(group) = self.groups.get(id) else { return Some(Uncounted::Missing) };
-        // A replica that is out of sync makes its own node unready, and must not take all others
-        // out of a load balancer.
+        // A missing link only counts if the other replica is in sync. A replica that is out of sync
+        // makes its own node unready, and must not take all other nodes out of a load balancer.
         let mut unlinked = group.unlinked(self.connections.now());
         let reasons = [
             (group.disk_hangs(), Uncounted::DiskHangs),

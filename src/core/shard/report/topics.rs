@@ -9,7 +9,7 @@ use crate::shard::log::settled::Waits;
 use hutong_protocol::limits::METRICS_PART_MAX;
 use hutong_protocol::model::ids::RaftGroupId;
 
-/// The partition with which a part begins.
+/// A cursor: the partition with which the next part begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TopicsFrom {
     group: RaftGroupId,
@@ -17,7 +17,7 @@ pub struct TopicsFrom {
 }
 
 impl TopicsFrom {
-    /// The place before all partitions.
+    /// The cursor for the first part.
     pub const START: TopicsFrom = TopicsFrom { group: RaftGroupId(0), slot: 0 };
 }
 
@@ -45,7 +45,7 @@ pub struct TopicSize {
     pub dirty_bytes: u64,
     /// The bytes of the batches in the bucket, for the partitions that this node leads.
     pub packed_bytes: u64,
-    /// How many partitions aren't compacted further, by the reason. It is empty unless the topic is
+    /// The number of partitions by what their compaction waits for. It is empty unless the topic is
     /// compacted.
     pub waiting: BTreeMap<&'static str, u64>,
 }
@@ -64,7 +64,7 @@ impl TopicSize {
 }
 
 impl Shard {
-    /// The sizes of the replicas on this shard, from a partition on.
+    /// One part of the sizes of the replicas on this shard, beginning at the cursor `from`.
     pub fn topic_sizes(&self, from: TopicsFrom) -> TopicsPart {
         let mut groups: Vec<_> =
             self.groups.iter().filter(|group| group.log.id >= from.group).collect();
