@@ -16,7 +16,8 @@ impl Log {
         if let Some(runs) = runs {
             self.on_evicted(runs);
         }
-        // Raft's own messages can only carry recent entries.
+        // Raft's log in memory is shortened to the cache's recent entries, since Raft's messages
+        // can only carry those.
         let first = self.journal.first_recent().map(|entry| LogIndex(entry.index.0 - 1));
         self.replica.compact(first.unwrap_or(self.applied.index));
         runs.is_some()

@@ -2,7 +2,7 @@
 //!
 //! A journal allocates its disk space before it writes there. So a disk is full when it has no room
 //! for the next segment, or for the next part of one. From then on, the end of the journal's space
-//! is a reserve. It is kept for entries that free space, and for entries that the group can't do
+//! is a *reserve*. It is kept for entries that free space, and for entries that the group can't do
 //! without:
 //!
 //! | appended entry | what it must leave of the reserve |

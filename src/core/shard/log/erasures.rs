@@ -38,7 +38,7 @@ pub(crate) struct Erasures {
     /// Whether the journal's segments are kept as dense files. Only then does padding help a
     /// compacted topic without a deadline: it saves the rewrite of those segments.
     pub is_busy: bool,
-    /// How many of the `partitions` have a deadline.
+    /// How many of the `partitions` have a `max.compaction.lag.ms`.
     deadlines: usize,
     /// The dead-letter topics, whose effective settings may change with those of their source
     /// topics.

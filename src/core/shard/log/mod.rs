@@ -29,7 +29,8 @@
 //! - `evidence`: the read barrier, which every deletion that a setting causes must pass
 //! - `retention`: deletes old records, and forgets silent producers
 //! - `unfinished`: the limits that queues put on retention
-//! - `arrival_times`: when records arrived whose timestamps were old by then
+//! - `arrival_times`: the arrival times of records whose timestamps were already old when they
+//!   arrived
 //! - `age_clock`: measures ages so that a jump of the clock adds nothing to them
 //! - `settled`: the group's dense files, and the parts of the journal that settling still needs
 //! - `packed`: the group's records in the bucket, as this member knows them

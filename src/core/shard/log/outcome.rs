@@ -24,7 +24,8 @@ pub enum ProduceOutcome {
     /// The batch must first be checked against schemas. This outcome is internal, and is never sent
     /// to a producer.
     Unchecked,
-    /// The record with this index doesn't fit its schema. The batch's request has the reason.
+    /// The record with this index doesn't match its schema. The reason is stored with the batch's
+    /// request.
     Mismatch {
         index: i32,
     },

@@ -57,9 +57,9 @@ fn runs(
         match run.kind {
             RunKind::Records if is_deleted(run.partition) => partitions.remove(run.partition),
             // A run that doesn't begin at offset 0 is skipped if its partition is missing, or is
-            // empty because an outdated catalog has made it anew. Such a partition was deleted: the
-            // node knew that before the leader did, skipped its earlier runs, and took a checkpoint
-            // without it.
+            // empty because an outdated catalog has created it again. Such a partition was deleted:
+            // the node knew that before the leader did, skipped its earlier runs, and took a
+            // checkpoint without it.
             RunKind::Records
                 if run.base_offset > Offset(0)
                     && partitions
@@ -113,7 +113,7 @@ fn records(
     });
     let partition = partitions.get_mut(slot).expect("it was just ensured");
     // A gap in a partition's offsets returns an error instead of a panic. It can happen after an
-    // undecodable run, since the runs behind that one were never added to their partitions.
+    // undecodable run, since the runs after that one were never added to their partitions.
     if run.base_offset != partition.log_end() {
         return Err(format!("the offsets of partition key {} have a gap", run.partition));
     }

@@ -13,7 +13,8 @@ use crate::partition::producers::Sequence;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::Offset;
 
-/// The log ends that this shard's partitions had when it saw their restore.
+/// The log end of each of this shard's partitions at the moment when it was restored from the
+/// trash.
 #[derive(Debug, Default)]
 pub(crate) struct RestoredEnds(FxHashMap<PartitionKey, Offset>);
 

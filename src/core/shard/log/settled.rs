@@ -199,7 +199,7 @@ impl Settled {
     /// Forgets the blocks that none of these partitions needs, in a range of the manifest's rows.
     pub(crate) fn trim_rows(&mut self, places: Range<usize>, partitions: &Partitions) {
         // A partition that never had a record needs no blocks, since an outdated catalog may have
-        // made a deleted partition anew.
+        // created a deleted partition again.
         let live = |key| partitions.by_key(key).filter(|partition| !partition.is_new());
         self.manifest.trim_rows(places, |key| live(key).map(Partition::log_start));
     }

@@ -99,7 +99,7 @@ impl Log {
 
     /// Returns a warning now and then if the group keeps at least half of the `most` aborted
     /// transactions that it may. With tiered storage, a topic may keep years of them. The warning
-    /// goes by the last count, so it stops when no transactions begin.
+    /// is based on the last count, so it stops when no transactions begin.
     pub(crate) fn warn_of_aborted(&mut self, most: usize) -> Option<Output> {
         let kept = self.transaction_counts.aborted;
         let counts_at = self.transaction_counts.next_count;

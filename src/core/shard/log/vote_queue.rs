@@ -33,7 +33,7 @@ pub(super) struct WaitingVote {
 pub(super) enum TruncationNote {
     /// No write with the truncation has begun yet.
     Unwritten,
-    /// The write that is under way has the truncation.
+    /// The write of the vote file that is under way records the truncation.
     BeingWritten,
 }
 

@@ -25,7 +25,7 @@
 //! The last believed entries may also be truncated ones whose replacement the disk has lost
 //! (`stale`).
 //!
-//! Damage in the very last entries may have no intact entry behind it, and no copy (`doubt`).
+//! Damage in the very last entries may have no intact entry after it, and no copy (`doubt`).
 //!
 //! The other nodes may also have trimmed the entry. Then the group is opened without its journal
 //! and waits for a snapshot (`snapshot_transfer`). But this happens only once one of the others
@@ -74,7 +74,7 @@ pub struct DamageAtStart {
     pub segment_bytes: u64,
     /// The intact entries before the damage. The first is the last one that the checkpoint covers.
     pub believed: Vec<Believed>,
-    /// An intact entry that lies behind the damaged ones in this node's journal. It becomes `None`
+    /// An intact entry that lies after the damaged ones in this node's journal. It becomes `None`
     /// if another node's entries show that it was never committed and must be truncated.
     pub later: Option<Later>,
     /// Set if no later entry proves that the damaged one was on disk.
@@ -92,17 +92,20 @@ pub trait OtherNode {
 
     /// Where the other node's journal of a group begins, or position 0 if it has none.
     ///
+    /// # Errors
     /// An error message, if the node can't be asked, or is too busy to look for entries.
     fn journal_start(&mut self, group: RaftGroupId) -> Result<Position, String>;
 
     /// Returns the entry that follows a place if it is known to be committed there. A node that
     /// leads the group in this term or a later one returns any entry that follows.
     ///
+    /// # Errors
     /// An error message, if the node can't be asked.
     fn led(&mut self, place: JournalPlace, term: Term) -> Result<Option<Vec<u8>>, String>;
 
     /// Returns the entry that follows a place in the other node's journal, committed or not.
     ///
+    /// # Errors
     /// An error message, if the node can't be asked.
     fn held(&mut self, place: JournalPlace) -> Result<Result<Vec<u8>, NotHeld>, String>;
 }
@@ -112,11 +115,13 @@ pub trait RunningNode {
     /// The places in the other node's journal of a group that are damaged, and that no running node
     /// can repair.
     ///
+    /// # Errors
     /// An error message, if the node can't be asked.
     fn damaged(&mut self, group: RaftGroupId) -> Result<Vec<JournalPlace>, String>;
 
     /// Sends the other node this node's entry for one of its damaged places, committed or not.
     ///
+    /// # Errors
     /// An error message, if the entry can't be sent.
     fn give(&mut self, place: JournalPlace, entry: &[u8]) -> Result<(), String>;
 }
@@ -145,7 +150,7 @@ pub enum Target {
 /// Writes to a file from this byte on, and returns once the bytes are on disk.
 pub type Write<'a> = dyn FnMut(Target, u64, &[u8]) -> Result<(), String> + 'a;
 
-/// A position behind the end of any journal. Asking for the checksums there only tells where a
+/// A position past the end of any journal. Asking for the checksums there only tells where a
 /// journal begins and ends.
 pub const BEHIND_ALL: Position = Position(1 << 62);
 
@@ -157,6 +162,7 @@ impl DamageAtStart {
 
     /// Asks another node for the damaged entries, and writes those that it sends.
     ///
+    /// # Errors
     /// An error message, if the node can't be asked, its journal differs, or the disk can't be
     /// written.
     pub fn repair(
@@ -187,7 +193,7 @@ impl DamageAtStart {
         self.put_row(&run, write)
     }
 
-    /// Writes fetched copies of the original entries back after the last believed entry.
+    /// Writes fetched copies of the original entries back after the last intact entry.
     fn put_row(&self, row: &Row, write: &mut Write<'_>) -> Result<Repaired, String> {
         let mut before = self.last().end;
         for (position, bytes) in row {
@@ -197,7 +203,7 @@ impl DamageAtStart {
         Ok(Repaired::Entries(row.len() as u64))
     }
 
-    /// Writes an entry behind the last intact one, and adds it to the intact entries.
+    /// Writes an entry after the last intact one, and adds it to the intact entries.
     fn append(
         &mut self,
         position: Position,
@@ -222,7 +228,7 @@ impl DamageAtStart {
         Ok(())
     }
 
-    /// Notes in the vote file that nothing behind the last intact entry counts as flushed.
+    /// Notes in the vote file that nothing after the last intact entry counts as flushed.
     fn note_cut(
         &mut self,
         truncation: Option<Truncation>,
@@ -335,7 +341,7 @@ impl DamageAtStart {
         Ok(None)
     }
 
-    /// The entry that another node has behind the intact entry with index `at`, and its position.
+    /// The entry that another node has after the intact entry with index `at`, and its position.
     /// See [`OtherNode::led`].
     fn ask_behind(
         &self,
@@ -351,7 +357,7 @@ impl DamageAtStart {
         JournalPlace { group: self.group, at: last.end, previous_crc: Some(last.crc) }
     }
 
-    /// The position of an entry that another node has behind `last`.
+    /// The position of an entry that another node has after `last`.
     fn position_of(&self, last: &Believed, bytes: &[u8]) -> Result<Position, String> {
         let layout = layout(self.segment_bytes);
         let fits = |position: &Position| {
@@ -366,7 +372,7 @@ impl DamageAtStart {
         found.ok_or_else(|| format!("what it sent is no entry that follows position {}", last.end))
     }
 
-    /// Whether the next entry on this disk continues the chain behind `last`, and isn't left over
+    /// Whether the next entry on this disk continues the chain after `last`, and isn't left over
     /// from before a truncation.
     fn goes_on(&self, last: &Believed, source: &mut dyn SegmentSource) -> bool {
         let (at, previous_crc) = (last.end, Some(last.crc));
@@ -389,6 +395,7 @@ impl DamageAtStart {
 /// Rewrites the segment headers that the disk can't read, and returns those segments. This needs no
 /// other node, since a header only repeats what the file's name and the configuration say.
 ///
+/// # Errors
 /// An error message, if the disk can't be written.
 pub fn rewrite_headers(
     config: &ShardConfig,
@@ -429,7 +436,7 @@ pub fn held(
         let room = (segment_bytes - byte).min(ENTRY_BYTES_MAX as u64);
         let until = Position(position.0.checked_add(room)?);
         // The entry is read directly, since a `Window` would read ahead, and fail at a bad sector
-        // behind it.
+        // after it.
         let mut bytes = Vec::new();
         loop {
             match scan(&bytes, position, until, follows) {
@@ -445,6 +452,7 @@ pub fn held(
 /// Sends another node the entries of a group that are damaged there, as far as this node's files
 /// have them.
 ///
+/// # Errors
 /// An error message, if the node can't be asked.
 pub fn give_held(
     source: &mut dyn SegmentSource,

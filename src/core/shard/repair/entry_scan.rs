@@ -1,6 +1,7 @@
-//! Scans a journal on disk for the intact entries that follow a given place.
+//! Scans a journal on disk for the intact entries that follow a given *place*. A place is the end
+//! position of an entry, with that entry's checksum if it is known.
 //!
-//! The next entry lies right behind the one before it or, if it didn't fit there, at the start of
+//! The next entry lies right after the one before it or, if it didn't fit there, at the start of
 //! the next segment. Only entries that are committed and on this disk are read, since nothing but a
 //! repair changes those.
 

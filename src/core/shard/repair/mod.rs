@@ -52,7 +52,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to remember that an entry reported as damaged turned out to be intact.
 const WHOLE_PAUSE: Duration = Duration::from_secs(10);
 
-/// If no node has the entry, they are all asked again after this pause. It doubles each time.
+/// If no node has a damaged entry, all nodes are asked again after this pause. It doubles each
+/// time.
 const PAUSE_MIN: Duration = Duration::from_secs(10);
 /// The longest pause before all nodes are asked again for a damaged entry.
 const PAUSE_MAX: Duration = Duration::from_secs(600);
@@ -99,7 +100,7 @@ pub struct Repair<'a> {
 pub struct RepairMetrics {
     /// Entries found damaged or missing.
     pub damaged: u64,
-    /// How many of the damaged entries are whole again.
+    /// How many of the damaged entries were repaired.
     pub repaired: u64,
 }
 

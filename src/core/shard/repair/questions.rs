@@ -42,7 +42,7 @@ pub fn leads_since(group: &RaftGroup, term: Term) -> bool {
     group.log.replica.is_leader() && group.log.replica.term() >= term
 }
 
-/// Whether the entry behind a place was trimmed here, and this node can give a snapshot instead.
+/// Whether the entry after a place was trimmed here, and this node can give a snapshot instead.
 pub fn gives_snapshot(group: &RaftGroup, place: &JournalPlace) -> bool {
     group.log.is_serving() && group.log.journal.entry_start(place.at) < group.log.journal.start()
 }

@@ -104,10 +104,9 @@ impl Repairs {
         self.due = Some(Time(0));
     }
 
-    /// Forgets the damage that no node could repair behind position `at`, where an entry that
-    /// didn't belong to the log was just replaced. The later entries may only have looked damaged
-    /// because they didn't name that entry's checksum. If they are damaged, they will be reported
-    /// again.
+    /// Forgets the damage that no node could repair after position `at`, where an entry that didn't
+    /// belong to the log was just replaced. The later entries may only have looked damaged because
+    /// they didn't name that entry's checksum. If they are damaged, they will be reported again.
     fn acquit_behind(&mut self, group: RaftGroupId, at: Position) {
         let behind = (group, at)..=(group, Position(u64::MAX));
         let is_given_up = |damage: &Damage| matches!(damage.state, State::Hopeless { .. });
@@ -198,7 +197,7 @@ fn told(group: &RaftGroup, at: Position, found_by: FoundBy, is_repairable: bool)
     }
 }
 
-/// Checks an entry that another node sent, and returns its head if it belongs behind `at`.
+/// Checks an entry that another node sent, and returns its head if it belongs after `at`.
 pub(super) fn check(
     group: &RaftGroup,
     at: Position,

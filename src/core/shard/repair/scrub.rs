@@ -245,7 +245,7 @@ impl Repair<'_> {
         }
     }
 
-    /// Reports damage. Waits for the repair if one is possible, and otherwise goes on behind the
+    /// Reports damage. Waits for the repair if one is possible, and otherwise goes on after the
     /// damage.
     fn scrub_found(&mut self, place: JournalPlace, otherwise: JournalPlace, now: Now) {
         let Some(own) = self.groups.get(place.group) else { return };

@@ -47,7 +47,7 @@ pub(super) struct TraceId {
 /// One walk along the chain of checksums in a journal, which proves that entries belong to the log.
 #[derive(Debug)]
 pub(super) struct Trace {
-    /// The trace ends with the first entry that is known to belong to the log and ends behind this
+    /// The trace ends with the first entry that is known to belong to the log and ends after this
     /// position.
     past: Position,
     found_by: FoundBy,
@@ -246,7 +246,7 @@ impl Repair<'_> {
     }
 
     /// Asks the next node for the entry that the search is checking. If no candidate is left, all
-    /// of them belong to the log, and the entry behind them is the damaged one.
+    /// of them belong to the log, and the entry after them is the damaged one.
     fn ask_for_suspect(&mut self, id: TraceId, now: Time) {
         let Some(trace) = self.repairs.traces.get_mut(&id) else { return };
         let Stage::Asking(search) = &mut trace.stage else { return };

@@ -1,4 +1,5 @@
-//! Brings members up to date that lack more than the leader's recent entries.
+//! Brings members up to date that lack older entries than the leader's *recent entries*. Those are
+//! the newest part of the journal cache, which Raft's log in memory lists.
 //!
 //! Raft's own messages only carry recent entries. For earlier ones, the leader asks the member
 //! where its journal ends. It reads its own journal from there on, from the cache or else from

@@ -45,7 +45,7 @@ pub(crate) struct SegmentRange {
 
 /// The result of a read of the journal for a member.
 pub(crate) enum Fed {
-    /// The read has brought these entries, which fill the first `bytes` bytes of the page.
+    /// The read has brought these entries, which fill the first `bytes` bytes of the buffer.
     Entries { heads: Vec<EntryHead>, last: Chain, bytes: usize },
     /// The read has brought no entry yet, and another read is needed.
     Again,
@@ -153,7 +153,7 @@ fn with_next_head(entry_bytes: usize) -> usize {
 }
 
 /// The intact entries at the front of `bytes`, which lie at `position` and follow `last`. Without
-/// `last`, the first entry is taken as it is. None of them ends behind `until`.
+/// `last`, the first entry is taken as it is. None of them ends after `until`.
 pub(crate) fn following(
     bytes: &[u8],
     position: Position,

@@ -124,7 +124,7 @@ impl Following {
         !self.waiting.is_empty() && incoming.names_entry()
     }
 
-    /// Queues a message without entries behind the last one that has some. It replaces an earlier
+    /// Queues a message without entries after the last one that has some. It replaces an earlier
     /// such message there, as it says all that the earlier one did.
     fn wait_in_turn(&mut self, incoming: Incoming) {
         if self.waiting.back().is_some_and(|last| !last.incoming.brings_entries()) {

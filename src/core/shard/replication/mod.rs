@@ -9,7 +9,8 @@
 //! - `lineage`: the checksum chain, which tells the log's entries from truncated ones that are
 //!   still on disk
 //! - `feed`: reads the journal for a member that is behind
-//! - `catch_up`: the leader sends entries to a follower that needs more than the recent ones
+//! - `catch_up`: the leader sends entries to a follower that needs older ones than Raft has in
+//!   memory
 //! - `member_lags`, `gains`: each follower's lag and catch-up rate, and what the leader does if one
 //!   keeps falling behind
 //! - `snapshot_transfer/`: the leader sends a snapshot to a follower that needs trimmed entries.

@@ -58,7 +58,8 @@ impl SlowDisk {
         self.late_checks.is_some()
     }
 
-    /// Notes whether the group waits for this node's disk alone. Called with each tick.
+    /// Updates the score of how often the group waits for this node's disk alone. Called with each
+    /// tick.
     pub(super) fn sample(&mut self, log: &Log) {
         let progress = log.progress();
         let is_to_blame = log.waits_for_room

@@ -1,4 +1,5 @@
-//! Copies blocks into new files, to free disk space or to make reads cheaper.
+//! Copies blocks into new files, to free disk space or to make reads cheaper. A *kept segment* is a
+//! segment of the journal that has become a dense file without a copy.
 //!
 //! In the order of their priority, these files are copied:
 //!
@@ -120,7 +121,7 @@ impl Merger {
         lanes.may_have_room(file.live_bytes, now).then_some(*id)
     }
 
-    /// Proposes to copy those blocks of the oldest kept segment that are worth a copy.
+    /// Proposes to copy the small or compacted blocks out of the oldest kept segment that has any.
     fn thin_out(
         &mut self,
         context: &mut Context<'_>,

@@ -1,4 +1,4 @@
-//! Builds the jobs that read blocks and write them anew: merges and rounds of compaction.
+//! Builds the jobs that rewrite blocks into new files: merges and rounds of compaction.
 
 use crate::dense::jobs::key_map::KeyMap;
 use crate::dense::jobs::outcomes::Outcomes;

@@ -21,6 +21,7 @@ const MADE_UP_FROM: i64 = 1 << 62;
 /// Advances the catalog's counters past all producer ids and partition keys that the groups have,
 /// and fences all transactional producers.
 ///
+/// # Errors
 /// An error message, if there are no more producer ids.
 pub(super) fn fence(
     groups: &mut BTreeMap<RaftGroupId, Checkpoint>,

@@ -136,6 +136,7 @@ impl LastNode<'_> {
     /// node's data directory, also if that node had no others. `directory` is the copy's own random
     /// number, by which other nodes tell it from the original.
     ///
+    /// # Errors
     /// An error message, if the files can't be trusted.
     pub fn copied(
         &self,
@@ -149,6 +150,7 @@ impl LastNode<'_> {
     /// Returns the state with which the groups of a copied data directory begin, keeping only this
     /// much of the consumers' progress.
     ///
+    /// # Errors
     /// An error message, if the files can't be trusted.
     pub fn copied_with(
         &self,
@@ -176,6 +178,7 @@ impl LastNode<'_> {
     /// Returns the state with which the groups of a whole cluster's backup begin on one node. This
     /// node holds all its groups.
     ///
+    /// # Errors
     /// If the files can't be trusted, or a partition has moved while the backup point was taken.
     pub fn of_cluster(
         &self,
@@ -371,6 +374,7 @@ impl Alone {
 /// Moves the catalog in the checkpoint of a backup's group 0 to a new cluster of these nodes, and
 /// returns its layout.
 ///
+/// # Errors
 /// An error message, if the checkpoint has no catalog that fits.
 pub fn restore_catalog(checkpoint: &mut Checkpoint, nodes: &[NodeId]) -> Result<Layout, String> {
     let catalog = checkpoint.catalog.as_mut().ok_or("it has no catalog")?;

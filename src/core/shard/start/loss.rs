@@ -55,6 +55,7 @@ impl fmt::Display for Loss {
 
 /// The vote of a group, if its file is whole and as new as the copy.
 ///
+/// # Errors
 /// The last vote that is known, if the file is damaged or outdated. The node may have given later
 /// votes.
 pub(crate) fn vote_of(files: &GroupFiles) -> Result<VoteFile, VoteFile> {
@@ -63,6 +64,7 @@ pub(crate) fn vote_of(files: &GroupFiles) -> Result<VoteFile, VoteFile> {
 
 /// The vote in the bytes of a vote file, if these are whole and as new as the copy.
 ///
+/// # Errors
 /// The last vote that is known, if the bytes are damaged or outdated.
 pub fn vote_in(file: &[u8], copy: Option<VoteFile>) -> Result<VoteFile, VoteFile> {
     match VoteFile::decode(file) {

@@ -14,7 +14,7 @@ use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::LogIndex;
 use hutong_protocol::model::time::Wallclock;
 
-/// Why a cluster can't begin anew from the journals of a backup or of a node.
+/// Why the journals of a backup or of a node can't be turned into a new cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum Unusable {
     /// A partition moved just as the backup point was taken. Another backup may avoid this.
@@ -52,6 +52,7 @@ pub(super) fn arrived_behind(
 /// Leaves each partition in one group, and lifts all fences. `until` has the entries up to which a
 /// backup keeps the consumers' progress, and is empty for the files of a node.
 ///
+/// # Errors
 /// If a partition has arrived after its group's entry in `until`. The backup may then lack its
 /// records, or have its queues from too late a moment.
 pub(super) fn end_moves(

@@ -342,7 +342,7 @@ pub struct Replayed {
     latest_date: Wallclock,
     /// Where the journal ends.
     pub recovered: Recovered,
-    /// The entry behind the journal's last intact one, if it is damaged and not just unfinished.
+    /// The entry after the journal's last intact one, if it is damaged and not just unfinished.
     pub damaged_tail: Option<DamagedTail>,
     /// The blocks that the disk couldn't read.
     unreadable: BTreeSet<Position>,
@@ -448,7 +448,7 @@ pub fn damage_at_start(
     let group = files.group;
     let segments = files.segments.clone();
     let vote_file = vote_of(files).ok()?;
-    // The newest term that this node knows may be that of the intact entry behind the damage, since
+    // The newest term that this node knows may be that of the intact entry after the damage, since
     // an entry may reach the disk before the vote file has its term.
     let term = vote_file.vote.term.max(later.map_or(Term(0), |later| later.term));
     Some(DamageAtStart {

@@ -14,6 +14,7 @@ use crate::shard::log::marker;
 /// Checks that a group's checkpoint and segments belong to `expected`. If that names no cluster,
 /// the files must agree on one.
 ///
+/// # Errors
 /// An error message that names the first file of another owner.
 pub(super) fn check_journal(
     mut expected: Owner,
@@ -38,6 +39,7 @@ pub(super) fn check_journal(
 /// Checks that a dense file belongs to the expected cluster. Its group needs no check, since the
 /// directory of another group's file can't be read.
 ///
+/// # Errors
 /// An error message that names the file.
 pub(super) fn check_dense(mut expected: Owner, directory: &Directory) -> Result<(), String> {
     let found = Owner { cluster_tag: directory.cluster_tag, ..expected };

@@ -401,7 +401,7 @@ fn write_entry(
     log.metrics.entry(requests, bytes);
 }
 
-/// Copies the payloads from the received frames to the page that goes to disk. This is their only
+/// Copies the payloads from the received frames to the buffer that goes to disk. This is their only
 /// copy.
 fn copy_batches(queue: &RequestQueue, workspace: &Workspace, into: &mut [u8], plan: &EntryPlan) {
     let term = plan.term.0 as i32;

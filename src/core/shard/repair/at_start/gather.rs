@@ -1,7 +1,7 @@
 //! Collects from several nodes the entries that lay in a damaged range of a journal, if no single
 //! node has them all.
 //!
-//! Only the intact entry behind the range proves that they are the right ones. So they stay in
+//! Only the intact entry after the range proves that they are the right ones. So they stay in
 //! memory until they lead up to that entry.
 
 use super::{Believed, DamageAtStart, OtherNode, believed};
@@ -56,8 +56,8 @@ impl DamageAtStart {
         Ok(found.map(|()| row))
     }
 
-    /// Appends to `row` the entries that another node has behind it. The inner result is `Ok` if
-    /// the row then leads up to an intact entry here. The row begins behind `start`.
+    /// Appends to `row` the entries that another node has after it. The inner result is `Ok` if the
+    /// row then leads up to an intact entry here. The row begins after `start`.
     pub(super) fn extend(
         &self,
         start: Believed,
@@ -78,7 +78,7 @@ impl DamageAtStart {
             if self.later.is_none_or(|later| last.end > later.position)
                 || !self.has_segment(position)
             {
-                // The fetched entries have passed this journal's first intact entry behind the
+                // The fetched entries have passed this journal's first intact entry after the
                 // damage, and their checksums didn't lead to it. So they aren't copies of the
                 // damaged entries.
                 row.clear();

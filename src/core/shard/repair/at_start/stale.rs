@@ -13,7 +13,8 @@ use crate::journal::source::SegmentSource;
 use crate::shard::peers::repair_wire::NotHeld;
 
 impl DamageAtStart {
-    /// Writes another node's entries over the last believed ones, if these are proven to be stale.
+    /// Writes another node's entries over the last ones that recovery has accepted, if these are
+    /// proven to be stale.
     pub(super) fn replace_stale(
         &mut self,
         source: &mut dyn SegmentSource,
@@ -54,8 +55,8 @@ impl DamageAtStart {
         true
     }
 
-    /// How many of the believed entries have a successor on another node, or had one that is
-    /// trimmed there.
+    /// How many of the entries that recovery has accepted have a successor on another node, or had
+    /// one that is trimmed there. It is a binary search.
     fn count_shared(&self, other: &mut dyn OtherNode) -> Result<usize, String> {
         let mut among = 0..self.believed.len();
         while !among.is_empty() {

@@ -124,7 +124,7 @@ fn what_the_disk_can_not_read_is_found_entry_by_entry() {
 fn what_is_left_over_from_before_a_cut_is_not_what_follows() {
     let mut rig = Rig::of(&[1, 1, 1]);
     let Appended { position: second, end, .. } = rig.entries[1];
-    // Another entry takes the place of the second. The third one still lies behind it, whole.
+    // Another entry takes the place of the second. The third one still lies after it, whole.
     rig.journal.truncate(second, rig.entries[0].crc);
     rig.journal.release_writes();
     rig.entries.truncate(1);

@@ -43,7 +43,7 @@ impl RaftGroup {
     }
 
     /// How many bytes a member lacks that needs a snapshot: the rest of the snapshot, and the
-    /// entries behind it. Also returns whether the member waits for this node's disk.
+    /// entries after it. Also returns whether the member waits for this node's disk.
     pub(in crate::shard::replication) fn snapshot_lag(&self, node: NodeId) -> Option<(u64, bool)> {
         let SnapshotProgress { bytes, bytes_max } = self.snapshot_progress(node)?;
         let sending = self.snapshots.members.get(&node)?;
@@ -368,7 +368,7 @@ impl RaftGroup {
             || sending.offer.until.end > self.log.journal.flush_position()
         {
             // Either the entry was trimmed meanwhile, or this node's own disk lags behind. The
-            // transfer begins anew.
+            // transfer starts over.
             self.snapshots.members.remove(&node);
             return None;
         }

@@ -25,7 +25,7 @@ use hutong_protocol::model::time::{Time, Wallclock};
 /// How long a member's answer is valid. A repair can undo that member's compaction.
 const ANSWER_LIFE: Duration = Duration::from_secs(15);
 
-/// What this member has heard from the others about the tombstones that they are ready to drop.
+/// The other members' reports of the tombstones that they are ready to drop.
 #[derive(Debug, Default)]
 pub(in crate::shard::settle) struct Tombstones {
     next_question: Time,

@@ -1,4 +1,5 @@
-//! Decides whether the oldest segment is kept as it is, or its records are copied.
+//! Decides whether the oldest segment is *kept*, which makes it a dense file as it is, or whether
+//! its records are copied into new files.
 //!
 //! A copy costs a read and a write, so it must be worth that: it saves padding, or makes reads
 //! cheaper.
@@ -30,7 +31,7 @@ use hutong_protocol::model::time::Time;
 
 /// Once settling has fallen far behind, segments are kept rather than copied for this long.
 const NO_COPIES_FOR: Duration = Duration::from_secs(60);
-/// A segment is kept if records fill this much of it.
+/// A segment is kept as a dense file if records fill at least this many percent of it.
 const DENSE_PERCENT: u64 = 50;
 /// Like `DENSE_PERCENT`, for an idle journal. That has time for copies, and should waste little
 /// space.

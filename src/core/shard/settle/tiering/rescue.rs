@@ -30,7 +30,7 @@ pub(super) struct Rescue {
     vain_searches: usize,
 }
 
-/// The next step of a rescue.
+/// The next step towards uploading lost records again.
 pub(super) enum Step {
     /// Upload these blocks from this disk, since they have records of lost packs.
     Upload(PackBlocks),
