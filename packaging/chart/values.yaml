@@ -10,7 +10,8 @@ open: false
 replicas: 3
 # Each shard takes a CPU and a port, from 9092 on.
 shards: 2
-# A node sizes its caches by the limit of memory. With two shards, 6Gi give the journal cache about 2 GiB.
+# A node sizes its caches by the limit of memory. With two shards, 6Gi give the journal cache about 2 GiB, or 1.5 GiB
+# with a bucket. With 2Gi, a shard caches less than 48 MiB. These figures are computed.
 # A limit of CPU would pause shards for tens of milliseconds.
 resources:
   requests: {cpu: 2, memory: 6Gi}
@@ -32,7 +33,8 @@ apply:
   # Whether the file's settings may delete records at once, as a shorter retention does. If not, the job fails then.
   execute: false
 
-# Secrets of your own, or of cert-manager. A job makes those that aren't named.
+# Secrets of your own, or of cert-manager. A job makes those that aren't named. Pods notice a change within minutes.
+# Before you move to a secret of another CA, put both CAs into the ca.crt of both secrets.
 secrets:
   # tls.crt, tls.key and ca.crt, for NAME.NAMESPACE.svc and *.NAME.NAMESPACE.svc.
   tls: ""
@@ -41,6 +43,7 @@ secrets:
   # The `password` of the super user admin. Jobs log in with it, so change it in the cluster first, and then here.
   admin: ""
 # For a lost password. Commands in a pod then need no login, and no job checks, grows or applies anything.
+# They also see only their pod's node, so `hutong cluster status` misses the other leaders. Clients aren't affected.
 rescue: false
 
 # Copies on one machine would fail together. Turn this off to try the chart on one.
@@ -58,17 +61,20 @@ podSecurityContext:
   # On OpenShift, set this to null.
   fsGroup: 9092
   fsGroupChangePolicy: OnRootMismatch
-  # This profile forbids io_uring, so nodes use epoll. docs/start/containers.md has one that allows it.
+  # This profile forbids io_uring, so nodes use epoll. docs/start/install.md has one that allows it.
   seccompProfile: {type: RuntimeDefault}
 
 # A listener for clients outside of Kubernetes. Each pod gets a Service, to which *.POD.DOMAIN must be passed through.
 outside:
   domain: ""
   port: 443
-  # The parentRefs of a TLSRoute for each pod, if a Gateway does that.
+  # The parentRefs of a TLSRoute for each pod, if a Gateway does that. The route's version is v1, or v1alpha2 if the
+  # cluster serves only that. `helm template` then needs --api-versions gateway.networking.k8s.io/v1alpha2/TLSRoute.
   gateways: []
 
 # Records over HTTP at port 8082, with the TLS and the logins of the other clients: docs/use/http.md.
+# Callers use https://NAME.NAMESPACE.svc:8082, which also leads to pods that aren't ready. The Service NAME-http only
+# leads to ready pods, so point an Ingress or a Gateway at it. The certificate of its backends has the first name.
 http:
   enabled: false
   # The web sites whose scripts may call it, such as https://shop.example.
@@ -77,6 +83,7 @@ http:
   hosts: []
 
 # The schema registry at port 8081, with the same TLS and logins: docs/use/schemas.md. Its values mean the same as above.
+# Its Service for ready pods is NAME-registry.
 registry:
   enabled: false
   origins: []
@@ -96,7 +103,7 @@ monitoring:
   enabled: false
   labels: {}
 
-# For old records and automatic backups: docs/operate/bucket.md.
+# For old records and automatic backups: docs/operate/tiered-storage.md.
 bucket:
   # Such as s3://NAME/PREFIX?region=eu-west-1. It may also have endpoint, ca and credentials.
   url: ""

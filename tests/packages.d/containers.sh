@@ -36,7 +36,7 @@ test_image() {
     stop_broker
 
     step "image: the same volume with io_uring allowed, and a client that asks DNS"
-    (cd "$work" && sed -n '/^jq /,+1p' "$OLDPWD/docs/start/containers.md" | bash)
+    (cd "$work" && sed -n '/^jq /,+1p' "$OLDPWD/docs/start/install.md" | bash)
     podman network create shop >/dev/null
     start_broker --network shop --security-opt "seccomp=$work/hutong-seccomp.json" \
         "${volume[@]}" "$image" serve --advertise broker
@@ -85,7 +85,7 @@ test_testcontainers() {
     podman system service --time 0 unix:///run/tests.sock &
     service=$!
     eventually test -S /run/tests.sock
-    cat - <(awk '/^```/ { inside = /python/; next } inside' docs/start/for-tests.md) >"$work/test_fixture.py" <<END
+    cat - <(awk '/^```/ { inside = /python/; next } inside' docs/start/install.md) >"$work/test_fixture.py" <<END
 from subprocess import check_output
 def test_round_trip(brokers):
     kcat = ["kcat", "-m", "240", "-b", brokers, "-t", "orders"]

@@ -16,7 +16,7 @@ from source import Kafka, run
 from stage import Stage, main
 from topics import SECONDS, Topics
 
-PAGE = Path(__file__).parents[3] / "docs/start/coming-from-kafka.md"
+PAGE = Path(__file__).parents[3] / "docs/reference/kafka.md"
 RECORDS, ROUNDS = 400_000, 3
 
 

@@ -32,7 +32,7 @@ fn the_first_lines_of_the_page_work_as_written_and_letters_go_back_once() {
     let jobs = Vec::from_iter(printed.lines().skip_while(|line| !line.starts_with("good")));
     assert_eq!(jobs, ["good urgent", "good", "good later", "bad"], "{printed}");
 
-    ask(at, "group resend-dead workers").expect(0, "1 dead letter of group workers");
+    ask(at, "group resend-dead workers").expect(0, "1 dead letter of share group workers");
     ask(at, "group resend-dead workers").expect(0, "0 dead letters");
     assert_eq!(consume(at, "jobs --queue workers"), "bad\n");
 }

@@ -98,7 +98,7 @@ fn worker(at: &str, port: u16, options: &str) -> Tool {
 #[test]
 fn the_web_worker_of_the_manual_works_as_written() {
     let Some(()) = or_skip("the manual's web worker", system("python3", &["-V"])) else { return };
-    let (broker, lines) = (Broker::start(1, &[]), block("docs/use/workers.md", 1));
+    let (broker, lines) = (Broker::start(1, &[]), block("docs/use/queues.md", 2));
     assert!(lines.lines().count() <= 10);
     let ran = script(&broker.address(), &lines.replace("8000", &free_ports(1).to_string()));
     ran.expect(0, "ann b'welcome'");

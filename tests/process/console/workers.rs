@@ -37,7 +37,7 @@ fn wait_for_running(worker: &Tool, deliveries: &[u32]) {
 
 #[test]
 fn the_ordered_queue_of_the_manual_works_as_written() {
-    let (broker, lines) = (Broker::start(1, &[]), block("docs/use/workers.md", 2));
+    let (broker, lines) = (Broker::start(1, &[]), block("docs/use/queues.md", 5));
     assert!(lines.lines().count() <= 10);
     let said = script(&broker.address(), &lines).expect(0, "delivery 1 of offset 1");
     for customer in ["ann ", "bob "] {
@@ -336,7 +336,8 @@ fn a_large_letter_neither_holds_up_nor_doubles_the_others() {
         produce(at, "t", format!("a\n{}\nbb\n{noise}\nccc\n", "x".repeat(40_000)));
         make_letters(at, has_copies);
         run(at, "topic alter t --config max.message.bytes=10000");
-        let said = ask(at, "group resend-dead g").expect(1, "4 dead letters of group g sent back");
+        let said =
+            ask(at, "group resend-dead g").expect(1, "4 dead letters of share group g sent back");
         ask(at, "group resend-dead g").expect(0, "0 dead letters");
         run(at, "topic alter t --config max.message.bytes=100000");
         let place = said.split("--only ").nth(1).unwrap().split(' ').next().unwrap();

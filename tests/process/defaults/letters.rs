@@ -4,7 +4,7 @@ use crate::broker::{Broker, Scratch};
 use crate::console::queues::script;
 use crate::console::{consume, produce, run};
 use crate::mirror::Sites;
-use crate::program::{ask, first_block, hutong};
+use crate::program::{ask, block, hutong};
 
 /// Lets a group reject all records of a topic.
 fn reject_all(at: &str, group: &str, topic: &str) {
@@ -13,10 +13,10 @@ fn reject_all(at: &str, group: &str, topic: &str) {
 }
 
 #[test]
-fn the_first_lines_of_the_page_work_as_written() {
+fn the_dead_letter_of_the_manual_works_as_written() {
     let broker = Broker::start(1, &[]);
-    let printed = script(&broker.address(), &first_block("docs/use/dead-letters.md")).ok();
-    assert_eq!(printed, "invoice\n1 dead letter of group workers sent back\ninvoice\n");
+    let printed = script(&broker.address(), &block("docs/use/queues.md", 3)).ok();
+    assert_eq!(printed, "invoice\n1 dead letter of share group workers sent back\ninvoice\n");
 }
 
 #[test]
@@ -97,7 +97,8 @@ fn a_job_that_is_sent_back_undoes_no_change_of_its_key() {
     produce(at, "users -K :", "ann:deleted\nbob:replaced\ncid:current\n");
     reject_all(at, "g", "users");
     produce(at, "users -K : --tombstones", "ann:\nbob:new\n");
-    ask(at, "group resend-dead g").expect(1, "1 dead letter of group g sent back, and 2 passed");
+    ask(at, "group resend-dead g")
+        .expect(1, "1 dead letter of share group g sent back, and 2 passed");
     assert_eq!(consume(at, "users --from 5"), "current\n");
     run(at, "group resend-dead g --only 0:1");
     assert_eq!(consume(at, "users --from 6"), "replaced\n");
