@@ -1,6 +1,6 @@
 //! Compares the pages that have tables and drawings of the code's behaviour with the code itself.
-//! It reads the numbers, names and offsets from the pages. `docs/dev/journal-format.md` shows the
-//! files on disk. `reference` generates the lists of commands, settings, metrics, APIs and limits.
+//! It reads the numbers, names and offsets from the pages. `docs/dev/formats.md` shows the files on
+//! disk. `reference` generates the lists of commands, settings, metrics, APIs and limits.
 //! `interfaces` looks for each command and route in the bench of that name.
 
 #[path = "pages/interfaces.rs"]
@@ -166,7 +166,7 @@ fn the_end_of_a_dense_file_is_as_drawn() {
     let crc = u64::from(checksum(pages[0]));
     let footer = [
         ("class", 2),
-        ("has remains", 0),
+        ("has dead extents", 0),
         ("group", 3),
         ("file", 41),
         ("directory crc", crc),
@@ -188,8 +188,8 @@ fn a_vote_is_as_drawn() {
         ("term", 31),
         ("voted", 1),
         ("voted for", 35),
-        ("cut", 32),
-        ("cut in", 33),
+        ("truncated at", 32),
+        ("truncated in", 33),
         ("flushed", 34),
     ];
     Drawing::find("\"HTV3\"").compare(&slot, &values);
@@ -229,9 +229,9 @@ fn a_checkpoint_is_as_drawn() {
     let mut marker = marker(GROUP, Some(LogIndex(46)));
     add_term(&mut marker, Term(7));
     let drawing = Drawing::find("\"HTFM\"");
-    drawing.compare(&marker, &[("group", 3), ("given up", 46), ("term", 7)]);
+    drawing.compare(&marker, &[("group", 3), ("discarded", 46), ("term", 7)]);
     assert_eq!(drawing.end(), marker.len() as u64);
-    let old = number_behind("Markers of earlier releases end at byte ") as usize;
+    let old = number_behind("In-progress files of earlier releases end at byte ") as usize;
     assert_eq!(given_up(&marker[..old]), None);
 }
 
@@ -338,12 +338,10 @@ fn the_limits_are_those_of_the_code() {
     assert_eq!(number_behind("in at most "), limits::JOURNAL_WRITES_IN_FLIGHT_MAX as u64);
 }
 
-/// No node is ready before a majority runs. So pods must start and find each other while unready.
-
 #[test]
 fn each_request_between_nodes_is_on_its_page() {
     let page = read("dev/peer-protocol.md");
-    // Lines that begin with a number are requests. Those of visitors are indented.
+    // Lines that begin with a number are requests. Admin calls are indented.
     let lines = page.lines().filter(|line| line.starts_with(|c: char| c.is_ascii_digit()));
     let mut drawn = BTreeMap::new();
     for line in lines {
@@ -400,7 +398,7 @@ fn names(dir: &Path, top: &Path) -> Vec<String> {
 }
 
 fn page() -> String {
-    read("dev/journal-format.md")
+    read("dev/formats.md")
 }
 
 fn read(name: &str) -> String {

@@ -1,5 +1,5 @@
-//! Each command and each HTTP route has a row in `benches/interfaces/`, or `docs/dev/benches.md`
-//! says why it has none.
+//! Each command and each HTTP route has a row in `benches/interfaces/`, or `docs/dev/tools.md` says
+//! why it has none.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -34,7 +34,7 @@ fn each_command_and_each_route_has_a_row_in_the_bench() {
     let bench = String::from_iter(scripts.map(|path| fs::read_to_string(path).unwrap()));
     let row = r#"(?:bench\.(?:row|route|call)|time_route)\([ \n]*"([^"]+)""#;
     let rows = found(&bench, row, "$1 ");
-    let excused = found(&read("docs/dev/benches.md"), r"(?m)^- `([^`]+)` has no row", "$1");
+    let excused = found(&read("docs/dev/tools.md"), r"(?m)^- `([^`]+)` has no row", "$1");
     let has_row = |name: &String| rows.iter().any(|row| row.starts_with(&format!("{name} ")));
     let missing = BTreeSet::from_iter(all.into_iter().filter(|name| !has_row(name)));
     assert_eq!(missing, excused, "left: without a row in benches/interfaces/; right: excused");
