@@ -21,13 +21,14 @@ use hutong_protocol::model::time::Time;
 /// A job borrows at most this many entries, since the shard lists them in one turn.
 const LENT_ENTRIES_MAX: usize = 1 << 16;
 
-/// The entries of a journal that should stay in the cache. `None` means that nobody wants any, not
-/// even the next ones.
+/// The entries of a journal that should stay in the cache. A field that is `None` covers no
+/// entries, not even future ones.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Wanted {
-    /// Somebody is known to need the entries from this position on.
+    /// A reader, such as a consumer or a follower, is known to need the entries from this position
+    /// on.
     pub needed_from: Option<Position>,
-    /// The entries from this position on are worth spare memory.
+    /// The entries from this position on are worth keeping if there is memory to spare.
     pub spare_from: Option<Position>,
 }
 
@@ -44,7 +45,7 @@ impl Wanted {
     }
 }
 
-/// How much an entry is wanted.
+/// An entry's priority for staying in the cache, from lowest to highest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Claim {
     None,
@@ -52,7 +53,8 @@ pub(crate) enum Claim {
     Needed,
 }
 
-/// Entries that a job has borrowed, from this position on.
+/// Cached entries that a job on another thread has borrowed. `from` is the position of the first
+/// one.
 #[derive(Debug)]
 pub(super) struct Lending {
     from: Position,
@@ -63,7 +65,7 @@ pub(super) struct Lending {
 pub(crate) struct CachedEntry<'a> {
     pub position: Position,
     pub page: &'a Page,
-    /// The entry's bytes in the page. They may lack its padding, which is all zeros.
+    /// The entry's bytes in the buffer. They may lack its padding, which is all zeros.
     pub place: Range<usize>,
 }
 
@@ -85,7 +87,7 @@ impl<'a> CachedEntry<'a> {
     }
 }
 
-/// Finds bytes in the cache, at positions that only rise.
+/// Looks up journal positions in the cache. The positions must be asked for in ascending order.
 pub(crate) struct CacheCursor<'a> {
     journal: &'a Journal,
     /// The index of the older entry that was found last.
@@ -93,7 +95,7 @@ pub(crate) struct CacheCursor<'a> {
 }
 
 impl<'a> CacheCursor<'a> {
-    /// The page with the byte at this position, and the byte's index in that page.
+    /// The buffer with the byte at this position, and the byte's index in that buffer.
     pub fn find(&mut self, position: Position) -> Option<(&'a Page, usize)> {
         let Journal { older, recent, .. } = self.journal;
         self.older = older.find(position, self.older);
@@ -107,10 +109,10 @@ impl<'a> CacheCursor<'a> {
 }
 
 impl Journal {
-    /// Moves entries out of the recent ones until these are within their limit. Entries that end
-    /// after `keep_from` stay. They become older entries if these are wanted and the shard
-    /// `has_memory` for them, and leave the cache otherwise. Returns the number of their runs, or
-    /// `None` if no entry has moved.
+    /// Evicts recent entries until the rest is within its limit. Entries that end after `keep_from`
+    /// stay. An evicted entry joins the older entries if those are wanted and the shard
+    /// `has_memory`, and leaves the cache otherwise. Returns the number of runs in the evicted
+    /// entries, or `None` if none was evicted.
     #[inline]
     pub fn evict_recent(
         &mut self,
@@ -126,7 +128,8 @@ impl Journal {
         self.recent.evict(keep_from.min(self.flush.flushed()), |entry| {
             let count = Entry::of_page(entry.page.bytes(), entry.position).header.run_count;
             *runs.get_or_insert(0) += count as usize;
-            // The cache must have no gap, even while its last older entries are being evicted.
+            // The cache must have no gap. So while any older entry is left, this one must join
+            // them, even if it isn't wanted.
             match (has_memory && is_wanted) || self.older.first().is_some() {
                 true => self.older.push(entry),
                 false => self.cached_since = Some(entry.time),
@@ -172,7 +175,7 @@ impl Journal {
         self.older.wanted
     }
 
-    /// Says which entries should stay in the cache.
+    /// Sets which entries should stay in the cache.
     pub(crate) fn want(&mut self, wanted: Wanted) {
         self.older.wanted = wanted;
     }
@@ -198,43 +201,45 @@ impl Journal {
         Some(((self.older.bytes() as u128 * length(first.position) / all) as usize, first.time))
     }
 
-    /// When the first cached entry that ends behind `position` came into the cache.
+    /// When the first cached entry that ends after `position` came into the cache.
     pub(crate) fn time_at(&self, position: Position) -> Option<Time> {
         let older = self.older.ending_behind(position).next().map(|entry| entry.time);
         older.or_else(|| self.recent.ending_behind(position).next().map(|entry| entry.time))
     }
 
-    /// The position from which the cache has the entries that came within `span` before `time`, or
-    /// later. It doesn't lie behind the first recent entry.
+    /// The position of the first older entry that entered the cache at `time - span` or later. If
+    /// there is none, the start of the recent entries.
     pub(crate) fn position_before(&self, time: Time, span: Duration) -> Position {
         let since = Time(time.0.saturating_sub(span.as_nanos() as u64));
         self.older.first_since(since).map_or(self.recent_start(), |entry| entry.position)
     }
 
-    /// The time in which the recent entries were written.
+    /// The time since the oldest of the recent entries entered the cache.
     pub(crate) fn recent_time(&self, now: Time) -> Duration {
         self.recent.first().map_or(Duration::ZERO, |entry| now.since(entry.time))
     }
 
-    /// Moves the entries that end behind `from` out of the regions of memory that drain. Returns
-    /// where to go on, if they have more bytes than the `budget`.
+    /// Copies the entries that end after `from` out of arenas that are draining, which means that
+    /// the shard must give their memory back. Stops after about `budget` bytes, and then returns
+    /// the position at which to continue.
     pub(crate) fn leave_draining(&mut self, from: Position, budget: usize) -> Option<Position> {
         self.older.leave_draining(from, budget).or_else(|| self.recent.leave_draining(from, budget))
     }
 
-    /// The cache has all entries that came after this time. `None` if none has left it yet.
+    /// A time after which all appended entries are still in the cache. `None` if no entry has left
+    /// the cache yet.
     pub(crate) fn cached_since(&self) -> Option<Time> {
         self.cached_since
     }
 
-    /// The position of the oldest of the older entries, if there is one. Everything behind it is in
+    /// The position of the oldest of the older entries, if there is one. Everything after it is in
     /// memory.
     #[inline]
     pub(crate) fn older_start(&self) -> Option<Position> {
         self.older.first().map(|entry| entry.position)
     }
 
-    /// The beginning of the cache. Everything behind it is in memory.
+    /// The beginning of the cache. Everything after it is in memory.
     pub fn cache_start(&self) -> Position {
         self.older_start().unwrap_or_else(|| self.recent_start())
     }
@@ -249,8 +254,8 @@ impl Journal {
         older.chain(self.recent.ending_behind(position).map(CachedEntry::from))
     }
 
-    /// Whether the older entries reach back to the entry that follows the one with this checksum,
-    /// which ends at `end`.
+    /// Whether the cache has older entries, and holds the successor of the entry that ends at `end`
+    /// and has the checksum `crc`.
     pub(crate) fn caches_entry_behind(&self, end: Position, crc: u32) -> bool {
         let at = self.entry_start(end);
         self.older_start().is_some_and(|start| start <= at)
@@ -270,7 +275,7 @@ impl Journal {
     }
 
     /// Lets a job read the cached entries at these positions, for as long as they stay in the
-    /// cache. `None` if the journal has no older entries, or none of those positions.
+    /// cache. `None` if the journal has no older entries, or if no cached entry lies in the range.
     pub(crate) fn lend(&mut self, positions: Range<Position>) -> Option<LentEntries> {
         self.older_start()?;
         let mut entries = self.cached_behind(positions.start).peekable();
@@ -289,8 +294,9 @@ impl Journal {
         Some(LentEntries::new(loan, starts, end, self.segment_bytes()))
     }
 
-    /// Recalls the entries that jobs have borrowed once the first of them has left the cache, and
-    /// frees those that no job reads any more. Returns whether some are still lent.
+    /// Polls the entries that jobs have borrowed. A job's entries are recalled once the first of
+    /// them has left the cache, and freed once the job has stopped reading them. Returns whether
+    /// some are still lent.
     pub(crate) fn tend_lendings(&mut self) -> bool {
         let start = self.cache_start();
         self.lendings.retain(|Lending { from, lender }| {

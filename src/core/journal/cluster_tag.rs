@@ -2,7 +2,7 @@
 
 use crate::journal::format::checksum;
 
-/// The checksum of a cluster's id, which a restore keeps.
+/// The checksum of a cluster's id. It stays the same when the cluster is restored from a backup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClusterTag(pub u32);
 

@@ -1,12 +1,13 @@
-//! Decides how much disk space a journal wants ahead of its entries.
+//! Decides how much disk space a journal preallocates after its last entry.
 //!
-//! | journal | wants |
+//! | journal | preallocates |
 //! |---|---|
-//! | *young*: it is new, or has rested | a little, and as much again as it has written since |
-//! | older, on a small disk | the most that its sizes allow |
-//! | older, on a large disk | whole segments: the one in use, and two more |
+//! | *small*: it is new, or was idle | a little, plus as much as it has written since |
+//! | any other, on a small disk | the most that its sizes allow |
+//! | any other, on a large disk | whole segments: the one in use, and two more |
 //!
-//! Space that would lie behind the place at which a segment is closed is taken in the next one.
+//! A segment may be closed before it is full. Space that would lie after that point is allocated in
+//! the next segment instead.
 
 use crate::journal::segments::Resize;
 use crate::journal::sizes::JournalSizes;
@@ -21,19 +22,20 @@ type Wanted = [u64; 1 + SEGMENTS_AHEAD as usize];
 pub(crate) struct Demand {
     segment_bytes: u64,
     pub sizes: JournalSizes,
-    /// How many bytes of entries the journal has got. Only differences of this number count.
+    /// A running count of the bytes appended to the journal. Only its differences have a meaning.
     pub written: u64,
-    /// The value of `written` when the journal began, or last rested. `None` if it was found with
-    /// whole segments.
+    /// The value of `written` when the journal was created, or was last found idle. `None` if the
+    /// journal already had whole segments when it was opened.
     young_since: Option<u64>,
-    /// The most space that an entry has waited for.
+    /// The segment size that the latest blocked entry needs. Within one segment it only grows.
     waiting: Option<Resize>,
-    /// A segment that may be closed at any moment, so that the next one must be there.
+    /// A segment that may be closed at any moment, so that the next one must already exist.
     pub closing: Option<SegmentId>,
 }
 
 impl Demand {
-    /// The demand of a journal on a large disk. A young journal has written `young_bytes`.
+    /// The demand of a journal on a large disk. `young_bytes` is set if the journal counts as
+    /// small, and says how much it has written so far.
     pub fn new(segment_bytes: u64, young_bytes: Option<u64>) -> Demand {
         Demand {
             segment_bytes,
@@ -45,14 +47,14 @@ impl Demand {
         }
     }
 
-    /// Makes the journal young again.
+    /// Treats the idle journal as a new one, so that it preallocates only a little.
     pub fn rest(&mut self) {
         self.young_since = Some(self.written);
         self.waiting = None;
     }
 
-    /// Notes that an entry waits until a segment has this much space. Returns whether that is news.
-    /// A journal with whole segments has asked for enough already.
+    /// Notes that an entry waits until a segment has this much space. Returns whether more space
+    /// must be requested for it. A journal with whole segments has asked for enough already.
     pub fn note_waiting(&mut self, needed: Resize) -> bool {
         let is_covered =
             |known: Resize| known.segment == needed.segment && known.bytes >= needed.bytes;
@@ -63,7 +65,7 @@ impl Demand {
         is_news
     }
 
-    /// How many bytes to have behind the last entry. `None` stands for whole segments.
+    /// How many bytes to preallocate after the last entry. `None` stands for whole segments.
     fn ahead(&self) -> Option<u64> {
         let young_bytes = self.young_since.map(|since| self.written - since);
         let Some(most) = self.sizes.ahead_max else {
@@ -89,7 +91,7 @@ impl Demand {
     /// The space that the segments should have, if `used` bytes of the `current` one are used.
     pub fn wanted(&self, current: SegmentId, used: u64) -> Wanted {
         let Some(ahead) = self.ahead() else { return [self.segment_bytes; _] };
-        // Each segment has `YOUNG_AHEAD_BYTES` behind the entries that are expected in it, since
+        // Each segment has `YOUNG_AHEAD_BYTES` after the entries that are expected in it, since
         // that is the reserve for a full disk.
         let limit =
             self.sizes.segment_limit.min(self.segment_bytes.saturating_sub(YOUNG_AHEAD_BYTES));

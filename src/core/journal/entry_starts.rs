@@ -1,9 +1,9 @@
-//! Remembers where some of the entries begin, so that readers can request several chunks at once.
+//! A sparse index of entry positions, so that readers can request several chunks at once.
 //!
 //! Only an entry's header tells its size. So a reader that goes from entry to entry knows where the
 //! second read must begin only after the first is done. A disk with one request at a time delivers
-//! half of what it can. So this remembers one place for about every chunk written since the process
-//! began. That takes 8 bytes for each MiB of journal.
+//! half of what it can. So the index has one position for about every chunk written since the
+//! process began. That takes 8 bytes for each MiB of journal.
 
 use std::collections::VecDeque;
 
@@ -23,7 +23,8 @@ pub(crate) struct EntryStarts {
 }
 
 impl EntryStarts {
-    /// An entry begins at `position`, behind all known ones.
+    /// Notes an entry that begins at `position`, unless it is within a chunk of the last noted one.
+    /// Positions must ascend.
     pub fn note(&mut self, position: Position) {
         let near = |last: &Position| position.0 < last.0 + READ_CHUNK_BYTES as u64;
         if !self.starts.back().is_some_and(near) {
@@ -31,12 +32,12 @@ impl EntryStarts {
         }
     }
 
-    /// The journal was cut off at `cut`.
+    /// Forgets the positions from `cut` on, after the journal was truncated there.
     pub fn truncate(&mut self, cut: Position) {
         self.starts.truncate(self.starts.partition_point(|start| *start < cut));
     }
 
-    /// The journal was trimmed, and begins at `start` now.
+    /// Forgets the positions before `start`, after the journal's oldest segments were removed.
     pub fn trim(&mut self, start: Position) {
         self.starts.drain(..self.starts.partition_point(|first| *first < start));
     }

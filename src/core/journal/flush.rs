@@ -25,12 +25,12 @@ struct Write {
 }
 
 impl Flush {
-    /// Nothing is under way, and everything before `flushed` is on disk.
+    /// A tracker with no write under way, for a journal that is on disk up to `flushed`.
     pub fn new(flushed: Position) -> Flush {
         Flush { writes: VecDeque::new(), entries: 0, flushed, next: 1 }
     }
 
-    /// Begins a write of `entries` entries that end at `end`. It lies behind all earlier writes.
+    /// Begins a write of `entries` entries that end at `end`. It lies after all earlier writes.
     pub fn begin(&mut self, end: Position, entries: usize) -> WriteId {
         self.writes.push_back(Write { end, entries, done: false });
         self.entries += entries;
@@ -57,8 +57,8 @@ impl Flush {
         (self.flushed > before).then_some(self.flushed)
     }
 
-    /// The journal was cut off at `cut`. Writes behind it continue, since a write is never
-    /// cancelled. Returns the smallest id of a write that begins from now on.
+    /// Notes that the journal was truncated at `cut`. Writes after that position continue, since a
+    /// write is never cancelled. Returns the id that the next write will get.
     pub fn truncate(&mut self, cut: Position) -> WriteId {
         self.flushed = self.flushed.min(cut);
         for write in &mut self.writes {

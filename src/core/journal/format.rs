@@ -3,9 +3,10 @@
 //! All numbers are little-endian, except in the record batches, which are Kafka's own bytes.
 //! `docs/dev/journal-format.md` has the drawing.
 //!
-//! An entry states its own `position` and the checksum of the entry before it (`previous_crc`). So
-//! stale blocks in a recycled segment, or behind a truncation, are never taken for current entries.
-//! Either their position belongs to the former segment, or their chain is broken.
+//! The entries form a hash chain: each states its own `position` and the checksum of the entry
+//! before it (`previous_crc`). So stale blocks in a recycled segment, or after a truncation, are
+//! never taken for current entries. Either their position belongs to the former segment, or their
+//! chain is broken.
 
 use bytes::Bytes;
 
@@ -19,7 +20,7 @@ use hutong_protocol::model::time::Wallclock;
 /// The version of the format that `docs/dev/journal-format.md` draws.
 pub(crate) const FORMAT_VERSION: u16 = 1;
 
-/// A segment's header takes one alignment unit. Entries begin behind it.
+/// A segment's header takes one alignment unit. Entries begin after it.
 pub const SEGMENT_HEADER_BYTES: u64 = ENTRY_ALIGN_BYTES as u64;
 
 /// The fixed part at the front of an entry.
@@ -69,7 +70,7 @@ impl SegmentHeader {
     /// Decodes a segment's header from `block`, the first bytes of its file.
     ///
     /// # Errors
-    /// The defect of the header, as the end of a sentence.
+    /// A clause that says what is wrong with the header, for use in a longer message.
     pub fn decode(block: &[u8]) -> Result<SegmentHeader, String> {
         if block.len() < SEGMENT_HEADER_BYTES as usize || block[0..4] != SEGMENT_MAGIC {
             return Err("its first block is not a segment header".into());
@@ -134,7 +135,7 @@ pub enum RunKind {
     Packs,
     /// Records about partitions that move to or from this group.
     Moves,
-    /// When records with old timestamps have arrived.
+    /// The arrival times of records whose own timestamps were already old when they arrived.
     ArrivalTimes,
 }
 
@@ -194,8 +195,9 @@ pub struct Run {
 }
 
 impl Run {
-    /// The bit in `batches` that says that some offsets of the run belong to no batch. Only a
-    /// mirror and a move write such runs.
+    /// The bit in `batches` that says that some offsets of the run belong to no batch. Such runs
+    /// are only written when a partition is mirrored from another cluster, or moved from another
+    /// group.
     pub const HAS_GAPS: u32 = 1 << 31;
 
     /// Whether some offsets of the run belong to no batch.
@@ -269,7 +271,7 @@ pub fn write_entry(
     crc
 }
 
-/// An intact entry from a page or from disk.
+/// An intact entry from a buffer or from disk.
 #[derive(Clone, Copy, Debug)]
 pub struct Entry<'a> {
     pub header: EntryHeader,
@@ -295,7 +297,7 @@ impl EntryHead {
         Position(self.header.position.0 + self.entry_bytes() as u64)
     }
 
-    /// The entry as the last one of a log.
+    /// The entry's index, term, checksum and end: all that the next entry must continue from.
     pub fn chain(&self) -> Chain {
         Chain { index: self.header.index, term: self.header.term, crc: self.crc, end: self.end() }
     }
@@ -338,7 +340,7 @@ impl<'a> Entry<'a> {
         })
     }
 
-    /// The entry in a page that this process has made or checked before. Its checksum isn't
+    /// The entry in a buffer that this process has made or checked before. Its checksum isn't
     /// verified again.
     ///
     /// # Panics

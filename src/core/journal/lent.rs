@@ -1,4 +1,4 @@
-//! Entries of the journal cache that a job reads on its own thread, in place of the disk.
+//! Entries of the journal cache that a job reads on its own thread, instead of reading the disk.
 
 use hutong_memory::loan::Loan;
 
@@ -12,7 +12,8 @@ pub(crate) struct LentEntries {
     loan: Loan,
     /// The position of each entry. There is at least one.
     starts: Vec<Position>,
-    /// The journal has no other entries before this position, from the first one on.
+    /// The end of the lent range. `starts` lists every entry from the first one up to this
+    /// position.
     end: Position,
     segment_bytes: u64,
 }
@@ -32,14 +33,15 @@ impl LentEntries {
         self.end
     }
 
-    /// The index of the last entry that begins at `position` or before it, if this many bytes from
-    /// there on were lent.
+    /// The index of the last entry that begins at or before `position`. `None` unless the `bytes`
+    /// bytes from `position` on lie within the lent range.
     fn find(&self, position: Position, bytes: usize) -> Option<usize> {
         let behind = self.starts.partition_point(|start| *start <= position);
         behind.checked_sub(1).filter(|_| position.0 + bytes as u64 <= self.end.0)
     }
 
-    /// Fills `into` from byte `at` of a segment. Returns false if those bytes aren't all there.
+    /// Fills `into` from byte `at` of a segment. Returns false if those bytes weren't all lent, or
+    /// were recalled.
     pub fn read(&mut self, segment: SegmentId, at: u64, into: &mut [u8]) -> bool {
         let position = Position(segment.0 * self.segment_bytes + at);
         let Some(first) = self.find(position, into.len()) else { return false };
@@ -51,7 +53,8 @@ impl LentEntries {
         read.is_some()
     }
 
-    /// Adds this many bytes of one entry to `out`. Returns false if they aren't there.
+    /// Appends `bytes` bytes from `position` to `out`. Returns false unless they lie within one
+    /// lent entry that hasn't been recalled.
     pub fn append_to(&mut self, position: Position, bytes: usize, out: &mut Vec<u8>) -> bool {
         let Some(index) = self.find(position, bytes) else { return false };
         let within = (position.0 - self.starts[index].0) as usize;

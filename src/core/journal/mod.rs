@@ -1,4 +1,5 @@
-//! The journal of one group, as data structures without I/O.
+//! The journal of one group, as data structures without I/O. It is a write-ahead log with group
+//! commit, stored in segment files, and it is also the group's Raft log.
 //!
 //! Everything written to a journal is an *entry*. An entry holds the requests that waited when it
 //! was made, and is one Raft entry. Entries that wait for the disk share a write.
@@ -9,16 +10,16 @@
 //! - `format`, `cluster_tag`: the bytes on disk
 //! - `page`, `recent`, `older`: entries in memory
 //! - `segments`: which segment files exist, and where the next entry goes
-//! - `sizes`, `demand`: how much disk space a journal may take, and how much it wants now
+//! - `sizes`, `demand`: how much disk space a journal may take, and how much it preallocates now
 //! - `flush`: up to where everything is certainly on disk
-//! - `entry_starts`: where some of the entries begin, so that a reader can request several chunks
+//! - `entry_starts`: a sparse index of entry positions, so that a reader can request several chunks
 //!   at once
 //! - `mod`: the writer, which combines all of these
 //! - `space`: requests disk space, gives it back, and closes segments early
 //! - `writes`: which entries go to disk in one write, and when
-//! - `cache`, `lent`: how others read the entries in memory
-//! - `reader`: finds the entries in a page or in the files, for all who read a journal from disk
-//! - `recovery`: how much of a journal to believe after a crash
+//! - `cache`, `lent`: how consumers, followers and jobs read the entries in memory
+//! - `reader`: finds the entries in a buffer or in the files, for all code that reads from disk
+//! - `recovery`: finds the valid end of a journal after a crash
 //! - `tail`: tells damage in the last entries from an unfinished write
 //! - `salvage`: reads around the blocks that a disk can't read
 //! - `source`: how recovery and the offline tools read journal files
@@ -73,7 +74,7 @@ pub struct Journal {
     demand: Demand,
     recent: RecentEntries,
     older: OlderEntries,
-    /// When the newest entry that has left the cache had come into it.
+    /// The time at which the most recently evicted entry had entered the cache.
     cached_since: Option<Time>,
     lendings: Vec<Lending>,
     entry_starts: EntryStarts,
@@ -82,17 +83,17 @@ pub struct Journal {
     append: Position,
     /// The end of the last segment that was closed before it was full.
     closed: Position,
-    /// The end of the last requested write. Entries behind it are only in the cache.
+    /// The end of the last requested write. Entries after it are only in the cache.
     written: Position,
-    /// How many bytes may wait behind `written`.
+    /// The limit for the bytes after `written`, which wait in memory for their write.
     unwritten_bytes_max: u64,
     last_crc: u32,
     outputs: VecDeque<JournalOutput>,
     /// Set after a truncation. Writes from this one on wait until all earlier ones are done. Two
     /// writes to the same place must never be under way together, since either could come last.
     after_cut: Option<WriteId>,
-    /// Set after a truncation. Writes also wait until the vote file on disk says where the journal
-    /// was cut off.
+    /// Set after a truncation. Writes also wait until the vote file, which holds the group's Raft
+    /// term and vote, has recorded the truncation on disk.
     writes_held: bool,
     /// Damaged entries that are being rewritten. Their segments stay until that is done, since the
     /// file of a removed segment may be used for another one.
@@ -135,7 +136,7 @@ pub enum JournalOutput {
         bytes: Range<u64>,
         header: Bytes,
     },
-    /// Free the segment's space on disk behind this many bytes. With 0 bytes, the file goes.
+    /// Free the segment's disk space after this many bytes. With 0 bytes, the file is removed.
     ShrinkSegment {
         segment: SegmentId,
         bytes: u64,
@@ -151,7 +152,7 @@ pub enum Blocked {
     /// As many writes as allowed are under way. Requests that arrive meanwhile go into the next
     /// entry.
     Disk,
-    /// The next segment, or the next part of one, doesn't exist yet.
+    /// The next segment doesn't exist yet, or the entry's place has no disk space allocated yet.
     NoSegment,
 }
 
@@ -164,7 +165,7 @@ pub struct EntryStamp {
     pub appended_at: Wallclock,
 }
 
-/// The place of an appended entry.
+/// The position and checksum of an appended entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
     pub position: Position,
@@ -223,12 +224,14 @@ impl Journal {
         self.due(bytes).map(|_| ()).ok_or(Blocked::NoSegment)
     }
 
-    /// Lets the next entry go into the current segment again, after `close_segment`.
+    /// Undoes `close_segment`, so that the next entry may go into the current segment again.
     pub(crate) fn reopen_segment(&mut self) {
         self.closed = Position(0);
     }
 
-    /// Another node's entry comes next. Its place tells whether that node has closed the segment.
+    /// Prepares for an entry that another node has made. If it lies in the next segment although it
+    /// would fit into the current one, that node has closed the segment early, and this journal
+    /// does the same.
     pub fn expect(&mut self, position: Position, bytes: usize) {
         self.reopen_segment();
         if position != self.append
@@ -306,10 +309,10 @@ impl Journal {
         Ok(self.push(position, head.header.index, head.crc, page))
     }
 
-    /// Appends entries of another node's journal as they lie there, in one write. `page` holds them
-    /// all, and `last_crc` is the checksum of the last one. They don't enter the cache, since
-    /// nobody waits for such old entries. The caller must have called `room_for_copy` in the same
-    /// turn, and `due` must have returned `position` for the first entry.
+    /// Appends entries of another node's journal unchanged, in one write. `page` holds them all,
+    /// and `last_crc` is the checksum of the last one. They don't enter the cache, since nobody
+    /// waits for such old entries. The caller must have called `room_for_copy` in the same turn,
+    /// and `due` must have returned `position` for the first entry.
     pub fn copy(&mut self, position: Position, page: Page, last_crc: u32) {
         let end = Position(position.0 + page.bytes().len() as u64);
         self.demand.written += end.0 - position.0;
@@ -328,12 +331,12 @@ impl Journal {
             && !self.is_making_segment()
     }
 
-    /// Gives up the whole journal, and begins anew with segment `first`. `copy` brings the new
-    /// entries. If there are none, `last_crc` is the checksum of the entry that ends there.
-    /// `others` are segment files that this journal doesn't know, which are removed, too.
+    /// Discards the whole journal, and begins anew with segment `first`. The caller adds the new
+    /// entries with `copy`. If there are none, `last_crc` is the checksum of the entry before that
+    /// segment. `others` are segment files that this journal doesn't know, which are removed, too.
     ///
     /// # Panics
-    /// If anything is under way.
+    /// If a write or a change of a segment is under way.
     pub fn restart(&mut self, first: SegmentId, last_crc: u32, others: &[SegmentId]) {
         assert!(self.is_at_rest(), "a write under way would end up in another segment");
         let removed = self.segments.restart(first);
@@ -354,9 +357,9 @@ impl Journal {
         self.prepare_segments();
     }
 
-    /// Cuts off everything from `cut` on. `last_crc` is the checksum of the entry that ends there.
-    /// The next entries are written only after all current writes are done and `release_writes` was
-    /// called.
+    /// Removes everything from position `cut` on. `last_crc` is the checksum of the entry that ends
+    /// there. The next entries are written only after all current writes are done and
+    /// `release_writes` was called.
     pub fn truncate(&mut self, cut: Position, last_crc: u32) {
         assert!(cut <= self.append, "a cut shortens the journal");
         self.recent.truncate(cut);
@@ -369,7 +372,8 @@ impl Journal {
         self.last_crc = last_crc;
     }
 
-    /// The vote file on disk now says where the journal was cut off.
+    /// Lets writes continue after a truncation. Call it once the vote file on disk records that
+    /// truncation.
     pub fn release_writes(&mut self) {
         self.writes_held = false;
     }
@@ -402,7 +406,7 @@ impl Journal {
         write
     }
 
-    /// The write of a damaged entry is done.
+    /// Notes that the write which replaces a damaged entry is done.
     pub(crate) fn on_repaired(&mut self, write: WriteId) {
         self.repairs.retain(|repair| repair.write != write);
     }
@@ -462,7 +466,7 @@ impl Journal {
         self.recent.first()
     }
 
-    /// The limit in bytes for the recent entries.
+    /// The limit in bytes for the recent entries, which are the newest part of the cache.
     pub(crate) fn recent_bytes_max(&self) -> usize {
         self.recent.bytes_max()
     }
@@ -502,7 +506,8 @@ impl Journal {
         self.segments.locate(position)
     }
 
-    /// Where the entry behind one that ends at `end` begins, if both are in the same segment.
+    /// Where the next entry begins if it directly follows one that ends at `end`. That is `end`
+    /// itself, unless a segment's header lies there.
     pub fn entry_start(&self, end: Position) -> Position {
         self.segments.entry_start(end)
     }
@@ -521,8 +526,8 @@ impl Journal {
         self.segments.next_segment_start(position)
     }
 
-    /// Where an entry on disk that begins at or behind `position`, in the same segment, must end at
-    /// the latest. If its header says otherwise, it is damaged.
+    /// The latest possible end of an entry on disk that begins at or after `position`, in the same
+    /// segment. An entry whose header claims a later end is damaged.
     pub(crate) fn readable_until(&self, position: Position) -> Position {
         self.segment_end(position).min(self.flush.flushed())
     }

@@ -3,7 +3,7 @@
 //! disk, and stay even when their segment is removed.
 //!
 //! An entry takes at least 4 KiB, however little it holds. So entries with much padding are packed:
-//! several of them are copied into one page, without their padding.
+//! several of them are copied into one buffer, without their padding.
 
 use std::collections::VecDeque;
 
@@ -14,29 +14,30 @@ use crate::journal::recent::RecentEntry;
 use hutong_protocol::model::position::Position;
 use hutong_protocol::model::time::Time;
 
-/// An entry is packed if its padding is more than this part of its other bytes.
+/// An entry is packed if its padding is larger than its content divided by this number.
 const PADDING_DIVISOR: usize = 8;
 /// Entries are packed once this many wait for it, or once they have this many bytes.
 const PACKED_ENTRIES: usize = 64;
 const PACKED_BYTES: usize = 64 << 10;
-/// The memory that an entry takes beside its page. Lists may be twice as large as their content.
+/// The memory that an entry takes beside its buffer. Lists may be twice as large as their content.
 const ENTRY_COST: usize = 2 * size_of::<OlderEntry>() + 64;
 /// The memory that each run of an entry takes in the index of its partition.
 const RUN_COST: usize = 48;
 
-/// An entry, and where it lies in a page.
+/// An entry, and where it lies in a buffer.
 #[derive(Clone, Debug)]
 pub(super) struct OlderEntry {
     pub position: Position,
     /// When the entry came into the cache.
     pub time: Time,
     pub page: Page,
-    /// The entry's first byte in the page.
+    /// The entry's first byte in the buffer.
     pub at: u32,
     /// The size of the entry without its padding.
     pub bytes: u32,
     pub runs: u32,
-    /// The size of the page that is freed with this entry. Only the last entry of a page has it.
+    /// The size of the buffer that is freed with this entry. If entries share a buffer, it is 0 in
+    /// all but the last one.
     page_bytes: u32,
 }
 
@@ -68,7 +69,7 @@ pub(super) struct OlderEntries {
     bytes: usize,
     /// How many of the newest entries have come since entries were last packed.
     unpacked: usize,
-    /// The size of those among them that have much padding.
+    /// The total size of those `unpacked` entries that have much padding.
     bytes_to_pack: usize,
     pub wanted: Wanted,
     /// The size of all entries that the journal has appended while older ones were wanted.
@@ -102,7 +103,7 @@ impl OlderEntries {
         }
     }
 
-    /// Copies the new entries that have much padding into one page.
+    /// Copies the new entries that have much padding into one buffer.
     fn pack(&mut self) {
         let first = self.entries.len().saturating_sub(std::mem::take(&mut self.unpacked));
         self.bytes_to_pack = 0;
@@ -139,10 +140,11 @@ impl OlderEntries {
         Some(entry)
     }
 
-    /// Moves the entries that end behind `from` out of draining regions. Returns where to go on, if
-    /// they have more bytes than the `budget`.
+    /// Copies the entries that end after `from` out of arenas that the shard must give back. Stops
+    /// after about `budget` bytes, and then returns the position at which to continue.
     pub fn leave_draining(&mut self, from: Position, mut budget: usize) -> Option<Position> {
-        // Entries that share a page go on sharing its copy, so no step ends among them.
+        // Packed entries share a buffer, and must share its copy, too. So the loop never stops
+        // between them.
         let (mut is_within_pack, mut packed) = (false, None::<Page>);
         let first = self.find(from, 0);
         for entry in self.entries.range_mut(first..) {
@@ -169,8 +171,8 @@ impl OlderEntries {
         self.entries.get(self.entries.partition_point(|entry| entry.time < time))
     }
 
-    /// The index of the first entry that ends behind `position`. It is `from` or later, and the
-    /// search is short if it is near.
+    /// The index of the first entry that ends after `position`. This is an exponential search from
+    /// the index `from`, so it is fast if the entry is near.
     pub fn find(&self, position: Position, mut from: usize) -> usize {
         let is_before =
             |at: usize| self.entries.get(at).is_some_and(|entry| entry.end() <= position);
@@ -191,7 +193,7 @@ impl OlderEntries {
         self.entries.get(at)
     }
 
-    /// The entries that end behind `position`.
+    /// The entries that end after `position`.
     pub fn ending_behind(&self, position: Position) -> impl Iterator<Item = &OlderEntry> {
         self.entries.range(self.find(position, 0)..)
     }

@@ -10,8 +10,8 @@ use hutong_protocol::limits::ENTRY_ALIGN_BYTES;
 pub struct Page(Rc<DiskBuffer>);
 
 impl Page {
-    /// A page of `bytes` bytes, whose content `fill` writes. A page that goes to a disk must have a
-    /// multiple of [`ENTRY_ALIGN_BYTES`].
+    /// A buffer of `bytes` bytes, whose content `fill` writes. A buffer that goes to a disk must
+    /// have a multiple of [`ENTRY_ALIGN_BYTES`].
     ///
     /// The memory is recycled and may hold anything at first, so `fill` must write all of it.
     pub fn build(bytes: usize, fill: impl FnOnce(&mut [u8])) -> Page {
@@ -20,31 +20,32 @@ impl Page {
         Page::from(buffer)
     }
 
-    /// A page with a copy of these bytes.
+    /// A buffer with a copy of these bytes.
     pub fn copy_of(bytes: &[u8]) -> Page {
         Page::build(bytes.len(), |into| into.copy_from_slice(bytes))
     }
 
-    /// The content of the page.
+    /// The content of the buffer.
     #[inline]
     pub fn bytes(&self) -> &[u8] {
         self.0.bytes()
     }
 
-    /// The content of a page that is filled bit by bit.
+    /// The content of a buffer that is filled bit by bit.
     ///
     /// # Panics
-    /// If the page has another handle.
+    /// If the buffer has another handle.
     pub fn bytes_mut(&mut self) -> &mut [u8] {
         Rc::get_mut(&mut self.0).expect("the page has no other handle").bytes_mut()
     }
 
-    /// Whether the page keeps memory that should go back to the system. A copy of it doesn't.
+    /// Whether the buffer lies in an arena that the shard must give back. A copy of the buffer
+    /// would lie elsewhere.
     pub(super) fn is_draining(&self) -> bool {
         self.0.is_draining()
     }
 
-    /// The page's memory, for a write to the disk.
+    /// The buffer's memory, for a write to the disk.
     pub fn into_buffer(self) -> Rc<DiskBuffer> {
         self.0
     }

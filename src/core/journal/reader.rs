@@ -1,8 +1,9 @@
 //! Finds the entries in a journal on disk.
 //!
-//! An entry lies right behind the one before it or, if it didn't fit there or the segment was
-//! closed, at the start of the next segment. A shard must not wait for the disk, so it reads a
-//! page and has it [scanned](scan). Code that may wait moves a `Window` over the files.
+//! An entry lies right after the one before it or, if it didn't fit there or the segment was
+//! closed, at the start of the next segment. A shard must not wait for the disk, so it requests a
+//! read, and has the resulting buffer [scanned](scan). Code that may block moves a `Window` over
+//! the files.
 
 use crate::journal::format::{Entry, EntryHead, SEGMENT_HEADER_BYTES};
 use crate::journal::source::SegmentSource;
@@ -15,16 +16,16 @@ use hutong_protocol::model::position::Position;
 pub enum Behind {
     /// The bytes end. At least this many are needed for the next entry.
     More(usize),
-    /// No entry begins there.
+    /// No entry begins where the scan has stopped.
     Nothing,
     /// An entry with a wrong checksum. Its head may be wrong, too.
     Damaged(EntryHead),
-    /// An intact entry that wasn't accepted.
+    /// An intact entry for which `accepts` returned false.
     Refused(EntryHead),
 }
 
 /// Offers the intact entries at the front of `bytes`, which lie at `position`, to `accepts`. No
-/// entry ends behind `until`. Returns the end of the last accepted entry, and what follows it.
+/// entry ends after `until`. Returns the end of the last accepted entry, and what follows it.
 pub fn scan(
     bytes: &[u8],
     position: Position,
@@ -56,7 +57,7 @@ pub(crate) struct Unreadable {
     pub problem: String,
 }
 
-/// The part of a journal that is in memory. It moves along with the reading.
+/// A sliding read buffer over a journal's segment files.
 #[derive(Debug)]
 pub(crate) struct Window {
     group: RaftGroupId,
@@ -115,7 +116,8 @@ impl Window {
         Ok(Entry::read(self.load(source, position, head.entry_bytes())?, position).is_some())
     }
 
-    /// The journal from a position on: at least this many bytes, unless the segment ends before.
+    /// Loads and returns the journal's bytes from a position on: at least `bytes` of them, unless
+    /// the segment ends before.
     fn load(
         &mut self,
         source: &mut dyn SegmentSource,

@@ -12,7 +12,7 @@ use hutong_protocol::model::time::Time;
 /// consumers at the tail want one of those.
 const NEWEST: usize = 4;
 
-/// An entry with its page.
+/// An entry with its buffer.
 #[derive(Clone, Debug)]
 pub struct RecentEntry {
     pub position: Position,
@@ -20,7 +20,7 @@ pub struct RecentEntry {
     pub end: Position,
     pub index: LogIndex,
     pub page: Page,
-    /// When the entry came into the cache, as of the first call of `date` after that.
+    /// When the entry came into the cache. It is set by the next call of `date`.
     pub time: Time,
 }
 
@@ -32,7 +32,7 @@ pub struct RecentEntries {
     bytes_max: usize,
     /// How many of the newest entries have no time yet.
     undated: usize,
-    /// The size of the entries that were added since it was last taken.
+    /// The size of the entries that were added since the cache last read and reset this counter.
     pub added_bytes: u64,
 }
 
@@ -47,7 +47,7 @@ impl RecentEntries {
         self.bytes
     }
 
-    /// The size in bytes that the list was made for.
+    /// The size in bytes above which entries are evicted.
     pub fn bytes_max(&self) -> usize {
         self.bytes_max
     }
@@ -68,7 +68,7 @@ impl RecentEntries {
         self.undated += 1;
     }
 
-    /// Gives the new entries their time.
+    /// Sets `now` as the time of the entries that were added since the last call.
     #[inline]
     pub fn date(&mut self, now: Time) {
         let undated = std::mem::take(&mut self.undated);
@@ -98,8 +98,8 @@ impl RecentEntries {
         }
     }
 
-    /// Moves the entries that end behind `from` out of draining regions. Returns where to go on, if
-    /// they have more bytes than the `budget`.
+    /// Copies the entries that end after `from` out of arenas that the shard must give back. Stops
+    /// after about `budget` bytes, and then returns the position at which to continue.
     pub fn leave_draining(&mut self, from: Position, mut budget: usize) -> Option<Position> {
         let first = self.entries.partition_point(|entry| entry.end <= from);
         for entry in self.entries.range_mut(first..) {
@@ -124,12 +124,12 @@ impl RecentEntries {
         self.entries.get(self.count_before(position)).filter(|entry| entry.position == position)
     }
 
-    /// The entries that begin at `position` or behind it.
+    /// The entries that begin at `position` or after it.
     pub fn from(&self, position: Position) -> impl Iterator<Item = &RecentEntry> {
         self.entries.range(self.count_before(position)..)
     }
 
-    /// The entries that end behind `position`.
+    /// The entries that end after `position`.
     pub fn ending_behind(&self, position: Position) -> impl Iterator<Item = &RecentEntry> {
         self.entries.range(self.entries.partition_point(|entry| entry.end <= position)..)
     }

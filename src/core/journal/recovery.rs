@@ -1,8 +1,9 @@
-//! Decides how much of a journal to believe after a crash. It only reads, and changes nothing.
+//! Crash recovery: finds the valid end of a journal. It only reads, and changes nothing.
 //!
 //! The entries are read in order from a known place. Each must state its own position, have the
 //! right checksum, and follow the index and checksum of the entry before it. Its term must not be
-//! older. The first place where this fails is the *bad place*. What lies behind it decides:
+//! older. The first place where this fails is the *bad place*. The bytes after it decide the
+//! outcome:
 //!
 //! - If there are no intact entries, or only some that may have been written at the same time as
 //!   the lost one, the journal ends here. `tail` tells whether the rest is torn or damaged.
@@ -32,21 +33,21 @@ pub struct JournalFiles<'a> {
     pub segment_bytes: u64,
     /// The existing segments, in ascending order.
     pub segments: &'a [SegmentId],
-    /// The last time that a leader had entries cut off here, if ever.
+    /// The last truncation of this journal that a leader has caused, if any.
     pub truncation: Option<Truncation>,
-    /// According to the vote file, everything before this was on disk once.
+    /// The flush position that the vote file has recorded. Everything before it was on disk once.
     pub flushed: Position,
 }
 
-/// Where a follower's journal was cut off because its leader had different entries there.
+/// Where a follower's journal was truncated because its leader had different entries there.
 ///
-/// Entries behind that place with an earlier term than the leader's may be left over. They prove
-/// nothing about the entries before them. This is on disk before anything is written behind the
-/// cut.
+/// Entries after that position with an earlier term than the leader's may be left over. They prove
+/// nothing about the entries before them. The truncation is recorded in the vote file before any
+/// new entry is written from that position on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Truncation {
     pub position: Position,
-    /// The term of the leader that had the entries cut off.
+    /// The term of the leader that caused the truncation.
     pub term: Term,
 }
 
@@ -72,26 +73,26 @@ pub struct Recovered {
     pub tail: JournalTail,
     /// The last entry of the journal that is intact and continues the chain of checksums.
     pub last: Chain,
-    /// For each segment that was read, the end of its last entry that is believed.
+    /// For each segment that was read, the end of its last valid entry.
     pub ends: Vec<Position>,
-    /// The torn tail that was cut off, if any.
+    /// The torn tail that recovery has dropped, if any.
     pub cut: Option<Cut>,
 }
 
-/// The torn tail of a journal: the entries behind its last intact one, which a crash has left
+/// The torn tail of a journal: the entries after its last intact one, which a crash has left
 /// unfinished.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cut {
     pub position: Position,
     /// How many entries in the torn tail have a readable header.
     pub entries: u64,
-    /// The size in bytes of the unfinished entries that recovery cuts off the journal's end.
+    /// The size in bytes of the unfinished entries that recovery drops from the journal's end.
     pub bytes: u64,
     /// The first intact entry in the torn tail.
     pub first_intact: Option<Later>,
 }
 
-/// An intact entry behind the place where the journal's chain of checksums breaks.
+/// An intact entry after the place where the journal's chain of checksums breaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Later {
     pub position: Position,
@@ -141,8 +142,9 @@ impl RecoverError {
     }
 }
 
-/// Reads the journal from `from` on, where the entry `chain` ends. Hands each entry that is
-/// believed to `visit`, in order. If `chain` is `None`, the first intact entry is taken as it is.
+/// Reads the journal from `from` on, where the entry `chain` ends. Hands each valid entry to
+/// `visit`, in order. If `chain` is `None`, the first intact entry is accepted without a check of
+/// its predecessor.
 ///
 /// # Errors
 /// Why the journal can't be used. Nothing was changed on disk.
@@ -159,7 +161,8 @@ pub fn recover(
     let mut walk = Walk { window, source, segments, at: from, chain };
     let mut ends = vec![from];
     while let Some(entry) = walk.next_entry()? {
-        // An entry that follows in the same segment replaces the end before it.
+        // `ends` has one position for each segment, so an entry in the same segment replaces the
+        // last one.
         ends.pop_if(|end| *end == entry.header.position);
         ends.push(entry.end());
         visit(&entry);
@@ -244,7 +247,8 @@ impl Walk<'_> {
         Ok(Some(entry))
     }
 
-    /// Examines everything behind the end of the chain.
+    /// Searches the bytes after the last valid entry. Returns the torn tail if there is one, or an
+    /// error if a later entry proves that the journal is damaged in the middle.
     fn judge_tail(&mut self, files: &JournalFiles<'_>) -> Result<Option<Cut>, RecoverError> {
         let last = self.chain.unwrap_or_default();
         let mut cut = None;

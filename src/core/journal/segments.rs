@@ -3,11 +3,12 @@
 //! All segments have the same size and follow each other in the space of positions. Each begins
 //! with a header. No entry crosses the end of a segment. The unused rest begins with zeros.
 //!
-//! A busy journal on a large disk has all the space of a segment before it writes there. Otherwise
-//! only the beginning of a segment has space, its *part*. `demand` says how much.
+//! A busy journal on a large disk allocates all the space of a segment before it writes there.
+//! Otherwise only the beginning of a segment is allocated, which is called its *part*. `demand`
+//! says how much.
 //!
-//! No entry is placed behind the part that has space. So the next part can be filled with zeros
-//! while entries are written.
+//! No entry is placed after the allocated part. So the next part can be filled with zeros while
+//! entries are written.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -29,13 +30,13 @@ pub struct Segments {
     first: u64,
     /// The id of the last existing segment, plus one.
     end: u64,
-    /// The disk space of each segment that has only a part of it.
+    /// The allocated size of each segment that is only partly allocated.
     parts: BTreeMap<SegmentId, u64>,
     /// The change of a segment's space that is under way, if any.
     resizing: Option<Resize>,
 }
 
-/// The disk space that a segment is to get. With 0 bytes, its file goes.
+/// The disk space that a segment is to get. With 0 bytes, its file is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Resize {
     pub segment: SegmentId,
@@ -50,8 +51,8 @@ impl Segments {
         Segments { segment_bytes, first, end, parts: BTreeMap::new(), resizing: None }
     }
 
-    /// Limits the disk space of the segments in `parts`. `ends` has the end of the last entry of
-    /// each segment that may be written to again.
+    /// Records the allocated sizes of partly allocated segments, as the file system reports them in
+    /// `parts`. `ends` has the end of the last entry of each segment that may be written to again.
     pub(crate) fn with_parts(
         mut self,
         parts: &BTreeMap<SegmentId, u64>,
@@ -88,7 +89,7 @@ impl Segments {
         };
     }
 
-    /// Whether a segment has only a part of its disk space, of those from `position` on.
+    /// Whether the segment of `position`, or a later one, is only partly allocated.
     pub(crate) fn has_part_from(&self, position: Position) -> bool {
         self.parts.range(self.locate(position).0..).next().is_some()
     }
@@ -102,7 +103,7 @@ impl Segments {
         Position(self.end * self.segment_bytes)
     }
 
-    /// The distance between two positions, without the rests of segments that have no disk space.
+    /// The distance between two positions, not counting the unallocated ends of segments.
     pub(crate) fn bytes_between(&self, from: Position, to: Position) -> u64 {
         let passed = self.locate(from.min(to)).0..self.locate(to).0;
         let holes: u64 = self.parts.range(passed).map(|(_, part)| self.segment_bytes - part).sum();
@@ -132,7 +133,7 @@ impl Segments {
         (at + bytes).min(self.segment_bytes) <= self.space_of(segment)
     }
 
-    /// How many bytes behind `append` have disk space, up to the first that hasn't.
+    /// How many contiguous bytes after `append` are allocated on disk.
     pub(crate) fn left_behind(&self, append: Position) -> u64 {
         let end = match self.parts.range(self.locate(append).0..).next() {
             Some((segment, part)) => self.base(*segment) + part,
@@ -141,14 +142,15 @@ impl Segments {
         end.saturating_sub(append.0)
     }
 
-    /// The beginning of a segment's unused rest, if the entry that could have been at `append` is
-    /// in the next segment, at `position`.
+    /// Returns `append` if the next entry, at `position`, lies in another segment, and so leaves
+    /// the rest of this one unused.
     pub(crate) fn unused_before(&self, append: Position, position: Position) -> Option<Position> {
         let (segment, at) = self.locate(append);
         (at != 0 && segment != self.locate(position).0).then_some(append)
     }
 
-    /// The bytes of a segment to make now, if `demand` wants more and nothing is being made.
+    /// Begins the next allocation that `demand` wants, and returns its segment and range of bytes.
+    /// `None` if nothing is lacking, or another change is under way.
     pub(crate) fn begin_next(
         &mut self,
         append: Position,
@@ -158,7 +160,8 @@ impl Segments {
         let wanted = demand.wanted(current, at);
         let is_lacking =
             |nth: &u64| self.space_of(SegmentId(current.0 + nth)) < wanted[*nth as usize];
-        // A segment that is due to be closed mustn't take the room that the next one needs.
+        // If the current segment is due to be closed, the next one is allocated first. Otherwise
+        // the current one could use up the disk space that the next one needs.
         let skipped = u64::from(demand.is_over_limit(at) && self.end == current.0 + 1);
         let nth = (skipped..wanted.len() as u64).chain(0..skipped).find(is_lacking)?;
         let segment = SegmentId(current.0 + nth);
@@ -170,8 +173,8 @@ impl Segments {
         self.begin_up_to(segment, self.or_whole(space + step.min(YOUNG_STEP_BYTES_MAX)))
     }
 
-    /// Rounds a part up to the whole segment if it is nearly that. A start couldn't tell a file
-    /// that lacks a few blocks from a whole one.
+    /// Rounds a size up to the whole segment if it is nearly that large. After a restart, a file
+    /// that lacks only a few blocks couldn't be told from a whole one.
     fn or_whole(&self, bytes: u64) -> u64 {
         let is_nearly_whole = bytes + SEGMENT_PART_BYTES_MAX > self.segment_bytes;
         if is_nearly_whole { self.segment_bytes } else { bytes }
@@ -196,8 +199,8 @@ impl Segments {
         Some((segment, self.space_of(segment)..bytes))
     }
 
-    /// Gives up space behind `append` that `demand` doesn't want, beginning with the last segment.
-    /// Returns the change to make on disk. No entry is placed there from now on.
+    /// Begins to release space after `append` that `demand` doesn't want, last segment first.
+    /// Returns the change to make on disk. No entry is placed in that space from now on.
     pub(crate) fn begin_shrink(&mut self, append: Position, demand: &Demand) -> Option<Resize> {
         if self.resizing.is_some() || demand.takes_whole_segments() {
             return None;
@@ -209,7 +212,8 @@ impl Segments {
                 None | Some(0) => 0,
                 Some(bytes) => self.or_whole(bytes.next_multiple_of(BLOCK_BYTES)),
             };
-            // A segment that has just grown has up to a step more than is wanted.
+            // Allocations are rounded up to `YOUNG_STEP_BYTES`. Tolerate that much excess, or a
+            // segment would shrink right after it has grown.
             let is_worth_it = bytes == 0 || bytes + YOUNG_STEP_BYTES < self.space_of(segment);
             is_worth_it.then_some(Resize { segment, bytes })
         })?;
@@ -269,8 +273,8 @@ impl Segments {
         (SegmentId(position.0 / self.segment_bytes), position.0 % self.segment_bytes)
     }
 
-    /// Where the entry behind one that ends at `end` begins, if it is right behind it. If `end` is
-    /// the end of a segment, it is behind the next header.
+    /// Where the next entry begins if it directly follows one that ends at `end`. If `end` is the
+    /// end of a segment, that is after the next segment's header.
     pub fn entry_start(&self, end: Position) -> Position {
         match self.locate(end) {
             (_, 0) => Position(end.0 + SEGMENT_HEADER_BYTES),
@@ -334,8 +338,8 @@ mod tests {
         assert_eq!(segments.begin_next(full, &busy), Some((SegmentId(2), 0..BYTES)));
     }
 
-    /// Gives a journal that ends at this many MiB just the space that it wants. Returns the MiB of
-    /// each segment.
+    /// Grows or shrinks the segments as `demand` wants for a journal that ends at `mib` MiB.
+    /// Returns the allocated MiB of each segment.
     fn space_at(segments: &mut Segments, demand: &Demand, mib: u64) -> Vec<u64> {
         let append = Position(mib << 20);
         while let Some(resize) = segments.begin_shrink(append, demand) {
@@ -366,7 +370,7 @@ mod tests {
         assert_eq!(space_at(&mut segments, &demand, 40), [50, 20]);
         assert_eq!(space_at(&mut segments, &demand, 128 + 5), [50, 25]);
         assert_eq!(segments.bytes_between(Position(0), Position(133 << 20)), 55 << 20);
-        // A new leader cuts the journal off in the closed segment, and goes on there.
+        // A new leader truncates the journal within the closed segment, and appends there again.
         assert_eq!(segments.place(Position(45 << 20), 6 << 20), None);
         assert_eq!(space_at(&mut segments, &demand, 45), [55, 25]);
     }

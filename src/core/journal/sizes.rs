@@ -6,20 +6,20 @@
 
 use hutong_protocol::limits::{JOURNAL_DISK_BYTES_MIN, YOUNG_AHEAD_BYTES, YOUNG_STEP_BYTES};
 
-/// By default, journals keep at most the disk divided by this number.
+/// By default, the journals together keep at most the disk's size divided by this number.
 pub const KEPT_PART: u64 = 8;
 /// A journal takes whole segments if its share has room for this many. It needs about five.
 const AMPLE_SEGMENTS: u64 = 10;
-/// A segment is closed when it has the journal's share divided by this number. The journal may have
-/// two such segments, and its space ahead.
+/// A segment is closed when its entries reach the journal's share of the disk divided by this
+/// number. The journal may have two such segments, plus its preallocated space.
 const SEGMENT_PART: u64 = 4;
-/// A resting journal doesn't close a segment that has fewer bytes of entries than this.
+/// An idle journal doesn't close a segment that has fewer bytes of entries than this.
 const RESTING_SEGMENT_BYTES_MIN: u64 = 1 << 20;
 
 /// How much disk space a journal may take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JournalSizes {
-    /// The most space to take ahead of the entries. With `None`, a busy journal takes whole
+    /// The most space to preallocate after the last entry. With `None`, a busy journal takes whole
     /// segments.
     pub ahead_max: Option<u64>,
     /// The leader closes a segment once this much of it is used.
@@ -44,9 +44,12 @@ impl JournalSizes {
         }
     }
 
-    /// The sizes of a journal with partitions, if only `used` of a node's `journals` have any. Its
-    /// equal share is `share`. It takes whole segments if the others leave room for that, since
-    /// only those are reused. Each part of a new one is first filled with zeros.
+    /// The sizes of a journal that has partitions, if only `used` of a node's `journals` have any.
+    /// `share` is each journal's equal share of the disk.
+    ///
+    /// The journal takes whole segments if the unused journals leave enough room for that. Only
+    /// whole segments are recycled, whereas each part of a new segment must first be filled with
+    /// zeros.
     pub(crate) fn in_use(share: u64, journals: u64, used: u64, segment_bytes: u64) -> JournalSizes {
         let unused = share.saturating_sub(JOURNAL_DISK_BYTES_MIN);
         let given = unused.saturating_mul(journals.saturating_sub(used)) / used.max(1);

@@ -60,7 +60,7 @@ pub struct GroupFiles {
     pub group: RaftGroupId,
     /// The segment files, in ascending order. There may be gaps, which recovery judges.
     pub segments: Vec<SegmentId>,
-    /// The disk space of the segments that have only a part of it.
+    /// The allocated size of each segment that is only partly allocated.
     pub parts: BTreeMap<SegmentId, u64>,
     /// The dense files with their lengths, in ascending order.
     pub dense: Vec<(DenseId, u64)>,
@@ -70,9 +70,9 @@ pub struct GroupFiles {
     pub vote_copy: Vec<u8>,
     /// The content of the checkpoint file, if there is one.
     pub checkpoint: Option<Vec<u8>>,
-    /// Set if the journal is damaged and the other nodes have trimmed what is damaged. Then none of
-    /// it is believed, and the group waits for a snapshot. This isn't found on disk, but decided
-    /// before the shard is opened.
+    /// Set if the journal is damaged, and the other nodes have already deleted the entries that
+    /// could repair it. Then the whole journal is ignored, and the group waits for a snapshot. This
+    /// isn't found on disk, but decided before the shard is opened.
     pub wants_snapshot: bool,
 }
 

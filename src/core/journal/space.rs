@@ -10,7 +10,7 @@ use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, SEGMENTS_AHEAD, YOUNG_AHEAD_BYT
 use hutong_protocol::model::ids::SegmentId;
 use hutong_protocol::model::position::Position;
 
-/// The demand of a journal that is found with these segments, and ends at `append`.
+/// The initial `Demand` of a journal that is opened with these segments, and ends at `append`.
 pub(super) fn first_demand(segments: &Segments, append: Position) -> Demand {
     let is_partial = segments.has_part_from(append);
     let young_bytes = match segments.locate(append).0 {
@@ -31,12 +31,13 @@ impl Journal {
         self.demand.sizes = sizes;
     }
 
-    /// Lets the journal want as little space ahead as a new one. It grows again as it is written.
+    /// Makes an idle journal preallocate as little as a new one. The amount grows again as the
+    /// journal is written.
     pub(crate) fn rest(&mut self) {
         self.demand.rest();
     }
 
-    /// A count of the bytes of entries that the journal has got. Only its growth has a meaning.
+    /// A running count of the bytes appended to the journal. Only its differences have a meaning.
     pub(crate) fn written_bytes(&self) -> u64 {
         self.demand.written
     }
@@ -46,7 +47,7 @@ impl Journal {
         self.segments.disk_bytes()
     }
 
-    /// The distance between two positions, without the rests of segments that have no disk space.
+    /// The distance between two positions, not counting the unallocated ends of segments.
     pub(crate) fn bytes_between(&self, from: Position, to: Position) -> u64 {
         self.segments.bytes_between(from, to)
     }
@@ -59,7 +60,8 @@ impl Journal {
     /// Where an entry of `bytes` bytes would go now, if that place has disk space.
     pub fn due(&self, bytes: usize) -> Option<Position> {
         let position = self.segments.place(self.free_from(), bytes as u64)?;
-        // A segment that is left gets a block of zeros behind its last entry.
+        // If the entry goes into the next segment, a block of zeros is written after the last entry
+        // of the current one. That block needs disk space, too.
         let unused = self.segments.unused_before(self.append, position);
         let may_clear = |unused| self.segments.has_space(unused, ENTRY_ALIGN_BYTES as u64);
         unused.is_none_or(may_clear).then_some(position)
@@ -86,7 +88,7 @@ impl Journal {
         self.append.max(self.closed)
     }
 
-    /// How many bytes have disk space behind the last entry.
+    /// How many bytes are preallocated after the last entry.
     pub(crate) fn space_left(&self) -> u64 {
         self.segments.left_behind(self.free_from())
     }
@@ -104,7 +106,8 @@ impl Journal {
         }
     }
 
-    /// Whether the journal would have its usual space ahead if the current segment were closed.
+    /// Whether the journal would still have its usual preallocated space if the current segment
+    /// were closed.
     pub(crate) fn is_ready_to_close(&self) -> bool {
         let left = self.segments.left_behind(self.end_of_used_segments());
         match self.takes_whole_segments() {
@@ -145,11 +148,11 @@ impl Journal {
         });
     }
 
-    /// Gives back the space of one segment behind the last entry, if the journal has more than it
+    /// Gives back the space of one segment after the last entry, if the journal has more than it
     /// wants.
     pub(crate) fn shrink(&mut self) {
-        // Entries that were cut off may still be on their way to that space. And until the vote
-        // file tells of the cut, a start would miss them.
+        // Writes of truncated entries may still be on their way to that space. And until the vote
+        // file records the truncation, recovery would expect to find those entries.
         let is_cut_done = self.after_cut.is_none_or(|first| self.flush.all_done_before(first));
         if !is_cut_done || self.writes_held || self.closed > self.append {
             return;

@@ -1,11 +1,13 @@
-//! Tells damage from an unfinished write where no later entry proves either.
+//! Tells whether a bad entry at a journal's end is damaged or a torn write, in the cases where
+//! `recovery` finds no later entry that proves damage.
 //!
-//! A disk writes each sector whole or not at all. So an unfinished entry has a sector with earlier
-//! bytes, and neither it nor any later entry was acknowledged. A bad entry without such a sector is
-//! damaged, and may have been acknowledged. Only the first bad entry matters.
+//! A disk writes each sector whole or not at all. So a torn entry has a sector that still holds its
+//! previous content, and neither this entry nor any later one was acknowledged. A bad entry without
+//! such a sector is damaged, and may have been acknowledged. Only the first bad entry matters.
 //!
-//! The earlier bytes are unknown in a reused segment, and behind a cut. A cluster must get over a
-//! loss of power there, too. So an entry counts as unfinished unless it has a [`Sign`] of damage.
+//! The previous content is unknown in a recycled segment, and after a truncation. A cluster must
+//! recover from a loss of power there, too. So an entry counts as unfinished unless it has a
+//! [`Sign`] of damage.
 
 use std::fmt;
 
@@ -57,7 +59,7 @@ impl fmt::Display for Sign {
     }
 }
 
-/// A damaged entry right behind the last intact one of a journal.
+/// A damaged entry right after the last intact one of a journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DamagedTail {
     pub position: Position,
@@ -170,8 +172,8 @@ impl Tail<'_, '_> {
     /// Whether the entries from `position` on were written over zeros, and not over old entries of
     /// a reused segment. The bytes that follow them tell.
     fn was_zeros(&mut self, position: Position) -> Result<bool, RecoverError> {
-        // Without any entry header behind the journal's end, nothing is proven: such bytes may well
-        // be the middle of an entry that was cut off long ago.
+        // If no entry header follows the journal's end, nothing is proven: the bytes may be the
+        // middle of an entry that was truncated long ago.
         let Some(cut) = self.recovered.cut else { return Ok(false) };
         let size = self.files.segment_bytes;
         let (end, bytes) = (cut.position.0 + cut.bytes, FRESH_BYTES.min(size / 4));

@@ -1,12 +1,12 @@
-//! Decides which entries go to disk in one write, and when.
+//! Group commit: decides which entries go to disk in one write, and when.
 //!
 //! Normally one write is under way at a time, and entries that arrive meanwhile share the next one.
 //! If a lot arrives, the disk's time depends on the number of bytes, and not on the number of
 //! writes. Then several writes are under way at once.
 //!
-//! An entry that didn't have to wait is written from its own page. Entries that waited are copied
-//! into one page and written together. Otherwise a node whose disk does fewer writes a second than
-//! its leader's would fall further behind with each entry, and never catch up.
+//! An entry that didn't have to wait is written from its own buffer. Entries that waited are copied
+//! into one buffer and written together. Otherwise a node whose disk does fewer writes a second
+//! than its leader's would fall further behind with each entry, and never catch up.
 
 use crate::journal::page::Page;
 use crate::journal::{Journal, JournalOutput};
@@ -19,7 +19,7 @@ use hutong_protocol::model::position::Position;
 /// Adjacent entries in the cache that are written together.
 struct Joint {
     position: Position,
-    /// The page of the first entry.
+    /// The buffer of the first entry.
     page: Page,
     end: Position,
     entries: usize,
@@ -95,9 +95,9 @@ impl Journal {
 
     /// Writes zeros to the beginning of a segment's unused rest.
     ///
-    /// An entry that was cut off there may still follow the last one by its checksum, just like the
-    /// new entry in the next segment. It may even be of a later term, so recovery couldn't tell
-    /// which came last. The new entry only counts as flushed once these zeros are on disk as well.
+    /// A truncated entry may still lie there, and continue the checksum chain just like the new
+    /// entry in the next segment. It may even be of a later term, so recovery couldn't tell which
+    /// came last. The new entry only counts as flushed once these zeros are on disk as well.
     fn clear(&mut self, unused: Position) {
         let write = self.flush.begin(unused, 0);
         let (segment, at) = self.segments.locate(unused);

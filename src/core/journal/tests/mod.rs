@@ -1,5 +1,5 @@
-//! Tests of the journal as a whole: appending, writing and recovering. `recovery` and `tail` have
-//! them, and `rig` their journal and disk.
+//! Tests of the journal as a whole: appending, writing and recovering. The tests are in `recovery`
+//! and `tail`, and `rig` provides their journal and disk.
 
 mod recovery;
 pub mod rig;

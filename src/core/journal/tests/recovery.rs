@@ -40,7 +40,7 @@ impl Rig {
         self.writes.iter().map(|(.., page)| page.bytes().len()).collect()
     }
 
-    /// Appends flushed entries until the segment has this many blocks left.
+    /// Appends flushed entries until the segment has this many disk blocks left.
     fn fill_segment_but(&mut self, blocks: u64) {
         self.append_flushed(9 << 20);
         loop {
@@ -211,7 +211,7 @@ fn what_a_cut_left_behind_does_not_come_back() {
     rig.complete(1);
     let (recovered, _) = rig.disk.recover().unwrap();
 
-    // After the restart, a new entry replaces the lost one. The old entry behind it is still intact
+    // After the restart, a new entry replaces the lost one. The old entry after it is still intact
     // on disk.
     let mut next = Rig::new();
     next.disk = rig.disk.clone();
@@ -309,7 +309,7 @@ fn a_copy_of_another_journal_takes_the_place_of_what_was_there() {
     assert!(!ours.journal.is_at_rest(), "a write is out");
     ours.complete(0);
     assert!(ours.journal.is_at_rest());
-    // Copy their journal from the second segment on.
+    // Copy the other node's journal from the second segment on.
     let from =
         positions.iter().position(|position| position.0 > SEGMENT_BYTES).expect("there are more");
     ours.journal.restart(SegmentId(1), 0, &[SegmentId(40)]);
@@ -326,7 +326,7 @@ fn a_copy_of_another_journal_takes_the_place_of_what_was_there() {
     assert_eq!(ours.journal.append_position(), theirs.journal.append_position());
     assert_eq!(ours.journal.flush_position(), theirs.journal.flush_position());
     assert!(ours.journal.first_recent().is_none());
-    // The next entry follows in the same way on both.
+    // Both journals must append the next entry at the same position, with the same bytes.
     let run = |rig: &mut Rig| {
         rig.index = 10;
         rig.append_flushed(500)

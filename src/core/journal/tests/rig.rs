@@ -116,7 +116,7 @@ impl Rig {
             leader: NODE,
             appended_at: Wallclock(0),
         };
-        // A young journal has to grow first.
+        // A new journal preallocates little, so it may have to grow first.
         let _ = self.journal.make_room(bytes as usize + 8192);
         self.carry();
         let fill = self.index as u8;
