@@ -15,9 +15,10 @@ use hutong_protocol::limits::{ENTRY_ALIGN_BYTES, SMALL_RUN_BYTES};
 use hutong_protocol::model::ids::{DenseId, PartitionKey};
 use hutong_protocol::model::position::Offset;
 
-/// The size of the checksum behind a block's batches.
+/// The size of the checksum after a block's batches.
 pub const SEAL_BYTES: usize = 4;
-/// A segment that is full of small runs is only kept if they have this size on average.
+/// A segment that is full of small runs is only kept as a dense file if its runs have at least this
+/// size on average.
 pub(crate) const TINY_RUN_BYTES: usize = 2 << 10;
 /// The low bits of [`Block::at`] that count bytes. They are enough for a file of 16 TiB.
 const BYTE_BITS: u32 = 44;
@@ -25,8 +26,8 @@ const BYTE_BITS: u32 = 44;
 /// The place of a block, and the offsets that it covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Block {
-    /// The block is live for the batches whose last offset is in `first..next`. It may hold more
-    /// batches, if a newer block has replaced a part of it.
+    /// The block is the current source of the batches whose last offset is in `first..next`. It may
+    /// hold more batches, if a newer block has replaced a part of it.
     pub first: Offset,
     pub next: Offset,
     /// The largest timestamp of the block's records, or `i64::MIN` if it has none.
@@ -71,14 +72,16 @@ impl Block {
     }
 
     /// Whether the block is scattered in such small runs that reading it costs far more than its
-    /// size suggests. The limit is half the run size at which a segment is kept. With equal limits,
-    /// a load near that size would have every second block of its kept segments copied.
+    /// size suggests. Such blocks are worth copying into a new file.
+    ///
+    /// The threshold is half the run size from which a segment is kept as a dense file. With equal
+    /// thresholds, a load near that size would have every second block of its kept segments copied.
     pub(crate) fn has_small_runs(&self) -> bool {
         (self.bytes as usize) < self.runs() as usize * SMALL_RUN_BYTES / 2
     }
 
-    /// Whether the block's runs are too small even for a segment that is kept for being full of
-    /// small ones. Again the limit is half of that for keeping.
+    /// Whether the block's runs average less than half of `TINY_RUN_BYTES`, the smallest average at
+    /// which a segment is kept at all. `has_small_runs` says why the threshold is halved.
     pub(crate) fn has_tiny_runs(&self) -> bool {
         (self.bytes as usize) < self.runs() as usize * TINY_RUN_BYTES / 2
     }

@@ -1,8 +1,8 @@
 //! The records that a job takes from the journal cache, so that it needn't read the disk.
 //!
-//! A job that goes through the journal finds its entries there. A job that reads blocks finds their
-//! batches there, as the runs in which they were written. Whatever the cache lacks, or has lost
-//! since the job began, is read from the disk.
+//! A job that reads the journal finds whole entries in the cache. A job that reads blocks finds
+//! their batches there, as the runs in which they were written. Anything that the cache lacks, or
+//! has evicted since the job began, is read from the disk.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -52,7 +52,8 @@ impl CachedBlocks {
             .iter()
             .all(|run| self.entries.append_to(run.position, run.bytes as usize, &mut bytes))
         {
-            // The entries were recalled. The other blocks are best read together with this one.
+            // The shard has recalled the entries. Forget all cached blocks, so that the others can
+            // share disk reads with this one.
             self.runs.clear();
             return None;
         }
@@ -79,7 +80,7 @@ fn live_batches(bytes: &[u8], offsets: Range<Offset>) -> Option<Range<usize>> {
     (end == bytes.len()).then_some(live)
 }
 
-/// A [`Storage`] whose journal is read from lent entries where it can be.
+/// A [`Storage`] that reads the journal from borrowed cache entries where it can.
 pub(super) struct WithCache<'a> {
     pub entries: &'a mut LentEntries,
     pub storage: &'a mut dyn Storage,

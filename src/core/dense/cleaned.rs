@@ -17,18 +17,20 @@ pub struct FinishedRound {
     pub ended_at: Wallclock,
 }
 
-/// The state of a partition's compaction. Each file that replaces blocks of it has a copy.
+/// The state of a partition's compaction. Each file that replaces blocks of the partition stores a
+/// copy of this state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cleaned {
     /// The latest rounds of compaction, oldest first.
     pub rounds: Vec<FinishedRound>,
-    /// Tombstones and markers before this offset may be gone. So are the records that they deleted
-    /// or aborted.
+    /// Tombstones and transaction markers before this offset may have been removed. The records
+    /// that they deleted or aborted have been removed, too.
     pub dropped: Offset,
     /// The first tombstone that the last round of compaction has kept, or the first transaction
     /// marker that has no batches left.
     pub tombstone: Option<Offset>,
-    /// A replaced record has stayed, because its batch couldn't be rebuilt. So all tombstones stay.
+    /// Whether compaction had to keep an outdated record, because its batch couldn't be rebuilt.
+    /// All tombstones then stay, since one of them may delete that record.
     pub has_leftovers: bool,
 }
 
@@ -51,7 +53,8 @@ impl Cleaned {
         self.until_at(Wallclock(i64::MAX)).max(self.dropped)
     }
 
-    /// How far compaction has gone through the blocks, here or on the node that gave them.
+    /// The offset up to which the blocks were compacted, by this node or by the node from which
+    /// they were copied.
     pub fn reached(&self) -> Offset {
         self.until().max(self.dropped)
     }

@@ -21,7 +21,8 @@ const VERSION: u8 = 1;
 /// The size of one footer.
 pub const FOOTER_BYTES: usize = ENTRY_ALIGN_BYTES;
 
-/// How long records are likely to stay. Each class has its own files, so that most files are
+/// The kind of a dense file, by how long its records are likely to stay: `Passing` for a short
+/// retention, and `Lasting` for a long one. Each class has its own files, so that most files are
 /// deleted as a whole.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Class {
@@ -30,7 +31,8 @@ pub enum Class {
     Compacted = 3,
     /// A journal segment that was kept as a dense file. It may mix topics of any retention.
     Segment = 4,
-    /// A kept segment with values that compaction removes, so it is rewritten in spare time.
+    /// A kept segment with values that compaction removes. It is rewritten at low priority, to get
+    /// those values off the disk.
     SegmentWithCompacted = 5,
 }
 
@@ -114,7 +116,7 @@ impl Directory {
     }
 
     /// Encodes the end of the file: two copies of the directory, and two of the footer. They are
-    /// written at an aligned place behind the blocks.
+    /// written at an aligned place after the blocks.
     pub fn encode(&self, group: RaftGroupId) -> Vec<u8> {
         let (mut lines, is_kept) = (Vec::new(), self.class.is_kept());
         if is_kept {
@@ -158,7 +160,7 @@ impl Directory {
     /// Reads the directory of a file of this length.
     ///
     /// # Errors
-    /// The file's fault, worded as the end of a sentence.
+    /// A clause that says what is wrong with the file, for use in a longer message.
     pub fn read(
         group: RaftGroupId,
         file: DenseId,

@@ -1,8 +1,8 @@
 //! Puts the blocks of a kept segment together from their runs, and checks them.
 //!
 //! A scattered block is stored as a list of its runs, and has no checksum over its batches. Each
-//! batch has its own CRC, and the list has a [`mark`] for the header fields that this CRC leaves
-//! out. A *sweep* reads the runs of several blocks in the order of the file.
+//! batch has its own CRC, and the list has a check value, the [`mark`], for the header fields that
+//! this CRC leaves out. A *sweep* reads the runs of several blocks in the order of the file.
 
 use std::ops::Range;
 
@@ -15,7 +15,7 @@ use hutong_protocol::limits::{DENSE_CACHE_BYTES, ENTRY_ALIGN_BYTES, READ_CHUNK_B
 use hutong_protocol::model::ids::PartitionKey;
 
 /// The size of one run's line in a scattered block's list. A line has the run's first byte, its
-/// size and its mark.
+/// size and its check value (`mark`).
 pub const LINE_BYTES: usize = 12;
 /// Runs that are at most this far apart are fetched by one read, because a cloud volume also limits
 /// the number of reads per second.
@@ -24,15 +24,16 @@ const GAP_BYTES_MAX: u64 = 16 << 10;
 /// start.
 const MARKED_BYTES: usize = 24;
 
-/// A number that changes with any bit in the head of a run's first batch.
+/// A check value that changes with any bit in the first `MARKED_BYTES` of a run. It covers the
+/// header fields that the first batch's own CRC leaves out.
 pub fn mark(batches: &[u8]) -> u32 {
     let words = batches.first_chunk::<MARKED_BYTES>().map_or(&[][..], |head| head.as_chunks().0);
     words.iter().fold(0, |mark, word| mark ^ u32::from_le_bytes(*word))
 }
 
 /// Computes the check value for the batch headers of a run whose offsets may have gaps. The base
-/// offset of a batch behind a gap can't be derived from the batch before it, so that offset is
-/// mixed into the value.
+/// offset of a batch after a gap can't be derived from the batch before it, so that offset is mixed
+/// into the value.
 pub fn mark_with_gaps(batches: &[u8]) -> u32 {
     let (mut sum, mut next) = (mark(batches), None);
     for (_, batch) in record_batch::batches(batches) {
@@ -66,7 +67,8 @@ impl Memory for Vec<u8> {
     }
 }
 
-/// A block for consumers is gathered in a page, so that its batches are sent without another copy.
+/// A block for consumers is gathered in a buffer, so that its batches are sent without another
+/// copy.
 impl Memory for Page {
     fn with_bytes(bytes: usize) -> Self {
         Page::build(align_up(bytes), |into| into[bytes..].fill(0))
@@ -98,7 +100,7 @@ struct Gathered<M> {
     filled: u32,
 }
 
-/// The size and the mark that a run must have to be intact.
+/// The size and the check value that a run must have to be intact.
 #[derive(Clone, Copy, Debug)]
 struct RunCheck {
     bytes: u32,
@@ -216,8 +218,8 @@ impl<M: Memory> Gathered<M> {
     }
 }
 
-/// Whether a run has the `expected` mark, intact batches of one leader epoch, and offsets that rise
-/// from `next` on. Moves `next` behind the run's last offset.
+/// Whether a run has the `expected` check value, intact batches of one leader epoch, and offsets
+/// that rise from `next` on. Moves `next` past the run's last offset.
 #[inline]
 fn is_intact_run(run: &[u8], expected: u32, next: &mut Option<i64>) -> bool {
     let (mut found, mut epoch, mut end) = (mark(run), None, 0);
@@ -253,11 +255,11 @@ pub(super) fn intact_runs(block: &Block, extent: &[u8], batches: &[u8]) -> Vec<R
     intact
 }
 
-/// The result of reading a block for a tool: the bytes to pass to [`Block::batches`], or the
-/// block's fault, worded as the end of a sentence.
+/// The result of reading a block for an offline tool: the bytes to pass to [`Block::batches`], or a
+/// clause that says what is wrong with the block.
 pub type Found = Result<Vec<u8>, String>;
 
-/// Reads blocks of one file for a tool, and shows them to `visit` in their order.
+/// Reads blocks of one file for an offline tool, and passes them to `visit` in their order.
 pub fn read_blocks(
     mut blocks: &[(PartitionKey, Block)],
     read: ReadAt<'_>,

@@ -63,7 +63,7 @@ pub struct File {
     /// The journal segment that this file was made from, as long as the file has old values to
     /// erase.
     pub unerased: Option<SegmentId>,
-    /// The deleted keys of compacted partitions whose values the file still has.
+    /// The partition keys of deleted compacted partitions whose values the file still has.
     pub deleted: BTreeSet<PartitionKey>,
     /// The compacted partitions of which the file still has blocks from before the log start.
     pub expired: BTreeSet<PartitionKey>,
@@ -74,7 +74,8 @@ pub struct File {
 }
 
 impl File {
-    /// The offset at which the round ends that has written a partition's blocks to this file, or 0.
+    /// The end offset of the round of compaction that has written a partition's blocks to this
+    /// file, or 0 if they aren't compacted.
     pub(crate) fn compacted_until(&self, key: PartitionKey) -> Offset {
         self.compacted.get(&key).copied().unwrap_or_default()
     }
@@ -85,7 +86,8 @@ impl File {
 pub enum Flaw {
     /// The block couldn't be read, or its checksum was wrong.
     Rotten,
-    /// The block may have records whose tombstones or abort markers are gone.
+    /// The block may have deleted or aborted records whose tombstones or abort markers compaction
+    /// has already removed, so that the records would look valid.
     Stale,
 }
 
@@ -129,9 +131,10 @@ impl Manifest {
         DenseId(self.last_file)
     }
 
-    /// Adds a file. Its blocks replace what files with lower numbers have of their offsets. Jobs of
-    /// different lanes end in any order, so there may be higher numbers already. A file may come in
-    /// parts, each with all that it has of some partitions.
+    /// Adds a file. Its blocks replace the same offsets in files with lower numbers. Jobs in
+    /// different job slots end in any order, so files with higher numbers may already be listed.
+    ///
+    /// A large file may be added in several calls, each with all its blocks of some partitions.
     pub fn add(&mut self, directory: Directory) {
         let Directory {
             file, class, file_bytes: bytes, blocks, cleaned, remains, is_frail, ..
@@ -174,8 +177,8 @@ impl Manifest {
                 doubted.insert(key);
             }
         }
-        // The last file's record of how far a partition is compacted can simply win. Only the jobs
-        // of one lane write such records, so they arrive in order.
+        // The new file's state of compaction can simply overwrite the old one. Only the jobs of one
+        // job slot write such states, so they arrive in order.
         for (key, cleaned) in cleaned {
             self.rows.entry(key).or_default().cleaned = Some(cleaned);
         }
@@ -187,7 +190,8 @@ impl Manifest {
         }
     }
 
-    /// Notes the older files that have these offsets of a compacted partition.
+    /// Notes which older files hold these offsets of a compacted partition, before the file `by`
+    /// replaces their blocks. Those files may still have values that compaction has removed.
     fn note_outdated(&mut self, key: PartitionKey, offsets: Range<Offset>, by: DenseId) {
         let Some(Row { blocks, outdated, .. }) = self.rows.get_mut(&key) else { return };
         let near = &blocks[blocks.partition_point(|block| block.next <= offsets.start)..];
@@ -206,8 +210,8 @@ impl Manifest {
         }
     }
 
-    /// The files that hold values of a partition which compaction may have removed, each with the
-    /// first offset at which their tombstones can lie.
+    /// The files that still hold values of a partition which compaction may have removed. Each
+    /// comes with the first offset at which a tombstone may have deleted one of its values.
     pub fn outdated(&self, key: PartitionKey) -> impl Iterator<Item = (DenseId, Offset)> {
         self.rows.get(&key).into_iter().flat_map(|row| &row.outdated).map(|(id, at)| (*id, *at))
     }
@@ -255,14 +259,15 @@ impl Manifest {
         parts.filter(|part| part.first < part.next)
     }
 
-    /// Forgets the blocks before each partition's log start, and all of a partition without one.
+    /// Forgets the blocks before each partition's log start. If `log_start` returns `None`, the
+    /// partition was deleted, and all its blocks are forgotten.
     pub fn trim(&mut self, log_start: impl Fn(PartitionKey) -> Option<Offset>) {
         self.trim_rows(0..self.rows.len(), log_start);
         self.drop_empty_rows();
     }
 
     /// Forgets the blocks before the log start, for the partitions at these indexes of the
-    /// manifest's list. Indexes behind the end of the list are ignored.
+    /// manifest's list. Indexes after the end of the list are ignored.
     pub(crate) fn trim_rows(
         &mut self,
         places: Range<usize>,
@@ -317,10 +322,11 @@ impl Manifest {
         dead
     }
 
-    /// A partition's blocks, from the first one that ends behind `offset`.
+    /// A partition's blocks, from the first one that ends after `offset`.
     pub fn blocks_from(&self, key: PartitionKey, offset: Offset) -> &[Block] {
         let Some(row) = self.rows.get(&key) else { return &[] };
-        // Most consumers are behind all blocks. A search would miss the CPU's cache at each step.
+        // Most consumers read offsets after the last block. Check that first, since a binary search
+        // would miss the CPU's cache at each step.
         if row.blocks.last().is_none_or(|last| last.next <= offset) {
             return &[];
         }
@@ -436,7 +442,7 @@ impl Manifest {
 }
 
 impl Row {
-    /// Notes in the files of compacted records that they keep values of this row's deleted key.
+    /// Marks the files that still hold compacted values of this partition, which has been deleted.
     fn note_deletion(&self, key: PartitionKey, files: &mut BTreeMap<DenseId, File>) {
         for id in self.blocks.iter().map(|block| &block.file).chain(self.outdated.keys()) {
             if let Some(file) = files.get_mut(id)
@@ -458,7 +464,8 @@ impl Row {
         }
     }
 
-    /// Puts `blocks` in the place of what the row has of these offsets.
+    /// Replaces the partition's blocks of these offsets with `blocks`, and updates the files'
+    /// counts of live data.
     fn replace(
         &mut self,
         offsets: Range<Offset>,
@@ -470,8 +477,9 @@ impl Row {
         let old = &self.blocks[from..until];
         let before = old.first().map(|block| Block { next: offsets.start, ..*block });
         let after = old.last().map(|block| Block { first: offsets.end, ..*block });
-        // A block that only loses the records before the log start isn't noted as partly replaced.
-        // It is the partition's first block, and only the sizes of the later ones matter.
+        // A block that only loses the records before the log start isn't added to `split`. That set
+        // keeps blocks from being counted twice in the partition's size, for which only the blocks
+        // after the first one matter.
         let rests = before.iter().chain(&after).filter(|rest| rest.first < rest.next);
         if offsets.start > Offset(i64::MIN) {
             self.split.extend(rests.map(Block::place));
@@ -486,7 +494,8 @@ impl Row {
             file.tiny_run_bytes += if block.has_tiny_runs() { block.bytes.into() } else { 0 };
             self.bytes += u64::from(block.bytes);
         }
-        // A vector that doubles would waste up to half of the memory for settled records.
+        // Grow in small steps: a vector that doubles would waste up to half of the manifest's
+        // memory.
         let length = self.blocks.len() + new.len() - old.len();
         if length > self.blocks.capacity() {
             self.blocks.reserve_exact(length - self.blocks.len() + length / 16);

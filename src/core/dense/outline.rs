@@ -11,7 +11,7 @@ use hutong_protocol::model::ids::{PartitionKey, SegmentId};
 use hutong_protocol::model::position::Offset;
 
 /// A segment's runs are only listed while there is at most one for this many bytes, besides the
-/// first few. So a load of tiny runs doesn't pay for a list that it has no use for.
+/// first `FIRST_RUNS`. A segment of tiny runs is copied rather than kept, so it needs no list.
 const BYTES_PER_RUN_MIN: u64 = 1 << 10;
 const FIRST_RUNS: u64 = 256;
 
@@ -118,7 +118,7 @@ impl Outlines {
         self.whole.iter().find(|outline| outline.segment == segment)?.runs.as_deref()
     }
 
-    /// Gives a segment's outline away, and forgets the earlier ones.
+    /// Removes and returns a segment's list of runs, and forgets those of earlier segments.
     pub fn take(&mut self, segment: SegmentId) -> Option<Outline> {
         self.trim(segment);
         let is_known = self.whole.front().is_some_and(|outline| outline.segment == segment);

@@ -50,8 +50,8 @@ impl BlockReader {
         BlockReader { memory_bytes, ..BlockReader::default() }
     }
 
-    /// Does one read for the blocks that come `next`, and returns its size. Returns `None` once the
-    /// first of them can be [read](BlockReader::read).
+    /// Does one read to prepare the blocks that come `next`, and returns its size. Returns `None`
+    /// once the first of them can be [read](BlockReader::read).
     pub fn prepare(
         &mut self,
         storage: &mut dyn Storage,
@@ -190,7 +190,7 @@ impl BlockReader {
             window.start = at;
             window.bytes.resize(bytes.max(WINDOW_BYTES), 0);
             if storage.read(group, block.file, at, &mut window.bytes).is_err() {
-                // The read may have failed on a bad sector behind this block.
+                // The read may have failed on a bad sector after this block.
                 window.bytes.truncate(bytes);
                 storage.read(group, block.file, at, &mut window.bytes).ok()?;
             }

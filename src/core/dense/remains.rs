@@ -1,9 +1,9 @@
-//! The *remains* in a kept segment: disk blocks that may have values of compacted topics, and no
-//! live data.
+//! The *dead extents* of a kept segment: disk blocks that may have values of compacted topics, and
+//! no live data.
 //!
 //! The records of compacted topics are copied elsewhere before the segment is kept, and its
-//! directory never lists them. So no reader, scrub or repair reads the remains, and a torn write
-//! into them harms nothing.
+//! directory never lists them. So no reader, scrub or repair reads the dead extents, and a torn
+//! write into them harms nothing.
 
 use std::ops::Range;
 
@@ -16,7 +16,7 @@ const DISK_BLOCK: u64 = ENTRY_ALIGN_BYTES as u64;
 /// A small read or write costs a disk at least as much as this many bytes of a large one.
 const OPERATION_BYTES: u64 = 16 << 10;
 
-/// The segment's header. It is erased last, so zeros there prove that the remains are gone.
+/// The segment's header. It is erased last, so zeros there prove that the dead extents are erased.
 pub const HEADER: Range<u64> = 0..SEGMENT_HEADER_BYTES;
 
 /// How soon the old values of a partition must leave the disk. In a padded journal entry,
@@ -50,8 +50,8 @@ pub(crate) struct RunSpan {
 
 impl Remains {
     /// Finds the bytes to erase in a segment: the disk blocks of the runs that are copied out, and
-    /// everything behind the last run. That tail may hold entries that were cut off, or entries
-    /// from before the file was recycled.
+    /// everything after the last run. That tail may hold truncated entries, or entries from before
+    /// the file was recycled.
     ///
     /// Returns `None` if one of these disk blocks also has a run that stays, or if a copy of the
     /// whole segment costs less. `runs` must be in the order of the segment.
@@ -86,8 +86,8 @@ impl Remains {
         }
     }
 
-    /// Zeroes the remains and the segment's header in `bytes`, which is a copy of the file from
-    /// byte `at` on.
+    /// Zeroes the dead extents and the segment's header in `bytes`, which is a copy of the file
+    /// from byte `at` on.
     pub fn erase_in(&self, at: u64, bytes: &mut [u8]) {
         let end = at + bytes.len() as u64;
         let near = &self.extents[self.extents.partition_point(|extent| extent.end <= at)..];
@@ -97,7 +97,7 @@ impl Remains {
         }
     }
 
-    /// Whether a file's remains are certainly erased. Zeros in its header prove that.
+    /// Whether a file's dead extents are certainly erased. Zeros in its header prove that.
     pub(crate) fn are_erased(read: impl FnOnce(u64, &mut [u8]) -> Result<(), String>) -> bool {
         let mut header = [0; HEADER.end as usize];
         read(0, &mut header).is_ok() && header.iter().all(|byte| *byte == 0)

@@ -1,9 +1,9 @@
 //! Puts a damaged block together again, from its own intact batches and those of another node.
 //!
-//! A batch's checksum covers neither its offsets nor its partition. So an intact batch of a damaged
-//! block proves nothing, and is only a *spare*. A block that was repaired with spares is accepted
-//! if it has the checksum with which it was written. If the block can't be repaired, that checksum
-//! may still prove the batches around the damage.
+//! A batch's checksum covers neither its offsets nor its partition. So a batch of a damaged block
+//! may look intact and still be wrong. Such a batch is called *salvaged*. A block that was repaired
+//! with salvaged batches is accepted if it has the checksum with which it was written. If the block
+//! can't be repaired, that checksum may still verify the batches around the damage.
 
 use std::ops::Range;
 
@@ -31,7 +31,7 @@ struct Batch<'a> {
 }
 
 /// Decides whether another node's batch replaces a batch of the damaged block that looks intact.
-/// `next` is the offset behind the previous batch.
+/// `next` is the offset after the previous batch.
 type Rule = fn(own: &BatchHeader, spare: &BatchHeader, next: i64) -> bool;
 
 const RULES: [Rule; 4] = [
@@ -85,7 +85,8 @@ impl Wreck {
         Some(Wreck { key, block, extent, batches })
     }
 
-    /// The batches of the damaged block that look intact, with rising offsets as a parcel requires.
+    /// The batches of the damaged block that look intact. Their offsets rise, as a `Parcel`
+    /// requires.
     pub fn spares(&self) -> Vec<u8> {
         let (mut found, mut rest) = (Vec::<Batch<'_>>::new(), &self.batches[..]);
         let mut budget = SEARCH_TIMES_MAX * rest.len();
@@ -150,7 +151,8 @@ impl Wreck {
     /// within no batch of any node, or that batch would be fetched although a part of it is saved.
     fn border(&self, intact: &[u8], damaged: &[u8]) -> Option<Offset> {
         if self.block.is_scattered() {
-            // These batches are as the journal has written them, so no node has longer ones.
+            // A scattered block's batches were never compacted, so no node has a longer version of
+            // them.
             let (_, last) = record_batch::batches(intact).last()?;
             return Some(Offset(last.last_offset() + 1));
         }
@@ -159,7 +161,7 @@ impl Wreck {
         BatchHeader::read(damaged).map(|header| Offset(header.base_offset))
     }
 
-    /// The places of those batches in `bytes` that are certainly as the block was written.
+    /// The ranges in `bytes` of those batches that are verified to be as they were written.
     fn proven(&self, bytes: &[u8]) -> Vec<Range<usize>> {
         if self.block.is_scattered() {
             return intact_runs(&self.block, &self.extent, bytes);

@@ -46,7 +46,7 @@ pub trait Storage {
     /// Puts the file on disk under its name. After a crash it exists wholly or not at all.
     fn finish(&mut self, group: RaftGroupId, file: DenseId) -> Result<(), IoFailure>;
 
-    /// Makes a dense file of a segment, by writing `end` behind it and giving it a second name (a
+    /// Makes a dense file of a segment, by writing `end` after it and giving it a second name (a
     /// hard link). After a crash the file exists wholly or not at all. The journal never recycles
     /// the segment.
     fn keep(
@@ -74,8 +74,8 @@ pub trait Storage {
     /// Yields the CPU to other threads if they are due. A job calls this often while it computes.
     fn give_way(&mut self) {}
 
-    /// Exchanges an empty buffer for the one that the last job has left here, if any. Fresh memory
-    /// costs more than the copy into it.
+    /// Swaps an empty buffer with the one that the last job has handed back, if any. Reusing it
+    /// saves time, since fresh memory costs more than the copy into it.
     fn swap_memory(&mut self, _memory: &mut Vec<u8>) {}
 }
 

@@ -26,7 +26,7 @@ use hutong_protocol::model::time::Wallclock;
 
 const GROUP: RaftGroupId = RaftGroupId(3);
 const KEY: PartitionKey = PartitionKey(5);
-/// Stands for the key of a marker.
+/// The key that these tests report for a transaction marker.
 const MARKER: u8 = u8::MAX;
 
 type Io = Result<(), IoFailure>;
@@ -36,9 +36,9 @@ struct Node {
     files: BTreeMap<DenseId, Vec<u8>>,
     manifest: Manifest,
     aborted: Vec<Aborted>,
-    /// How many files a round may write besides its first one.
+    /// How many files a round of compaction may write besides its first one.
     more_pieces: u32,
-    /// After this many reports, the next job ends as by a crash.
+    /// After this many reports, the next job stops as if the node had crashed.
     reports_max: Option<usize>,
 }
 
@@ -118,7 +118,8 @@ impl Node {
         self.run(Task::Store(Store::new(output, vec![parcel], Vec::new())));
     }
 
-    /// One round with room for seven keys. Returns how far it has come.
+    /// Runs one round of compaction with room for seven keys. Returns the offset that it has
+    /// reached.
     fn compact(&mut self, until: Offset) -> Offset {
         let cleaned = self.manifest.cleaned(KEY).cloned();
         let tombstones_before = cleaned.as_ref().map_or(Offset(0), Cleaned::until);
@@ -172,7 +173,7 @@ fn batch(offset: usize, records: &[(u8, bool)]) -> Vec<u8> {
     batch
 }
 
-/// A marker with this outcome, or else a transactional batch with this key.
+/// A transaction marker if `commit` is set, or else a transactional batch with this key.
 fn transactional(offset: usize, producer_id: i64, key: u8, commit: Option<bool>) -> Vec<u8> {
     let marker = |commit| Marker { producer_id, epoch: 0, commit, coordinator_epoch: 0 }.encode(1);
     let mut bytes = commit.map_or(batch(0, &[(key, true)]), |commit| marker(commit).to_vec());

@@ -31,7 +31,7 @@ impl Writer {
         Writer { group, directory, open: None, buffer: Vec::new(), is_in_memory: false }
     }
 
-    /// Makes the file name its cluster.
+    /// Sets the cluster tag that is written into the file's footer.
     pub fn tagged(mut self, cluster_tag: ClusterTag) -> Writer {
         self.directory.cluster_tag = cluster_tag;
         self
@@ -92,12 +92,12 @@ impl Writer {
         block
     }
 
-    /// The open block, if it has batches.
+    /// The block that is being filled, if it has batches.
     pub(crate) fn open_block(&self) -> Option<Block> {
         self.open.map(|(_, block)| block).filter(|block| block.bytes > 0)
     }
 
-    /// Ends the open block.
+    /// Ends the block that is being filled, and writes the buffer out if it is large enough.
     pub fn cut(&mut self, storage: &mut dyn Storage) -> Result<(), IoFailure> {
         self.seal();
         let is_due = self.buffer.len() >= DENSE_BLOCK_BYTES / 2 && !self.is_in_memory;
@@ -149,7 +149,7 @@ impl Writer {
         (Directory { file_bytes: self.bytes(), ..self.directory }, self.buffer)
     }
 
-    /// Puts the file on disk.
+    /// Writes the rest of the file with its directory, and makes the file durable.
     pub fn finish(
         &mut self,
         storage: &mut dyn Storage,

@@ -1,7 +1,9 @@
-//! Copies blocks between nodes: one node gives them, and the other stores them in its own file.
+//! Copies blocks between nodes: one node reads and sends them, and the other stores them in a file
+//! of its own.
 //!
-//! Batches travel in *parcels*. A parcel with special values in its fields is a notice instead.
-//! *Spares* are the batches of a damaged block that look intact (`repair`).
+//! Batches are sent as *batch ranges* (`Parcel`). A batch range with special values in its fields
+//! is a notice instead. *Salvaged batches* are those batches of a damaged block that look intact
+//! (see `repair`).
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -36,7 +38,7 @@ impl Parcel {
         Parcel { key, offsets, max_timestamp: i64::MAX, purged, dropped, batches: Bytes::new() }
     }
 
-    /// Whether the parcel only says that its offsets are in the bucket.
+    /// Whether this is the notice that its offsets are in the bucket.
     pub fn is_packed(&self) -> bool {
         *self == Parcel::packed(self.key, self.offsets.clone())
     }
@@ -54,7 +56,7 @@ impl Parcel {
         }
     }
 
-    /// Whether the parcel's batches come from a damaged block, and only look intact.
+    /// Whether the batches were salvaged from a damaged block, and only look intact.
     pub fn has_spares(&self) -> bool {
         self.offsets.start == Offset(-1)
     }
@@ -73,20 +75,21 @@ impl Parcel {
         }
     }
 
-    /// The offsets that are being deleted, if the parcel says that.
+    /// The offsets that are being deleted, if this is a notice from `being_deleted`.
     pub fn offsets_being_deleted(&self) -> Option<Range<Offset>> {
         (self.offsets.start == Offset(-2)).then_some(self.dropped..self.offsets.end)
     }
 }
 
-/// The task that reads blocks into parcels for another node.
+/// The task that reads blocks, to send their batches to another node.
 #[derive(Debug)]
 pub struct Give {
     parcels: std::vec::IntoIter<(Parcel, Option<Block>)>,
     given: Given,
 }
 
-/// The parcels that could be filled, and the damaged blocks that left the other parcels unfilled.
+/// The batch ranges that could be read, and the damaged blocks that kept the others from being
+/// read.
 #[derive(Debug, Default)]
 pub struct Given {
     pub parcels: Vec<Parcel>,
@@ -94,7 +97,7 @@ pub struct Given {
 }
 
 impl Give {
-    /// A task that fills each parcel from its block. A parcel without a block stays empty.
+    /// A task that fills each batch range from its block. A range without a block stays empty.
     pub fn new(parcels: Vec<(Parcel, Option<Block>)>) -> Give {
         Give { parcels: parcels.into_iter(), given: Given::default() }
     }
@@ -131,15 +134,15 @@ impl Give {
     }
 }
 
-/// The task that writes parcels to a file.
+/// The task that writes batch ranges from another node to a new dense file.
 #[derive(Debug)]
 pub struct Store {
     pub parcels: Vec<Parcel>,
-    /// Whether the parcels replace larger blocks, so that the file may use the disk's reserve.
+    /// Whether the batches replace larger blocks, so that the file may use the disk's reserve.
     pub frees_space: bool,
-    /// This node's damaged blocks whose batches are to be saved, each by the index of the empty
-    /// element of `parcels` that takes them. That element shrinks to the batches that can be saved
-    /// with the help of the other `parcels` and the `spares`.
+    /// This node's damaged blocks whose batches are to be saved. The key is the index of an empty
+    /// element of `parcels`, which stands for the block. That element is replaced by the batches
+    /// that can be saved with the help of the other `parcels` and the `spares`.
     pub wrecks: BTreeMap<usize, Block>,
     pub spares: Vec<Parcel>,
     output: NewFile,
@@ -148,7 +151,8 @@ pub struct Store {
 }
 
 impl Store {
-    /// `cleaned` is the state of the partitions' compaction once they have these parcels.
+    /// A task that writes `parcels` to `output`. `cleaned` is the state of the partitions'
+    /// compaction once they have these batches.
     pub fn new(
         output: NewFile,
         parcels: Vec<Parcel>,

@@ -1,8 +1,8 @@
-//! Erases the remains of kept segments: the disk blocks that may hold old values of compacted
+//! Erases the dead extents of kept segments: the disk blocks that may hold old values of compacted
 //! topics.
 //!
 //! A file's own directory says which bytes to erase. The segment's header is erased last, once the
-//! other zeros are on disk. So a job that is cut short is simply done again.
+//! other zeros are on disk. So an interrupted job can simply be run again.
 
 use crate::dense::jobs::{Done, Progress, STEP_BYTES};
 use crate::dense::remains::{HEADER, Remains, cost_of};
@@ -20,8 +20,8 @@ pub struct Erase {
     erased: Erased,
 }
 
-/// For each file, whether its old values were erased. They aren't while the file still has its name
-/// as a segment of the journal.
+/// For each file, whether its old values were erased. A file can't be erased while it is still
+/// hard-linked as a segment of the journal.
 pub type Erased = Vec<(DenseId, Result<bool, IoFailure>)>;
 
 impl Erase {

@@ -1,7 +1,8 @@
-//! Keeps a segment where it is: sorts the list of its runs into blocks, and makes a dense file of
-//! the segment by writing these lists and a directory behind it.
+//! Turns a journal segment into a dense file in place: groups its runs into blocks, and appends
+//! each block's list of runs, and a directory, to the segment.
 //!
-//! The records of compacted topics are copied out first, and become the `remains` of that file.
+//! The records of compacted topics are copied to another file first. The disk blocks that they
+//! leave are dead extents, which are erased later (see `remains`).
 
 use std::collections::BTreeMap;
 
@@ -41,7 +42,7 @@ pub struct Keep {
     leaving: std::vec::IntoIter<LeavingBlock>,
 }
 
-/// The data that is written behind a segment to make it a dense file.
+/// The data that is written after a segment to make it a dense file.
 #[derive(Debug)]
 struct FileEnd {
     /// For each block that stays in the segment, the list of its runs.
@@ -61,9 +62,9 @@ struct LeavingBlock {
 #[derive(Debug)]
 pub struct Compacted {
     pub partitions: BTreeMap<PartitionKey, Erasure>,
-    /// Which records are copied out of the segment before it is kept, and the file that takes them.
-    /// A partition is copied if its old values must be erased at least as soon as the `Erasure`
-    /// says. `None` if the group has no such partitions.
+    /// The least urgent `Erasure` whose records are copied out of the segment before it is kept,
+    /// and the file that takes them. Records with a more urgent `Erasure` are copied, too. `None`
+    /// if the group has no such partitions.
     pub copied: Option<(Erasure, DenseId)>,
 }
 

@@ -1,9 +1,10 @@
-//! The last offset of each key, in bounded memory.
+//! The offset map of compaction: the last offset of each record key, in bounded memory.
 
 use rustc_hash::FxHashMap;
 use siphasher::sip128::SipHasher13;
 
-/// Keys are known by 128 bits of a keyed hash, so their length doesn't matter.
+/// Maps record keys to their last offsets. It stores a 128-bit keyed hash of each key instead of
+/// the key, so the length of keys doesn't matter.
 #[derive(Debug)]
 pub struct KeyMap {
     hasher: SipHasher13,
@@ -14,7 +15,8 @@ pub struct KeyMap {
 }
 
 impl KeyMap {
-    /// A map for up to `keys_max` keys. Clients must not know the `seed`.
+    /// A map for up to `keys_max` keys. Clients must not know the `seed`, or they could craft keys
+    /// whose hashes collide.
     pub fn new(seed: u64, keys_max: usize) -> KeyMap {
         // The table has a power of two of slots, and uses seven eighths of them.
         let slots = 1 << (keys_max / 7 * 8).max(8).ilog2();
@@ -39,7 +41,7 @@ impl KeyMap {
         self.last.get_mut(&hash).map(|last| *last = offset).is_some()
     }
 
-    /// Whether the key has a record behind this offset.
+    /// Whether the key has a record after this offset, which replaces the one at `offset`.
     pub(crate) fn is_replaced(&self, key: &[u8], offset: i64) -> bool {
         self.last.get(&self.hasher.hash(key).as_u64()).is_some_and(|last| *last > offset)
     }

@@ -1,4 +1,5 @@
-//! The work on dense files. A shard describes a job, and another thread does it in small steps.
+//! Background jobs on dense files. A shard describes a job, and another thread runs it in small
+//! steps.
 
 pub mod check;
 pub mod copy;
@@ -34,12 +35,14 @@ pub struct NewFile {
     pub class: Class,
 }
 
-/// A step ends once it has gone through this many bytes.
+/// One call of `Job::step` returns once it has processed this many bytes.
 const STEP_BYTES: usize = READ_CHUNK_BYTES / 2;
-/// Each block or run is charged to a job's step with at least this many bytes.
+/// Each block or run counts towards `STEP_BYTES` with at least this many bytes, so that a step over
+/// many tiny ones still ends soon.
 const ITEM_BYTES_MIN: usize = 256;
 
-/// Jobs of different lanes run side by side, so that a long merge doesn't hold up the others.
+/// A job slot, in which a group runs one job at a time. Jobs in different slots run side by side,
+/// so that a long merge doesn't hold up the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lane {
     Settle,
@@ -54,12 +57,12 @@ pub struct Job {
     pub group: RaftGroupId,
     /// Whether the job gets a large share of the disk, even if that slows producers down.
     pub is_urgent: bool,
-    /// Whether the job reads for a member that has long lost ground, so that the disk's budget must
-    /// not hold it back.
+    /// Whether the job reads for a member that has been falling further behind for a long time. The
+    /// node's limit on disk bandwidth must then not hold the job back.
     pub outranks_producers: bool,
     pub task: Task,
     job_files: JobFiles,
-    /// The entries of the journal that needn't be read from the disk.
+    /// Journal entries that the job has borrowed from the cache, and needn't read from the disk.
     cached_entries: Option<LentEntries>,
 }
 
@@ -86,12 +89,13 @@ impl Task {
             }
             _ => return None,
         };
-        // A pass reads on until it has met a genuine entry behind its end.
+        // A settle job reads past its end, until it finds an entry that is verified not to be left
+        // over from a truncation.
         Some(from..stretch.limit.min(Position(stretch.until.0 + 2 * READ_CHUNK_BYTES as u64)))
     }
 
-    /// The first blocks whose batches the task passes on as they are. Tasks that look for damage
-    /// have none, since they must read the disk.
+    /// Up to `most` of the blocks whose batches the task copies unchanged, and may therefore take
+    /// from the journal cache. Tasks that look for damage have none, since they must read the disk.
     pub(crate) fn blocks_copied(&self, most: usize) -> Vec<(PartitionKey, Block)> {
         match self {
             Task::Rewrite(task) => task.merged_blocks().take(most).collect(),
@@ -119,12 +123,12 @@ impl Report {
     }
 }
 
-/// The findings of a finished job.
+/// The result of a job that has succeeded.
 #[derive(Debug)]
 pub enum Done {
     Settled(settle::Pass),
-    /// The segment can't be kept as a dense file, and must be copied. Has the disk's failure, if
-    /// that was the reason.
+    /// The segment can't be kept as a dense file, so its records must be copied. The value is the
+    /// disk's failure, if that was the reason.
     Unkept(Option<IoFailure>),
     Merged,
     /// A round of compaction has finished one of its files.
@@ -138,7 +142,7 @@ pub enum Done {
     Erased(erase::Erased),
     Given(copy::Given),
     Stored,
-    /// A file for the bucket was made in memory. Has its directory and its bytes.
+    /// A pack was built in memory. The values are its directory and its bytes.
     Packed(Directory, bytes::Bytes),
 }
 
@@ -196,22 +200,22 @@ impl Job {
         }
     }
 
-    /// Makes the job's new files name their cluster.
+    /// Sets the cluster tag that the job writes into its new files.
     pub(crate) fn tag_files(&mut self, cluster_tag: ClusterTag) {
         self.job_files.cluster_tag = cluster_tag;
     }
 
-    /// Lets the job read these entries in place of the journal's files.
+    /// Lets the job read these cached entries instead of the journal's files.
     pub(crate) fn borrow_entries(&mut self, entries: Option<LentEntries>) {
         self.cached_entries = entries;
     }
 
-    /// Lets the job take these blocks from the journal cache in place of their dense files.
+    /// Lets the job take these blocks from the journal cache instead of their dense files.
     pub(crate) fn borrow_blocks(&mut self, blocks: Option<CachedBlocks>) {
         self.job_files.reader.cached = blocks;
     }
 
-    /// The lane in which the job runs. Jobs of one lane run one after the other.
+    /// The job slot in which the job runs. Jobs of one slot run one after the other.
     pub fn lane(&self) -> Lane {
         match self.task {
             Task::Settle(_) | Task::Keep(_) => Lane::Settle,
@@ -221,7 +225,8 @@ impl Job {
         }
     }
 
-    /// Reads or writes about a megabyte. Returns a report once the job or a piece of it is over.
+    /// Reads or writes about a megabyte. Returns a report once the job has ended, or has finished
+    /// one output file of a compaction.
     pub fn step(&mut self, storage: &mut dyn Storage, now: Wallclock) -> Option<Report> {
         let Some(mut entries) = self.cached_entries.take() else { return self.work(storage, now) };
         let report = self.work(&mut WithCache { entries: &mut entries, storage }, now);
@@ -261,8 +266,8 @@ impl Job {
 }
 
 impl JobFiles {
-    /// Does one read towards the `next` blocks, if the first of them is in the journal cache, or is
-    /// scattered and must be gathered. Returns `None` once that block is ready.
+    /// Prepares the first of the `next` blocks for reading: takes it from the journal cache, or
+    /// does one disk read to gather it if it is scattered. Returns `None` once that block is ready.
     fn prepare(
         &mut self,
         storage: &mut dyn Storage,

@@ -1,6 +1,8 @@
-//! Copies blocks into one new file, and joins neighbours. That is a merge. Compaction is a merge
-//! that drops records. A round of compaction writes its files as *pieces*, and reports each one at
-//! once. So old files go while it runs, and the disk needs no room for a second copy.
+//! Merges or compacts dense files. A merge copies blocks into one new file, and joins neighbouring
+//! ones. Compaction is a merge that drops records.
+//!
+//! A round of compaction writes several output files, and reports each one as soon as it is
+//! finished. So old files are deleted while it runs, and the disk needs no room for a second copy.
 
 use std::collections::BTreeSet;
 
@@ -39,15 +41,17 @@ pub struct Round {
     /// The offset at which the round of compaction ends. It is lowered if the keys don't fit into
     /// memory.
     pub until: Offset,
-    /// Tombstones before this offset are dropped, and so are markers that have no batches left.
+    /// Tombstones before this offset are dropped, and so are transaction markers whose transactions
+    /// have no batches left.
     pub tombstones_before: Offset,
     /// The offset of the last record before the stable offset. Compaction keeps this record, so
     /// that every fetch finds one.
     pub last: Offset,
     pub delete_retention_ms: i64,
     /// The earliest time that may be recorded as the end of the round of compaction: the later of
-    /// the time of planning and that of the shard's evidence. A clock that jumps back while the job
-    /// runs would otherwise make the round's tombstones look old.
+    /// the time of planning and that of the shard's barrier proof, when its clock was known to be
+    /// right. A clock that jumps back while the job runs would otherwise make the round's
+    /// tombstones look old.
     pub not_before: Wallclock,
 }
 
@@ -68,11 +72,11 @@ pub struct Rewrite {
     pub sources: Vec<Source>,
     output: NewFile,
     frees_space: bool,
-    /// The free space that the next file asks for, at most.
+    /// The next file needs at most this many bytes of free disk space.
     room: u64,
     pieces: Option<Pieces>,
     keys: KeyMap,
-    /// The first source of the file that is being written.
+    /// The index in `sources` of the first partition in the file that is being written.
     first_source: usize,
     /// The index in `sources` of the partition that is being merged or compacted.
     source: usize,
@@ -224,8 +228,8 @@ impl Rewrite {
     }
 
     /// Ends the dense file that is being written. Each file of a round of compaction records the
-    /// whole round as done. The manifest works out from the blocks how far the round has really
-    /// come.
+    /// whole round as done. `Manifest::correct_cleaned` later lowers that to the blocks that were
+    /// really rewritten.
     fn finish(
         &mut self,
         job_files: &mut JobFiles,

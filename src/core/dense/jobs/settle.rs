@@ -1,7 +1,8 @@
-//! Copies a stretch of the journal: sorts its runs by partition, and writes a file for each class.
+//! Settles a range of the journal by copying: sorts its runs by partition, and writes one dense
+//! file for each `Class`.
 //!
-//! To *settle* records is to move them from the journal to dense files. A *pass* is one job that
-//! does so. A *hole* is a part of the journal without an intact entry.
+//! To *settle* records is to move them from the journal to dense files. A *hole* is a part of the
+//! journal without an intact entry.
 
 use std::ops::Range;
 
@@ -17,13 +18,13 @@ use hutong_protocol::limits::{DAMAGED_PLACES_MAX, ENTRY_ALIGN_BYTES};
 use hutong_protocol::model::ids::{DenseId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::{Offset, Position, Term};
 
-/// The part of a journal that is settled.
+/// The range of a journal that a job settles, and the job's limits.
 #[derive(Clone, Copy, Debug)]
 pub struct Stretch {
     /// The position of the first entry to settle.
     pub from: Position,
-    /// The job ends before the first journal entry at or behind this position that is proven to be
-    /// genuine, rather than left over from entries that Raft has cut off.
+    /// The job ends before the first journal entry at or after this position that is verified,
+    /// which means that it can't be left over from a truncation.
     pub until: Position,
     /// The end of the last entry that is committed and on disk. That entry isn't settled, so that
     /// readers of the journal can begin at an entry that exists.
@@ -37,17 +38,18 @@ pub struct Stretch {
     pub may_use_reserve: bool,
 }
 
-/// How far a job has come.
+/// How far a settle job has come, and the damage that it has found.
 #[derive(Debug, Default)]
 pub struct Pass {
     /// The position of an intact entry, before which all records of the job's partitions are
     /// settled.
     pub reached: Position,
     pub settlers: Vec<Settler>,
-    /// The place of the damaged entry that has ended the pass, and the checksum before it.
+    /// The position of the damaged entry that has stopped the job, and the checksum of the entry
+    /// before it.
     pub damage: Option<(Position, Option<u32>)>,
-    /// The parts of the journal without an intact entry. Empty unless the job has searched behind
-    /// damage.
+    /// The parts of the journal without an intact entry. Empty unless the job has searched on past
+    /// the damage.
     pub holes: Vec<Range<Position>>,
     /// Whether the disk has failed to read something.
     pub met_bad_sector: bool,
@@ -61,7 +63,8 @@ pub struct Settle {
     /// The damaged parts of the journal whose records are given up as lost. `None` if no records
     /// may be given up.
     pub lasting_holes: Option<Vec<Range<Position>>>,
-    /// Whether the job finds out where its partitions go on behind damage that ends the pass.
+    /// Whether the job reads on past the damage that stops it, to find the offset at which each
+    /// partition continues.
     pub looks_behind_damage: bool,
     /// The file for each class.
     files: [DenseId; 3],
@@ -69,7 +72,7 @@ pub struct Settle {
     stage: Stage,
     /// The start of the damaged part of the journal that the job is crossing, if any.
     hole: Option<Cursor>,
-    /// When the entry behind the last damaged part was appended, in milliseconds since 1970. The
+    /// When the entry after the last damaged part was appended, in milliseconds since 1970. The
     /// lost records are taken to be that old.
     lost_until_ms: i64,
     pass: Pass,
@@ -81,15 +84,15 @@ pub struct Settle {
 #[derive(Debug)]
 enum Stage {
     Gathering,
-    /// Damage has ended the pass. The job reads on to list all later damage, so that it can be
-    /// given up together.
+    /// Damage has stopped the settling. The job reads on to list all later damage, so that all of
+    /// it can be given up as lost at once.
     Scouting,
     /// The job has skipped a damaged part of the journal. It reads on until it has seen the next
     /// run of each affected partition, whose offset tells which records were lost. The set has the
     /// indexes in `settlers` of the partitions that are still awaited.
     Counting(FxHashSet<usize>),
-    /// Damage has ended the pass. The job reads on to the first run of each affected partition that
-    /// no dense file has. The set has the indexes of the partitions that are still awaited.
+    /// Damage has stopped the settling. The job reads on to each affected partition's first run
+    /// that no dense file has. The set has the indexes of the partitions that are still awaited.
     LookingBehind(FxHashSet<usize>),
     Writing,
 }
@@ -197,7 +200,7 @@ impl Settle {
         Ok(Progress::Bytes(size_of_val(&self.runs[..])))
     }
 
-    /// Handles the next journal entry. Returns whether the job reads on behind it.
+    /// Handles the next journal entry. Returns whether the job should read another one.
     fn visit(&mut self, visited: &Visited<'_>) -> bool {
         let (position, end) = (visited.entry.header.position, visited.entry.end());
         if let Some(damage) = self.hole.take_if(|_| self.looks_behind_damage) {
@@ -263,7 +266,8 @@ impl Settle {
         }
     }
 
-    /// Ends the pass at its first damage, and begins to look for the partitions behind it.
+    /// Stops the settling at the first damage, and begins to search for each partition's next run
+    /// after it.
     fn look_behind(&mut self, damage: Cursor) {
         if matches!(self.stage, Stage::Gathering) {
             let all = 0..self.settlers.len();

@@ -8,12 +8,13 @@ use crate::partition::{EpochStart, Partition};
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::{Offset, Position, Term};
 
-/// A partition that is settled. The job moves `next`, `bytes_before` and `max_timestamp` on.
+/// One partition's progress in a settle job. The job advances `next`, `bytes_before` and
+/// `max_timestamp`.
 #[derive(Clone, Debug)]
 pub struct Settler {
     pub key: PartitionKey,
     pub class: Class,
-    /// The position of the first journal entry whose runs of this partition are settled.
+    /// The job settles the partition's runs from this journal position on, and skips earlier ones.
     pub from: Position,
     /// The offset of the partition's next record that isn't settled.
     pub next: Offset,
@@ -25,8 +26,8 @@ pub struct Settler {
     pub copy_from: Offset,
     /// The offsets before `next` that the journal has turned out to lack.
     pub lost: Vec<Range<Offset>>,
-    /// The offset and the entry of the first run that must be copied behind the damage at which the
-    /// job has stopped, if the job has looked for it.
+    /// If the job has stopped at damage and searched on: the offset and the entry's position of the
+    /// partition's first run after the damage that must be copied.
     pub behind_damage: Option<(Offset, Position)>,
     /// The offsets of the partition's committed records in the journal, at the time when the
     /// journal was applied up to `as_of`.
@@ -73,8 +74,8 @@ impl Settler {
         (offset >= self.offsets.start).then_some(offset < self.offsets.end && known == Some(term))
     }
 
-    /// Moves past a run that lies at this position of the journal. Returns whether the run must go
-    /// into a block.
+    /// Advances the partition's progress past a run at this journal position. Returns whether the
+    /// run must go into a block.
     pub(super) fn passes(&mut self, position: Position, run: &Run) -> bool {
         if position < self.from {
             return false;

@@ -1,9 +1,10 @@
-//! Goes through the journal for a job, entry by entry, and passes no stale record on.
+//! Reads the journal for a job, entry by entry, and skips stale entries.
 //!
-//! An entry is *stale* if Raft has cut it off but the disk has it again
+//! An entry is *stale* if Raft has truncated it, but the disk still returns it
 //! (`shard/replication/lineage`). A job knows the terms of the records that it settles, so it never
-//! copies a record of a stale entry. But a stale entry may also hide genuine records. So a pass
-//! only ends at an entry that is *proven* to be genuine, which proves all entries before it.
+//! copies a record of a stale entry. But a stale entry may also hide the valid records that
+//! replaced it. So a job only ends at an entry that is *verified* not to be stale. Through the
+//! checksum chain, that entry also verifies all entries before it.
 
 use std::ops::Range;
 
@@ -20,11 +21,11 @@ use hutong_protocol::model::failure::IoFailure;
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::{Position, Term};
 
-/// A job's place in the journal.
+/// A job's reader of the journal, with its current position.
 #[derive(Debug)]
 pub(super) struct Walk {
     window: Window,
-    /// The term of the last committed entry. Earlier entries of that term are all genuine.
+    /// The term of the last committed entry. No earlier entry of that term can be stale.
     term: Term,
     by_key: FxHashMap<PartitionKey, usize>,
     /// Where the next entry is expected.
@@ -39,7 +40,7 @@ pub(super) struct Walk {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Cursor {
     pub position: Position,
-    /// The checksum of the entry before. It is unknown at the start, and behind damage.
+    /// The checksum of the entry before. It is unknown at the start, and after damage.
     pub previous_crc: Option<u32>,
 }
 
@@ -54,7 +55,8 @@ impl Cursor {
 /// The result of one step through the journal.
 pub(super) enum Met<'a> {
     Entry(Visited<'a>),
-    /// A stale entry. The genuine one may be in the next segment, so another step must follow.
+    /// An entry that is left over from a truncation. The valid one may be in the next segment, so
+    /// the caller must call `step` again.
     Stale,
     Nothing,
 }
@@ -64,7 +66,7 @@ pub(super) struct Visited<'a> {
     pub entry: Entry<'a>,
     /// Whether the entry has records that aren't settled yet.
     pub has_records: bool,
-    /// Whether the entry is certainly not stale.
+    /// Whether the entry is verified not to be left over from a truncation.
     pub is_proven: bool,
     /// The index of each partition in the job's list of settlers.
     pub by_key: &'a FxHashMap<PartitionKey, usize>,
@@ -90,7 +92,7 @@ impl Walk {
         }
     }
 
-    /// Reads the next journal entry, if there is one, and moves behind it.
+    /// Reads the next journal entry, if there is one, and moves the cursor past it.
     pub fn step(
         &mut self,
         storage: &mut dyn Storage,
@@ -100,7 +102,8 @@ impl Walk {
         let stale = self.stale.take();
         let mut source = Segments { storage, met_bad_sector: &mut self.met_bad_sector };
         let failed = |failed: Unreadable| IoFailure::Failed(failed.problem);
-        // A search behind damage tries each disk block, and must not read the next segment for it.
+        // After damage, the job tries one disk block after the other. `entry_behind` would also
+        // read the next segment each time, so check this position alone first.
         if crc.is_none()
             && (stale.is_some() || !self.window.is_intact(&mut source, at).map_err(failed)?)
         {
