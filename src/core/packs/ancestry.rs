@@ -1,10 +1,11 @@
 //! Proves from the backups in a bucket that one cluster has had the records of another one.
 //!
 //! Offsets and terms prove nothing, since two restores of one backup write different records under
-//! the same offsets and terms. But each entry of a journal has the checksum of the entry before it.
-//! A cluster *descends* from a backup if its journals continue that backup's last entries. The
-//! cluster has then had all records of the backup, whatever it has deleted since. The cluster's own
-//! backups show the descent, for as long as one of them has that part of the journals.
+//! the same offsets and terms. But a journal is a hash chain: each entry has the checksum of the
+//! entry before it. A cluster *descends* from a backup if its journals continue that backup's last
+//! entries. The cluster has then had all records of the backup, whatever it has deleted since. The
+//! cluster's own backups show the descent, for as long as one of them has that part of the
+//! journals.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -59,7 +60,8 @@ impl<'a> Ancestry<'a> {
         own.filter(|name| self.last_entries.contains_key(name.text.as_str())).collect()
     }
 
-    /// The latest backup, of any owner, from which both the heir and the backup `newest` descend.
+    /// The latest backup, of any owner, from which both the adopting cluster and the backup
+    /// `newest` descend.
     pub fn common_backup(
         &self,
         bucket: &mut dyn Backups,

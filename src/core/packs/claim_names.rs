@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A cluster that has written a claim to the bucket within so many milliseconds may still be
+/// A cluster whose last claim in the bucket is younger than this many milliseconds may still be
 /// running.
 pub const ALIVE_MS: i64 = 3_600_000;
 

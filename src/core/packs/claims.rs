@@ -152,7 +152,8 @@ impl Needs {
 /// The packs and indexes that a set of claims holds.
 #[derive(Debug, Default)]
 pub struct Held {
-    /// The first name of each span of objects, with the span's last number. No two spans overlap.
+    /// The first name of each range of objects, with the range's last number. No two ranges
+    /// overlap.
     spans: BTreeMap<Name, u32>,
     /// By owner and Raft group, the number from which on all objects are held, since a running
     /// cluster may still add them. This is the lowest next number in any of the owner's claims.
@@ -160,7 +161,7 @@ pub struct Held {
 }
 
 impl Held {
-    /// Holds a span of objects, and merges it with the spans that it overlaps.
+    /// Holds a range of objects, and merges it with the ranges that it overlaps.
     pub fn add(&mut self, group: RaftGroupId, Span { owner, token, mut first, mut last }: Span) {
         let name = |number| Name { owner, group, token, number };
         while let Some((&other, &end)) = self.spans.range(name(0)..=name(last)).next_back()

@@ -1,4 +1,5 @@
 //! The garbage collector of a bucket: deletes expired claims, and the objects that no claim holds.
+//! It is mark and sweep, with the claims as its roots.
 //!
 //! The objects are listed before the claims. Each object is written after a claim that holds it,
 //! and a claim is only deleted when a newer one is there. So if two listings of the claims in a row
@@ -14,9 +15,9 @@ use crate::packs::claims::{Claims, Halt, Holdings, Needs, Objects};
 /// How many times the claims are listed again at most, to get two equal listings in a row.
 const LISTINGS_MAX: usize = 10;
 
-/// The claim of an unfinished manual backup stays for at least so many milliseconds, however short
-/// the grace time is. An automatic backup needs no such minimum, since the thread that makes it
-/// only collects garbage afterwards.
+/// The claim of an unfinished manual backup stays for at least this many milliseconds, however
+/// short the grace time is. An automatic backup needs no such minimum, since the thread that makes
+/// it only collects garbage afterwards.
 const BEGUN_MS_MIN: i64 = 86_400_000;
 
 /// The owner in the name of a pack, an index or a part of a backup. Returns `None` for any other
@@ -144,8 +145,8 @@ pub fn check_alone(
 /// adopted, are deleted. `own` is a claim that was just written, and `objects` were just listed.
 ///
 /// The settings `grace_ms` and `backs_up` must have been current at some moment after `own` was
-/// written (`BucketFacts::confirmed_after`). A claim's age is measured up to `own`, so no claim is
-/// deleted that was within the grace time when that was raised.
+/// written (`BucketFacts::confirmed_after`). A claim's age is measured up to `own`. So if an
+/// operator raises the grace time, every claim that was within the old one at that moment is safe.
 ///
 /// Packs can't be restored without a backup. So the newest intact automatic backup always stays,
 /// unless automatic backups are off (`backs_up` is false) and the cluster has no pack.

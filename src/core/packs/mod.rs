@@ -2,8 +2,9 @@
 //!
 //! A *pack* is a file of record batches (a dense file) that the group's leader has uploaded. A pack
 //! is *live* from the journal record that adds it to the one that drops or replaces it. Packs cover
-//! a partition without a gap, from its log start to its *packed end*. An *index* is an object that
-//! lists the blocks of many packs, so that checkpoints stay small.
+//! a partition without a gap, from its log start to its *packed end*, the first offset that isn't
+//! uploaded yet. An *index* is an object that lists the blocks of many packs, so that checkpoints
+//! stay small.
 //!
 //! Each cluster has a random number, its *owner*, with which the names of its objects begin. A
 //! *claim* is a small object that lists the objects that a cluster or a backup still needs.

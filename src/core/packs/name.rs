@@ -19,8 +19,8 @@ pub struct Name {
     pub number: u32,
 }
 
-/// A run of packs and indexes of one Raft group. Their names have the same owner and token, and the
-/// numbers `first..=last`.
+/// A range of packs and indexes of one Raft group. Their names have the same owner and token, and
+/// the numbers `first..=last`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
     pub owner: u64,
@@ -49,7 +49,7 @@ impl Name {
         (name.to_string() == text).then_some(name)
     }
 
-    /// Returns a span that contains only the object with this name.
+    /// Returns a range that contains only the object with this name.
     pub fn span(self) -> Span {
         Span { owner: self.owner, token: self.token, first: self.number, last: self.number }
     }
@@ -70,12 +70,12 @@ impl Name {
 }
 
 impl Span {
-    /// Builds the name of the object that has this number, and the span's owner and token.
+    /// Builds the name of the object that has this number, and the range's owner and token.
     pub fn name(self, group: RaftGroupId, number: u32) -> Name {
         Name { owner: self.owner, group, token: self.token, number }
     }
 
-    /// The names of all objects in the span, in ascending order.
+    /// The names of all objects in the range, in ascending order.
     pub fn names(self, group: RaftGroupId) -> impl Iterator<Item = Name> {
         (self.first..=self.last).map(move |number| self.name(group, number))
     }

@@ -21,7 +21,8 @@ pub struct Store {
     pub next: u32,
     /// All records that were deleted before this time have been removed from the packs.
     pub swept_at: Wallclock,
-    /// The live packs and indexes, as runs of consecutive numbers, by the first number of each run.
+    /// The live packs and indexes, as ranges of consecutive numbers, by the first number of each
+    /// range.
     spans: BTreeMap<u32, Span>,
     /// How far each partition has been uploaded to the bucket.
     pub ends: BTreeMap<PartitionKey, End>,
@@ -126,7 +127,7 @@ impl Store {
         Some(self.span_of(number)?.name(group, number))
     }
 
-    /// All live packs and indexes, as runs of consecutive numbers.
+    /// All live packs and indexes, as ranges of consecutive numbers.
     pub fn spans(&self) -> impl ExactSizeIterator<Item = Span> {
         self.spans.values().copied()
     }
