@@ -1,8 +1,9 @@
 //! The aborted transactions of a partition, in the order of their markers.
 //!
-//! There may be millions, so they are packed into blocks, which a checkpoint just copies. A
+//! There may be millions, so they are delta-encoded into blocks, which a checkpoint just copies. A
 //! transaction is three varints: its marker minus the marker before it, its marker minus its first
-//! offset, and its producer id minus the one before it (zigzag). Each block counts from 0.
+//! offset, and its producer id minus the one before it (zigzag). The deltas start from 0 in each
+//! block.
 
 use std::collections::VecDeque;
 
@@ -40,7 +41,8 @@ struct Block {
     last: Aborted,
     /// The lowest offset at which any aborted transaction in this part of the list begins.
     begins: Offset,
-    /// No transaction of a later block begins before this offset. That ends a search.
+    /// No transaction of a later block begins before this offset. A search for earlier offsets can
+    /// therefore stop at this block.
     later_from: Offset,
 }
 
@@ -50,8 +52,7 @@ impl AbortedList {
         self.count
     }
 
-    /// Adds the newest aborted transaction. All that follow it will begin at `later_from` or behind
-    /// it.
+    /// Adds the newest aborted transaction. All later ones must begin at or after `later_from`.
     pub fn push(&mut self, aborted: Aborted, later_from: Offset) {
         if self.blocks.back().is_none_or(Block::is_full) {
             self.blocks.push_back(Block::default());
@@ -62,7 +63,7 @@ impl AbortedList {
         self.count += 1;
     }
 
-    /// The aborted transactions that begin before `to` and whose marker is at `from` or behind it.
+    /// The aborted transactions that begin before `to` and whose marker is at `from` or after it.
     pub(crate) fn overlapping(&self, from: Offset, to: Offset) -> impl Iterator<Item = Aborted> {
         let start = self.blocks.partition_point(|block| block.last.marker < from);
         let last = self.blocks.partition_point(|block| block.later_from < to);
@@ -107,7 +108,8 @@ impl AbortedList {
         let disorder = DecodeError::OutOfOrder("aborted transactions");
         for _ in 0..reader.count("blocks of aborted transactions", usize::MAX)? {
             let later_from = Offset(reader.i64()?);
-            // `forget` counts a block's new first transaction from 0, which may take more bytes.
+            // A block may exceed `BLOCK_BYTES` by its last transaction. And `forget` encodes a
+            // block's new first transaction as a delta from 0, which may take more bytes.
             let mut rest = reader.bytes(BLOCK_BYTES + 2 * PACKED_BYTES_MAX)?;
             let mut block = Block { packed: rest.to_vec(), later_from, ..Block::default() };
             while block.count == 0 || !rest.is_empty() {

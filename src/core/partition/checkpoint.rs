@@ -9,12 +9,12 @@ use hutong_protocol::model::codec::{DecodeError, Reader};
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::{Offset, Position, Term};
 
-/// The size of a landmark, which is written as four numbers.
+/// The encoded size of a sparse index entry, which is four numbers.
 const LANDMARK_BYTES: usize = 32;
 
 impl Partition {
-    /// Appends the partition to `out`, up to its high watermark. The `uncommitted` bytes behind
-    /// that may still be cut off.
+    /// Appends the partition to `out`, up to its high watermark. `uncommitted` is the size of the
+    /// records after that, which are left out since they may still be truncated.
     pub fn encode(&self, uncommitted: u64, out: &mut Vec<u8>) {
         let end = self.high_watermark;
         let index = self.index.stored(end, uncommitted);
@@ -54,7 +54,7 @@ impl Partition {
         }
     }
 
-    /// Reads the partition at the front of `bytes`, and moves `bytes` behind it.
+    /// Reads the partition at the front of `bytes`, and advances `bytes` past it.
     ///
     /// # Errors
     /// If the bytes end early or contradict themselves.
@@ -110,7 +110,8 @@ fn encode_index(index: &Stored<'_>, out: &mut Vec<u8>) {
         let mut line = [0; LANDMARK_BYTES];
         line[0..8].copy_from_slice(&landmark.offset.0.to_le_bytes());
         line[8..16].copy_from_slice(&landmark.entry.0.to_le_bytes());
-        // An estimate may have counted uncommitted runs, which a checkpoint leaves out.
+        // `bytes_before` may be an estimate that includes uncommitted runs. A checkpoint leaves
+        // those out, so cap it.
         let bytes_before = landmark.bytes_before.min(index.bytes_appended);
         line[16..24].copy_from_slice(&bytes_before.to_le_bytes());
         line[24..32].copy_from_slice(&landmark.max_timestamp_before.to_le_bytes());

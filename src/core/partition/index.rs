@@ -1,10 +1,10 @@
-//! Finds the place of an offset in the journal.
+//! A partition's sparse index: finds the place of an offset in the journal.
 //!
 //! Runs in the recent entries of the journal cache are all listed, so that a consumer at the tail
-//! gets slices of pages without a search. For earlier runs, a few landmarks suffice. So memory
-//! grows with the bytes of a partition and not with the number of its batches. Settled records
-//! aren't in the index: `dense` finds them. `older_runs` lists the earlier runs that are still in
-//! the cache, settled or not.
+//! gets slices of buffers without a search. For earlier runs, a few sparse index entries suffice.
+//! So memory grows with the bytes of a partition and not with the number of its batches. Settled
+//! records aren't in the index: `dense` finds them. `older_runs` lists the earlier runs that are
+//! still in the cache, settled or not.
 
 use std::collections::{VecDeque, vec_deque};
 use std::ops::Range;
@@ -12,12 +12,10 @@ use std::ops::Range;
 use crate::partition::older_runs::{CachedRun, OlderRuns};
 use hutong_protocol::model::position::{Offset, Position};
 
-/// A partition's index adds a landmark, which maps an offset to a journal position, after this many
-/// bytes of the partition's records.
+/// A partition's sparse index gets a new entry after this many bytes of the partition's records.
 const LANDMARK_BYTES: u64 = 16 << 10;
-/// A partition's index also adds a landmark (an offset with its journal position) after this many
-/// bytes of the journal. So the records of a small partition are found without reading much of the
-/// other partitions in that journal.
+/// The sparse index also gets a new entry after this many bytes of the journal. So the records of a
+/// small partition are found without reading much of the other partitions in that journal.
 const LANDMARK_JOURNAL_BYTES: u64 = 64 << 20;
 
 /// How many of a partition's newest runs are checked for an offset, before all its recent runs are
@@ -46,14 +44,15 @@ impl RunPlace {
     }
 }
 
-/// A place in the journal from which a reader finds all later records.
+/// An entry of the sparse index: an offset, and the journal position from which a reader finds that
+/// offset and all later ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Landmark {
     /// The first offset of the run at this place.
     pub offset: Offset,
     pub entry: Position,
-    /// How many bytes were appended to the partition before `offset`. Behind a lost entry, this is
-    /// an estimate that may include later runs.
+    /// How many bytes were appended to the partition before `offset`. After a lost journal entry,
+    /// this is an estimate that may include later runs.
     pub bytes_before: u64,
     /// The largest timestamp of the partition's records before `offset`, or `i64::MIN` if there is
     /// none.
@@ -74,9 +73,9 @@ impl Landmark {
 /// Where a reader must begin in order to find an offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadStart {
-    /// In a recent entry, at the run with this index in `recent`.
+    /// The offset is in the journal cache, in the run with this index in `Index::recent`.
     Recent(usize),
-    /// The offset is on disk, in the entry at this position or behind it.
+    /// The offset is on disk, in the entry at this position or after it.
     Journal(Position),
 }
 
@@ -86,7 +85,8 @@ pub struct Index {
     landmarks: VecDeque<Landmark>,
     /// The runs before `recent` that are still in the cache.
     older: OlderRuns,
-    /// The runs in recent entries, oldest first. Some that have just left those may precede them.
+    /// The runs in the cache's recent entries, oldest first. Until the next `follow_cache`, the
+    /// list may begin with runs that are no longer recent.
     recent: VecDeque<RunPlace>,
     /// The bytes of all runs ever appended, including trimmed ones.
     bytes_appended: u64,
@@ -114,14 +114,14 @@ impl Index {
         self.recent.push_back(run);
     }
 
-    /// The cache now begins at `start`, and has only recent entries.
+    /// Notes that the journal cache now begins at `start`, and has only recent entries.
     pub fn evict_before(&mut self, start: Position) {
         self.follow_cache(start, start);
     }
 
-    /// The cache now begins at `cache_start`, and its recent entries at `recent_start`. Runs before
-    /// the latter get landmarks. This call may come late, since readers know where the cache
-    /// begins.
+    /// Notes that the journal cache now begins at `cache_start`, and its recent entries at
+    /// `recent_start`. Runs before `recent_start` move from `recent` into the sparse index. This
+    /// call may be delayed, since readers check for themselves where the cache begins.
     pub(crate) fn follow_cache(&mut self, cache_start: Position, recent_start: Position) {
         self.older.evict_before(cache_start);
         while self.recent.front().is_some_and(|run| run.entry < recent_start) {
@@ -151,13 +151,13 @@ impl Index {
         while self.landmarks.back().is_some_and(|landmark| landmark.entry >= cut) {
             self.landmarks.pop_back();
         }
-        // An estimate may have counted the runs that are cut off.
+        // `bytes_before` may be an estimate that includes the truncated runs, so cap it.
         if let Some(last) = self.landmarks.back_mut() {
             last.bytes_before = last.bytes_before.min(self.bytes_appended - self.recent_bytes);
         }
     }
 
-    /// Forgets landmarks and runs that are only needed for offsets before `log_start`.
+    /// Forgets sparse index entries and runs that are only needed for offsets before `log_start`.
     pub fn trim(&mut self, log_start: Offset) {
         while self.landmarks.get(1).is_some_and(|next| next.offset <= log_start) {
             self.landmarks.pop_front();
@@ -175,13 +175,14 @@ impl Index {
         self.landmarks.front().map(|landmark| landmark.offset).or(recent)
     }
 
-    /// The first landmark at one of these offsets.
+    /// The first sparse index entry at one of these offsets.
     pub(crate) fn landmark_within(&self, offsets: Range<Offset>) -> Option<&Landmark> {
         let at = self.landmarks.partition_point(|landmark| landmark.offset < offsets.start);
         self.landmarks.get(at).filter(|landmark| landmark.offset < offsets.end)
     }
 
-    /// The first known place behind an entry. If there is none, it stands for the log's `end`.
+    /// The first indexed place after the journal entry at `entry`. If there is none, the result
+    /// stands for the log end, `end`.
     pub(crate) fn landmark_behind(&self, entry: Position, end: Offset) -> Landmark {
         let landmark = self.landmarks.iter().find(|landmark| landmark.entry > entry).copied();
         let run = self.recent.iter().find(|run| run.entry > entry);
@@ -201,7 +202,8 @@ impl Index {
         if let Some(last) = self.landmarks.drain(..settled).next_back() {
             next.max_timestamp_before = next.max_timestamp_before.max(last.max_timestamp_before);
         }
-        // Runs between two landmarks are found from the first of them.
+        // The remaining runs before the first sparse index entry would be unreachable, so `next`
+        // becomes the new first entry.
         if next.offset < self.first_offset().unwrap_or(end) {
             let known = self.landmarks.front().map(|landmark| landmark.bytes_before);
             let known = known.unwrap_or(self.bytes_appended - self.recent_bytes);
@@ -211,7 +213,8 @@ impl Index {
         self.landmarks.shrink_to(2 * self.landmarks.len());
     }
 
-    /// How many bytes the partition has had before [`Index::position_of`] this offset.
+    /// How many bytes were appended to the partition before the place that [`Index::position_of`]
+    /// returns for this offset.
     pub(crate) fn bytes_before(&self, offset: Offset) -> u64 {
         self.bytes_appended - self.bytes_from(offset)
     }
@@ -220,8 +223,8 @@ impl Index {
     /// offset is older than all that is known. The recent entries begin at `recent_start`.
     pub fn locate(&self, offset: Offset, recent_start: Position) -> Option<ReadStart> {
         if self.recent.front().is_some_and(|run| run.base_offset <= offset) {
-            // Most consumers want one of the newest runs. A search of all would miss the CPU's
-            // cache at each step.
+            // Most consumers want one of the newest runs, so try those first. A binary search would
+            // miss the CPU's cache at each step.
             let is_before = |run: &RunPlace| run.last_offset < offset;
             let at = match self.recent.iter().rev().take(NEWEST_RUNS).position(is_before) {
                 Some(behind) => self.recent.len() - behind,
@@ -244,15 +247,15 @@ impl Index {
         }
     }
 
-    /// Whether the run with this offset is known to lie in a recent entry, which begin at
-    /// `recent_start`.
+    /// Whether the run with this offset is known to lie in one of the cache's recent entries. These
+    /// begin at `recent_start`.
     #[inline]
     pub(crate) fn is_recent(&self, offset: Offset, recent_start: Position) -> bool {
         matches!(self.locate(offset, recent_start), Some(ReadStart::Recent(_)))
     }
 
-    /// All runs with records from this offset on, if they are listed. The first ones may have left
-    /// the cache meanwhile.
+    /// All runs with records from this offset on, if the index lists them one by one. The first
+    /// ones may have left the cache meanwhile.
     pub(crate) fn cached_runs(&self, offset: Offset) -> Option<impl Iterator<Item = CachedRun>> {
         let first = self.older.first().or(self.recent.front().map(|run| run.base_offset));
         first.filter(|first| *first <= offset)?;
@@ -318,8 +321,8 @@ impl Index {
         largest.map(|run| (run.max_timestamp, run.base_offset))
     }
 
-    /// The new log start under `retention`. It is the last landmark or recent run, no later than
-    /// `end`, before which everything may be deleted.
+    /// The new log start under `retention`. It is the last sparse index entry or recent run, no
+    /// later than `end`, before which everything may be deleted.
     pub(crate) fn retained_from(&self, retention: &Retention, end: Offset) -> Option<Offset> {
         let bytes_total = self.bytes_appended;
         let mut found = None;
@@ -381,15 +384,15 @@ impl Index {
         sum.unwrap_or(enough)
     }
 
-    /// The index as it would be without recent runs, as after a restart. It only has the runs
-    /// before `end`, behind which are `bytes` bytes.
+    /// The index as a checkpoint stores it: with only sparse index entries, as after a restart. It
+    /// covers the runs before `end`. `bytes` is the size of the runs after that.
     pub(super) fn stored(&self, end: Offset, bytes: u64) -> Stored<'_> {
         let landmarks = self.landmarks.partition_point(|landmark| landmark.offset < end);
         let mut stored = Stored {
             landmarks: self.landmarks.range(..landmarks),
             more: Vec::new(),
-            // The count may be too small if the partition was deleted and made anew while these
-            // runs were under way.
+            // `bytes_appended` may be less than `bytes` if the partition was deleted and created
+            // again while the uncommitted runs were under way.
             bytes_appended: self.bytes_appended.saturating_sub(bytes),
             max_timestamp: self.evicted_max_timestamp,
         };
@@ -422,9 +425,10 @@ impl Index {
     }
 }
 
-/// An index without recent runs.
+/// A partition's index as a checkpoint stores it, without the list of recent runs.
 pub(super) struct Stored<'a> {
-    /// The existing landmarks, and in `more` those for the runs that are recent now.
+    /// The existing sparse index entries. `more` has the additional ones that cover the recent
+    /// runs.
     pub landmarks: vec_deque::Iter<'a, Landmark>,
     pub more: Vec<Landmark>,
     pub bytes_appended: u64,
@@ -441,8 +445,9 @@ pub(crate) struct Retention {
 }
 
 impl Retention {
-    /// Whether everything before a place may be deleted. `bytes_behind` are the bytes from that
-    /// place to the end. `None` if that depends on later records.
+    /// Whether retention may delete all records before some point of the log. `bytes_behind` is the
+    /// size of the records from that point to the end. `None` if the earlier records have no
+    /// timestamp, so that the answer depends on later ones.
     pub(crate) fn drops(&self, bytes_behind: u64, max_timestamp_before: i64) -> Option<bool> {
         let too_much = self.bytes.is_some_and(|bytes| bytes_behind >= bytes);
         if too_much { Some(true) } else { self.is_old(max_timestamp_before) }

@@ -1,12 +1,13 @@
 //! A partition as consumers see it: its offsets, batches, producers and transactions.
 //!
 //! A partition owns no bytes. It is an index over its group's journal, so ten thousand partitions
-//! cost as much as ten. It doesn't know that Kafka exists.
+//! cost as many disk writes as ten. This module knows nothing of Kafka's protocol.
 //!
 //! `index` finds the place of an offset in the journal, and `older_runs` in the older entries of
 //! the journal cache. `producers` has the state of idempotent producers, and `silence` finds those
-//! that have expired. `checkpoint` encodes a partition for a checkpoint. `transactions` has its
-//! open transactions and its stable offset, and `aborted` the packed list of aborted ones.
+//! that have expired. `checkpoint` encodes a partition for a checkpoint. `transactions` has the
+//! partition's open transactions and its last stable offset, and `aborted` the packed list of
+//! aborted ones.
 
 use crate::partition::index::{Index, Landmark, RunPlace};
 use crate::partition::producers::Producers;
@@ -39,7 +40,8 @@ pub struct Partition {
     epochs: Vec<EpochStart>,
     /// The largest timestamp of all records, and the base offset of the batch that has it.
     largest_timestamp: Option<(i64, Offset)>,
-    /// On the leader: records that arrive up to this time need no further arrival time.
+    /// On the leader: the journal already notes an arrival time that covers the late records which
+    /// arrive up to this time. A record is late if its timestamp is already old when it arrives.
     pub(crate) marked_until: Wallclock,
 }
 
@@ -81,7 +83,7 @@ impl Partition {
         self.index.append(run);
     }
 
-    /// Cuts off the records in journal entries from `cut` on. `end` is the new log end, and `bytes`
+    /// Removes the records in journal entries from `cut` on. `end` is the new log end, and `bytes`
     /// is the size of these records. None of them was committed.
     pub fn truncate(&mut self, cut: Position, end: Offset, bytes: u64) {
         assert!(self.high_watermark <= end && end <= self.log_end, "a cut keeps what is committed");
@@ -98,7 +100,8 @@ impl Partition {
         }
     }
 
-    /// Everything before `end` is committed, so consumers may read it.
+    /// Moves the high watermark up to `end`: the records before it are committed, so consumers may
+    /// read them.
     pub fn commit(&mut self, end: Offset) {
         assert!(end <= self.log_end, "only what is appended is committed");
         self.high_watermark = self.high_watermark.max(end);
@@ -122,7 +125,8 @@ impl Partition {
         if let Some(first) = self.epochs.first_mut() {
             first.offset = first.offset.max(to);
         }
-        // An epoch without records adds nothing to the partition's current epoch.
+        // A partition without records keeps no list of epochs, since no offset belongs to any of
+        // them.
         if self.log_start == self.log_end {
             self.epochs.clear();
         }
@@ -134,7 +138,7 @@ impl Partition {
         self.log_start
     }
 
-    /// The offset behind the last record that consumers may read.
+    /// The offset after the last record that consumers may read.
     pub fn high_watermark(&self) -> Offset {
         self.high_watermark
     }
@@ -171,8 +175,8 @@ impl Partition {
         if from < self.log_end { self.index.bytes_from(from) } else { 0 }
     }
 
-    /// The records before this place are settled, so the journal needn't keep them. Those from
-    /// `older_start` on stay in the journal cache.
+    /// Notes that the records before `next` are settled, so that the journal needn't keep them.
+    /// Their runs from `older_start` on stay listed, since they are still in the journal cache.
     pub fn release(&mut self, next: Landmark, older_start: Option<Position>) {
         self.index.release(next, self.log_end, older_start.unwrap_or(next.entry));
     }
@@ -194,7 +198,7 @@ impl Partition {
         self.epochs.iter().rfind(|epoch| epoch.offset <= offset).map(|epoch| epoch.term)
     }
 
-    /// The leader epochs that begin behind an offset.
+    /// The leader epochs that begin after an offset.
     pub(crate) fn epochs_behind(&self, offset: Offset) -> &[EpochStart] {
         &self.epochs[self.epochs.partition_point(|epoch| epoch.offset <= offset)..]
     }

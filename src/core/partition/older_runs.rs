@@ -1,7 +1,8 @@
 //! The runs of a partition that lie in the older entries of the journal cache.
 //!
 //! This list only saves reads from the disk. The rest of the index doesn't depend on it, and no
-//! checkpoint has it. So upkeep takes no longer when the cache is large.
+//! checkpoint has it. So checkpoints and other maintenance don't get slower when the cache is
+//! large.
 
 use std::collections::VecDeque;
 
@@ -16,8 +17,8 @@ pub(crate) struct CachedRun {
     pub bytes: u32,
 }
 
-/// Consecutive runs of a partition, oldest first. Some that have just left the cache may precede
-/// the others.
+/// Consecutive runs of a partition, oldest first. The list may begin with runs that have just left
+/// the cache.
 #[derive(Clone, Debug, Default)]
 pub(super) struct OlderRuns {
     /// The list has all of the partition's records from this offset to its last run.

@@ -34,8 +34,8 @@ impl Sequence {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SequenceCheck {
     Append,
-    /// The batch isn't the first one of its producer, which the partition doesn't know. It may be
-    /// appended, unless it is known to overtake another one.
+    /// The partition doesn't know the producer, and the batch's first sequence number isn't 0. The
+    /// batch may be appended, unless the caller knows that it has overtaken an earlier one.
     Unknown,
     /// The batch already exists, at this offset.
     Duplicate(Offset),
@@ -49,22 +49,22 @@ pub enum SequenceCheck {
 #[derive(Clone, Debug, Default)]
 pub struct Producers {
     by_id: FxHashMap<i64, Producer>,
-    /// The producers in the order of their silence when there was last no room, longest first. Each
-    /// item has the producer's last batch and its id. If a producer has sent another batch since,
-    /// its item is outdated, and it was silent for less time than the others. Empty until there is
-    /// no room for the first time.
+    /// The candidates for eviction, least recently active first, each as the offset of its last
+    /// batch and its id. The list is built when `by_id` is full, and is empty before that. If a
+    /// producer has sent another batch since, its item is outdated and is skipped.
     silent: VecDeque<(Option<Offset>, i64)>,
 }
 
-/// The coordinator's epoch of a producer without a marker, as Kafka has it.
+/// The coordinator epoch of a producer that has no transaction marker yet. Kafka uses the same
+/// value.
 pub(crate) const NO_MARKER: i32 = -1;
 
 /// The epoch of a producer and its last batches, oldest first.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Producer {
     pub epoch: i16,
-    /// The coordinator's epoch in the producer's last marker, or `NO_MARKER`. Checkpoints don't
-    /// have it.
+    /// The coordinator epoch in the producer's last transaction marker, or `NO_MARKER`. Checkpoints
+    /// don't store it.
     pub coordinator_epoch: i32,
     pub batches: VecDeque<Remembered>,
 }
@@ -75,7 +75,8 @@ impl Producer {
     }
 }
 
-/// A batch that was appended.
+/// The first and last sequence numbers and the offset of a batch that was appended. They identify a
+/// retry of that batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Remembered {
     pub first: i32,
@@ -84,8 +85,8 @@ pub struct Remembered {
 }
 
 impl Producers {
-    /// Judges a batch before it is appended. `is_new` says that no producer can have written here
-    /// before.
+    /// Checks a batch's sequence numbers before it is appended. `is_new` says that no producer can
+    /// have written to the partition before.
     pub fn judge(&self, sequence: &Sequence, is_new: bool) -> SequenceCheck {
         let Some(producer) = self.by_id.get(&sequence.producer_id) else {
             // In a new partition, a later batch may have overtaken the producer's first one. If it
@@ -119,11 +120,13 @@ impl Producers {
         }
     }
 
-    /// If a batch lies ahead of its producer's last one: the offset of that last one.
+    /// Returns the offset of the producer's last batch, if the new batch has a later epoch or later
+    /// sequence numbers than that one.
     pub(crate) fn jumps_from(&self, sequence: &Sequence) -> Option<Offset> {
         let producer = self.by_id.get(&sequence.producer_id)?;
         let last = producer.batches.back()?;
-        // The numbers wrap, so the nearer half of them counts as ahead.
+        // Sequence numbers wrap around, so a distance of less than half their range counts as
+        // ahead.
         let gap = sequence.first.wrapping_sub(last.last) & i32::MAX;
         (sequence.epoch > producer.epoch || (1..1 << 30).contains(&gap)).then_some(last.base_offset)
     }
@@ -162,7 +165,8 @@ impl Producers {
         });
     }
 
-    /// Notes a marker of an entry that is applied.
+    /// Notes the coordinator epoch of a producer's transaction marker, when the marker's entry is
+    /// applied.
     pub fn marked(&mut self, producer_id: i64, coordinator_epoch: i32) {
         if let Some(producer) = self.by_id.get_mut(&producer_id) {
             producer.coordinator_epoch = coordinator_epoch;
@@ -181,11 +185,11 @@ impl Producers {
         });
     }
 
-    /// Forgets the producer that has been silent for the most records. The producers are sorted
-    /// again only after each one in `silent` was forgotten or has sent another batch. So a new
+    /// Evicts the least recently active producers until a new one has room. The producers are
+    /// sorted again only after each one in `silent` was evicted or has sent another batch. So a new
     /// producer costs about the same, however many there are.
     ///
-    /// Producers with an open transaction stay, and have room beyond the limit.
+    /// Producers with an open transaction are never evicted, and don't count towards the limit.
     fn make_room(&mut self, open: Option<&Open>) {
         while self.by_id.len() >= PRODUCERS_PER_PARTITION_MAX + open.map_or(0, Open::len) {
             let Some((last, id)) = self.silent.pop_front() else {
@@ -215,8 +219,9 @@ impl Producers {
         count - self.by_id.len()
     }
 
-    /// Takes the producers of a moved partition's source in place of all batches before `end`. A
-    /// follower may have appended later batches already, and these stay.
+    /// For a partition that has moved here from another group: replaces the state of all batches
+    /// before `end` with the producers of the `source`. A follower may have appended later batches
+    /// already, and these stay.
     pub(crate) fn inherit(&mut self, source: Producers, end: Offset) {
         for (id, mut own) in std::mem::replace(self, source).by_id {
             own.batches.retain(|batch| batch.base_offset >= end);

@@ -1,8 +1,8 @@
 //! Finds the producers of a partition that have been silent for `producer.id.expiration.ms`.
 //!
-//! A producer has no time of its own. Now and then the partition notes its high watermark, and
-//! producers whose last batch lies before that have been silent since. So an append costs nothing
-//! more, and neither the timestamps of clients nor the time of day count.
+//! No time is stored for each producer. Instead the partition samples its high watermark now and
+//! then, and a producer whose last batch lies before a sample has been silent since that sample. So
+//! an append costs nothing more, and neither the timestamps of clients nor the time of day count.
 
 use std::time::Duration;
 
@@ -13,8 +13,8 @@ use hutong_protocol::model::time::Time;
 /// How many times a partition's high watermark is sampled within `producer.id.expiration.ms`. A
 /// silent producer is remembered for up to one such interval longer.
 const NOTES: u32 = 16;
-/// How long a producer is still remembered after a start, if only the age of its records says that
-/// it has expired. Kafka checks for expired producers at this interval.
+/// How long a producer is still remembered after the node starts, if only the age of its records
+/// says that it has expired. Kafka checks for expired producers at this interval.
 const GRACE: Duration = Duration::from_secs(600);
 
 /// The samples of one partition's high watermark, oldest first.
@@ -32,8 +32,8 @@ struct Note {
 }
 
 impl Partition {
-    /// Notes that the records before this offset are older than the expiration. A start needs that,
-    /// because checkpoints have no notes.
+    /// Notes that the records before this offset are older than `producer.id.expiration.ms`. This
+    /// is needed when the node starts, because checkpoints don't store the samples.
     pub(crate) fn note_old_producers(&mut self, end: Offset, now: Time) {
         self.silence.notes.push(Note { end, at: now, is_old: true });
     }

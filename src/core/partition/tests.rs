@@ -93,7 +93,7 @@ proptest! {
             model.append(records, bytes, gap, timestamp);
         }
         model.evicted = evict.min(model.runs.len());
-        // A partition may hear late that runs have left the cache.
+        // The index may be told only later that runs have left the cache.
         model.evict(told.min(model.evicted));
         let end = model.partition.log_end();
         for offset in asked {
@@ -131,7 +131,7 @@ proptest! {
             let batch = Sequence { producer_id, epoch: 0, first: number as i32, count: 1 };
             model.partition.producers.appended(&batch, base);
         }
-        // Runs that a start recovers have left the cache, committed or not.
+        // After a restart, recovered runs aren't in the cache, whether they are committed or not.
         model.evict(evict);
         let behind = &model.runs[committed..];
         let uncommitted = behind.iter().map(|run| u64::from(run.bytes)).sum();
@@ -266,7 +266,8 @@ fn whoever_was_silent_for_longest_is_forgotten() {
         let batch = Sequence { producer_id, epoch: 0, first: 0, count: 1 };
         producers.appended(&batch, Offset(offset));
         if offset % 400 == 0 {
-            // After a truncation, a producer that had sent again may count as silent for long.
+            // The truncation removes a producer's newest batch, which may make it the least
+            // recently active one again.
             producers.truncate(Offset(offset));
             batches.retain(|_, batches| {
                 batches.retain(|batch| *batch < offset);

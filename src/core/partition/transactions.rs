@@ -1,7 +1,7 @@
 //! The transactions of a partition: the open ones, the stable offset and the aborted ones.
 //!
 //! They change only when an entry is applied, in the same step as the high watermark. So nothing
-//! here is undone when a journal is cut off.
+//! here is undone when a journal is truncated.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -26,9 +26,9 @@ pub(super) struct Transactions {
     /// The open transactions, oldest first.
     by_age: BTreeSet<(Offset, i64)>,
     aborted: AbortedList,
-    /// The offset behind the last marker that has left `aborted`.
+    /// The offset after the last marker that has left `aborted`.
     forgotten: Offset,
-    /// The newest markers that have no record between them.
+    /// The offsets of the latest series of transaction markers with no record between them.
     last_markers: Range<Offset>,
 }
 
@@ -52,7 +52,8 @@ impl Partition {
         self.transactions.get_or_insert_default().begin(producer_id, first);
     }
 
-    /// Notes a marker of an entry that is applied.
+    /// Notes a transaction marker of an entry that is applied. It ends the producer's open
+    /// transaction, if there is one.
     pub(crate) fn end_transaction(&mut self, producer_id: i64, marker: Offset, commit: bool) {
         let all = self.transactions.get_or_insert_default();
         if all.last_markers.end != marker {
@@ -67,8 +68,9 @@ impl Partition {
         }
     }
 
-    /// Forgets the open transactions that begin before an offset. It is for the copy of a move that
-    /// will never get their markers: the source has deleted these, or the move was cancelled.
+    /// Forgets the open transactions that begin before an offset. This is for the target of a
+    /// partition's move, if it will never get their markers: the source has deleted these, or the
+    /// move was cancelled.
     pub(crate) fn forget_open_before(&mut self, offset: Offset) {
         if let Some(all) = &mut self.transactions {
             all.open.retain(|_, first| *first >= offset);
@@ -76,8 +78,8 @@ impl Partition {
         }
     }
 
-    /// The offset before which every transaction has ended. If an open transaction has lost its
-    /// first records, it is the log start.
+    /// The last stable offset, before which every transaction has ended. If an open transaction's
+    /// first records were deleted, it is the log start.
     #[inline]
     pub fn stable_offset(&self) -> Offset {
         match self.transactions.as_deref().and_then(Transactions::oldest) {
@@ -86,8 +88,8 @@ impl Partition {
         }
     }
 
-    /// The high watermark without the markers right before it. A consumer at this offset has read
-    /// all records.
+    /// The high watermark, less the transaction markers right before it. A consumer at this offset
+    /// has read all records.
     pub(crate) fn records_end(&self) -> Offset {
         match &self.transactions {
             Some(all) if all.last_markers.end == self.high_watermark => {
@@ -108,13 +110,13 @@ impl Partition {
         self.transactions.as_ref().is_some_and(|all| all.open.contains_key(&producer_id))
     }
 
-    /// The aborted transactions that begin before `to` and whose marker is at `from` or behind it,
+    /// The aborted transactions that begin before `to` and whose marker is at `from` or after it,
     /// in the order of their markers.
     pub fn aborted_by_marker(&self, from: Offset, to: Offset) -> impl Iterator<Item = Aborted> {
         self.transactions.iter().flat_map(move |all| all.aborted.overlapping(from, to))
     }
 
-    /// The aborted transactions that begin before `to` and whose marker is at `from` or behind it,
+    /// The aborted transactions that begin before `to` and whose marker is at `from` or after it,
     /// in the order of their first offsets.
     pub fn aborted(&self, from: Offset, to: Offset) -> Vec<Aborted> {
         let mut found: Vec<Aborted> = self.aborted_by_marker(from, to).collect();
@@ -137,7 +139,7 @@ impl Partition {
         }
     }
 
-    /// The offset behind the marker of the last aborted transaction that was forgotten. It is 0 if
+    /// The offset after the marker of the last aborted transaction that was forgotten. It is 0 if
     /// there is none from the log start on.
     pub fn forgotten(&self) -> Offset {
         let forgotten = self.transactions.as_ref().map(|all| all.forgotten);
@@ -151,8 +153,8 @@ impl Partition {
             || self.open_transactions().next().is_some()
     }
 
-    /// The largest timestamp of all records. `None` if it may be that of a marker, which the broker
-    /// has dated.
+    /// The largest timestamp that producers have given to records. `None` if the partition has had
+    /// transactions, since the largest one may then be the broker's timestamp of a marker.
     pub(crate) fn largest_timestamp_of_producers(&self) -> Option<i64> {
         self.largest_timestamp.filter(|_| self.transactions.is_none()).map(|(largest, _)| largest)
     }

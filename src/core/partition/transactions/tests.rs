@@ -60,7 +60,8 @@ enum Step {
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    // Ids that are far apart fill blocks soon. The rare ones stay open over several blocks.
+    // Ids that are far apart take many bytes, and so fill blocks soon. The transactions of the
+    // rarely chosen producers stay open over several blocks.
     let producer = || prop_oneof![200 => 0..3i64, 1 => 3..7i64].prop_map(|id| id << 60);
     prop_oneof![
         300 => (producer(), 1..400i64).prop_map(|(id, records)| Step::Send(id, records)),
