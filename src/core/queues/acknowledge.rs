@@ -19,7 +19,7 @@ use hutong_protocol::model::time::Time;
 /// A queue's locks are searched for expired ones at most this often.
 const EXPIRY_INTERVAL_MS: u32 = 50;
 
-/// How long the locks of a lost connection are kept for a consumer that renews.
+/// How long locks outlast their connection, if the consumer is one that renews its locks.
 const RECONNECT_MS: u32 = 2_000;
 
 /// A range of offsets, and whether a consumer accepts, releases or rejects them, or renews their
@@ -52,7 +52,8 @@ pub struct AcknowledgementBatch<'a> {
 /// Checks a request's acknowledgement batches for one partition. Returns the acknowledgements in
 /// ascending order.
 ///
-/// Gaps may come in any order, because franz-go sends them behind the others.
+/// Acknowledgements of the type `Gap` may come in any order, because franz-go sends them after the
+/// others.
 pub fn acknowledgements<'a>(
     batches: impl Iterator<Item = AcknowledgementBatch<'a>>,
     is_renewal: bool,
@@ -186,8 +187,9 @@ impl Live {
         self.lanes[usize::from(lock.lane)].put(offsets, span);
     }
 
-    /// The state of records after a failed delivery. If the group has no backoff, their due time is
-    /// `at_once`.
+    /// The state of records after a failed delivery. They are retried with exponential backoff,
+    /// until the limit of deliveries is reached. If the share group has no backoff, their due time
+    /// is `at_once`.
     fn after_failure(
         &mut self,
         env: &Env<'_>,
@@ -201,7 +203,7 @@ impl Live {
         }
         let doubled = i64::from(rules.backoff_ms) << (deliveries - 1).min(31);
         let backoff = doubled.min(rules.backoff_max_ms.into());
-        // A part of this millisecond has passed already.
+        // Add 1 ms, since a part of the current millisecond has passed already.
         let due = if backoff > 0 { env.now.wallclock.0 + backoff + 1 } else { at_once };
         Some(Span::Open { deliveries, due })
     }
@@ -254,7 +256,7 @@ impl Live {
             let parked = lane.parked();
             lane.put(offsets.clone(), span);
             // A record that was delivered before order by key was switched on may now have to wait
-            // for its key. Its consumer can't get the lock back then.
+            // for an earlier record with its key. Its consumer can't get the lock back then.
             if let Some(Span::Open { deliveries, due }) = span
                 && member.is_some()
                 && lane.parked() == parked

@@ -1,9 +1,9 @@
-//! Counts a queue's records by what they wait for, also while no consumer asks for them.
+//! Counts a queue's records by their state, even while no consumer fetches them.
 //!
-//! Whether an unlisted record is due and passes the group's filter can only be told from its bytes.
-//! So the leader reads such records now and then, and keeps their counts, the *tallies*, in its
-//! memory. Counting changes no queue. So a queue without consumers writes nothing, and stays the
-//! same for a mirror.
+//! For a record that the queue doesn't track one by one, only its bytes tell whether it is due and
+//! passes the share group's filter. So the leader reads such records now and then, and keeps their
+//! counts, the *tallies*, in its memory. Counting changes no queue. So a queue without consumers
+//! writes nothing, and its state stays the same for a mirror.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -41,13 +41,14 @@ pub(super) struct Tally {
 pub(super) struct Tallies {
     pub of_stretches: BTreeMap<i64, Tally>,
     /// The counts of the records that the queue hasn't read yet. They follow each other without
-    /// gaps, from the lane's `next` on.
+    /// gaps, from the priority level's `next` on.
     unseen: BTreeMap<i64, Tally>,
     front: Option<FrontRecord>,
     rules: CountingRules,
 }
 
-/// The next record of a lane that was never delivered. Times are in milliseconds since 1970.
+/// The next record of a priority level that was never delivered. Times are in milliseconds since
+/// 1970.
 #[derive(Clone, Copy, Debug)]
 struct FrontRecord {
     offset: i64,
@@ -77,8 +78,8 @@ struct Recount {
 enum Subject {
     /// The next record that was never delivered.
     Front,
-    /// A stretch of delayed records. The value is a due time: records due by then were already
-    /// taken out of the stretch.
+    /// A delayed range. The value is its `floor`: records due by that time were already taken out
+    /// of the range.
     Stretch(i64),
     /// Unread records whose count is out of date.
     Outdated,
@@ -126,7 +127,7 @@ impl Tally {
 }
 
 impl PriorityLane {
-    /// The offset from which on the records are neither sorted into the queue nor counted.
+    /// The first offset that is neither classified into the queue nor counted.
     fn uncounted(&self) -> i64 {
         self.tallies.unseen.last_key_value().map_or(0, |(_, tally)| tally.end).max(self.next)
     }
@@ -138,8 +139,8 @@ impl PriorityLane {
         self.fresh.first().map(|(offsets, _)| offsets.start).or(is_next.then_some(self.next))
     }
 
-    /// The counts of all records that the lane doesn't list one by one: those in stretches, and the
-    /// unread ones that were counted.
+    /// The counts of all records that the priority level doesn't list one by one: those in delayed
+    /// ranges, and the unread ones that were counted.
     fn unlisted(&self, now: i64) -> Tally {
         let mut sum = Tally::of(self.stretched, i64::MAX);
         for (start, stretch) in self.due_stretches(now) {
@@ -155,7 +156,8 @@ impl PriorityLane {
         sum
     }
 
-    /// The offsets whose counts have been out of date for the longest time.
+    /// Up to `RECOUNTS_MAX` ranges of offsets whose counts are out of date, the longest outdated
+    /// first.
     fn outdated(&self, now: i64) -> impl Iterator<Item = Recount> + use<> {
         let stretches = self.due_stretches(now).map(|(start, stretch)| {
             let tally = self.tallies.of_stretches.get(&start);
@@ -219,8 +221,8 @@ impl PriorityLane {
 }
 
 impl Live {
-    /// Counts the queue's unfinished records by what they wait for. The start offset and the lag
-    /// are left at 0, since they come from the committed state.
+    /// Counts the queue's unfinished records by their state. The start offset and the lag are left
+    /// at 0, since they come from the committed state.
     pub fn census(&self, env: &Env<'_>) -> QueueState {
         let (now, mut state) = (env.now.wallclock.0, QueueState::default());
         let (mut all, mut ready, mut uncounted, mut offered) = (0, 0, 0, 0);
@@ -264,7 +266,8 @@ impl Live {
         self.lanes.iter().find_map(|lane| lane.stalled(env))
     }
 
-    /// The key with the most records in an ordered queue, if they are many.
+    /// In an ordered queue, the key with the most unfinished records, if they are enough to be
+    /// reported.
     pub fn longest_backlog(&self) -> Option<Backlog> {
         self.lanes.iter().filter_map(|lane| lane.chains.as_ref()?.longest()).max()
     }
@@ -311,7 +314,7 @@ impl Live {
     }
 
     /// Counts the records in the batches that were read, which are all batches up to offset `end`.
-    /// Returns how many bytes were examined, and the read that continues behind them.
+    /// Returns how many bytes were examined, and the next read if counting must continue.
     pub fn count<'a>(
         &mut self,
         env: &Env<'_>,

@@ -1,4 +1,5 @@
-//! Order by key. The listed records of one key form a *chain*, and only its first may be delivered.
+//! Delivery in order by key. The unfinished records of one key form a doubly linked list, their
+//! *chain*, and only its first record may be delivered.
 //!
 //! Only the leader has chains. A new leader reads the keys of the listed records again. A key is
 //! known by its hash, so a collision only makes two keys wait for each other.
@@ -21,7 +22,7 @@ const NAME_BYTES_MAX: usize = 100;
 /// Hash tables aren't shrunk below room for this many records.
 const ROOM_MIN: usize = 1024;
 
-/// A due record that has only waited for an earlier record with its key.
+/// A record that is due, but is or was held back by an earlier record with its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Parked {
     pub offset: i64,

@@ -1,8 +1,8 @@
-//! An *image* is a queue's state as a mirror carries it to another cluster. It only names offsets
-//! and times, so it fits a copy of the partition without translation.
+//! A queue's *state snapshot*, which a mirror copies to another cluster. It only names offsets and
+//! times, so it fits a copy of the partition without translation.
 //!
-//! The bytes in [`Image::lanes`] are the number of lanes as a u8, and then the edits that lead to
-//! their state.
+//! The bytes in [`Image::lanes`] are the number of priority levels as a u8, and then the edits that
+//! lead to their state.
 
 use super::record::{Copied, put_edits, read_edits};
 use super::store::{Queue, StoredLane};
@@ -10,10 +10,10 @@ use hutong_protocol::kafka::mirror_fields::{Image, fingerprint};
 use hutong_protocol::limits::QUEUE_IMAGE_BYTES_MAX;
 use hutong_protocol::model::codec::Reader;
 
-/// The highest `hutong.priorities`.
+/// The highest value of the setting `hutong.priorities`.
 const LANES_MAX: u8 = 4;
-/// An imported stretch of delayed records must have fewer records and bytes than this, so that sums
-/// of them don't overflow.
+/// An imported delayed range must have fewer records and bytes than this, so that sums of them
+/// don't overflow.
 const STRETCH_MAX: u32 = 1 << 30;
 
 impl Queue {
@@ -35,8 +35,8 @@ impl Queue {
         Image { seen, finished, print, lanes, ..Image::at(start) }
     }
 
-    /// Builds a queue from the image that a mirror has sent. `None` if the image is malformed, or
-    /// names offsets behind the partition's `end`.
+    /// Builds a queue from the state snapshot that a mirror has sent. `None` if the snapshot is
+    /// malformed, or names offsets after the partition's `end`.
     pub(crate) fn of_image(image: &Image, number: u64, priorities: u8, end: i64) -> Option<Queue> {
         let mut queue = Queue::new(number, priorities, image.start);
         if let [lanes, edits @ ..] = &image.lanes[..] {
@@ -44,7 +44,8 @@ impl Queue {
             let edits = read_edits(&mut Reader::new(edits)).ok()?;
             edits.into_iter().try_for_each(|edit| queue.edit(edit)).ok()?;
         }
-        // No image has this count, and a cluster below level 6 must not store one.
+        // A valid snapshot has no count of dead records, and a cluster below feature level 6 must
+        // not store one.
         queue.dead = 0;
         queue.copied = Some(Copied { print: image.print, number, has_run: false });
         queue.lanes.iter().all(|lane| is_sound(lane, end)).then_some(queue)

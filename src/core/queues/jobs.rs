@@ -1,4 +1,5 @@
-//! Lists a queue's unfinished records for its operators, and finishes those of a bookmark.
+//! Lists a queue's unfinished records for its operators. Also finishes records for a *bookmark*:
+//! the share group that remembers which dead letters of another one were sent back.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -9,26 +10,27 @@ use super::record::{Cause, Span};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::job_fields::{JobSpan, JobState, SPANS_MAX};
 
-/// The first spans of a queue, in the order in which they are listed.
+/// Collects the first offset ranges of a queue for a listing, in the order in which they are shown.
 #[derive(Debug)]
 pub struct FirstSpans {
     from: Option<i64>,
     max: usize,
-    /// The spans by whether they come behind the delivered ones, their first offset, and a serial
-    /// number. Unlisted offsets overlap with others, so the first two don't tell spans apart.
+    /// The ranges kept so far. The key is the sort order: whether the range comes after the
+    /// delivered ones, its first offset, and a serial number. Ranges of records that aren't tracked
+    /// one by one overlap with others, so the first two values aren't unique.
     kept: BTreeMap<(bool, i64, usize), JobSpan>,
-    /// How many spans were offered.
+    /// How many offset ranges were offered.
     pub offered: usize,
 }
 
 impl FirstSpans {
-    /// Keeps `max` spans: those with the lowest offsets from `from` on, or without it those that
-    /// were delivered before all others.
+    /// Keeps at most `max` ranges. With `from`, these are the ones with the lowest offsets from
+    /// there on. Without it, ranges that were delivered at least once come first.
     pub fn new(from: Option<i64>, max: usize) -> FirstSpans {
         FirstSpans { from, max: max.min(SPANS_MAX), kept: BTreeMap::new(), offered: 0 }
     }
 
-    /// Keeps a span, if it is among the first ones so far.
+    /// Keeps an offset range, if it is among the first ones so far.
     pub fn offer(&mut self, offsets: Range<i64>, deliveries: u16, state: JobState) {
         let offsets = offsets.start.max(self.from.unwrap_or(0))..offsets.end;
         if offsets.is_empty() {
@@ -45,15 +47,15 @@ impl FirstSpans {
         self.kept.insert(key, JobSpan { offsets, deliveries, state });
     }
 
-    /// The spans, and whether any were left out.
+    /// The offset ranges, and whether any were left out.
     pub fn finish(self) -> (Vec<JobSpan>, bool) {
         (self.kept.into_values().collect(), self.offered > self.max)
     }
 }
 
 impl Live {
-    /// Offers the queue's unfinished records to `first`. The work grows with the records that the
-    /// queue lists, which are bounded, and not with those that wait in the log.
+    /// Passes the queue's unfinished records to `first`. The work grows with the records that the
+    /// queue tracks one by one, which are bounded, and not with those that wait in the log.
     pub fn list(&self, env: &Env<'_>, first: &mut FirstSpans) {
         let (now, wanted) = (env.now.wallclock.0, first.from.unwrap_or(0)..i64::MAX);
         let enough = first.max + 1;
@@ -90,7 +92,8 @@ impl Live {
     /// Finishes records without delivering them. The unread records before them stay unfinished.
     ///
     /// # Errors
-    /// The queue would have to read those records to sort them, or it has too many gaps.
+    /// If the queue has priorities or an order by key, since it would then have to read the earlier
+    /// records to classify them. Also if it already has too many gaps.
     pub fn finish_sent(&mut self, env: &Env<'_>, all: &[Range<i64>]) -> Result<(), Refusal> {
         let lane = match &mut self.lanes[..] {
             [lane] if lane.chains.is_none() => lane,

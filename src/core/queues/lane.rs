@@ -1,6 +1,6 @@
-//! One priority of a queue, as its leader has it: the records that no consumer holds, sorted by
-//! what they wait for. Each change is also noted as edits, which bring the replicated state up to
-//! date.
+//! One priority level of a queue, as its leader has it: the records that no consumer holds, sorted
+//! by what they wait for. Each change is also noted as an `Edit`, which brings the replicated state
+//! up to date.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -16,11 +16,11 @@ use super::store::{Footprint, StoredLane};
 /// A limit at which a queue stops taking new records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bound {
-    /// Too many records are listed one by one.
+    /// The priority level tracks too many unfinished records one by one.
     Unfinished,
-    /// There are too many stretches of delayed records.
+    /// There are too many delayed ranges.
     Stretches,
-    /// All queues of the Raft group together have too many spans or stretches.
+    /// All queues of the Raft group together have too many offset ranges or delayed ranges.
     Shared,
 }
 
@@ -57,9 +57,9 @@ pub(super) struct Failure {
     pub cause: Cause,
 }
 
-/// Offsets whose records the lane doesn't list one by one.
+/// Offsets whose records the priority level doesn't list one by one.
 pub(super) enum Unlisted {
-    /// A stretch of delayed records, the earliest of which is due.
+    /// A delayed range whose earliest record is due.
     Stretch(Range<i64>),
     /// The records that were never read.
     Unseen(Range<i64>),
@@ -80,16 +80,17 @@ pub(super) struct PriorityLane {
     /// The records that wait for their dead letters.
     pub dying: Ranges<Failure>,
     pub stretches: BTreeMap<i64, Stretch>,
-    /// When each stretch of delayed records must be read again, and where it begins.
+    /// When each delayed range must be read again, and where it begins.
     wakes: BTreeSet<DueKey>,
-    /// How many delayed records wait in all stretches.
+    /// How many delayed records wait in all delayed ranges.
     pub stretched: u64,
-    /// The timestamp of the batch at `next`, if that batch was too young to be delivered with the
-    /// topic's or group's delay.
+    /// The timestamp of the batch at `next`, if that batch was too new to be delivered under the
+    /// topic's or share group's delay.
     pub young: Option<i64>,
     /// Whether the previous fetch ended with retries. New records then have the next turn.
     pub is_new_first: bool,
-    /// Whether the previous fetch held final attempts. Other records then have the next turn.
+    /// Whether the previous fetch took records for their last allowed delivery. Other records then
+    /// have the next turn.
     pub has_given_last: bool,
     /// Whether the previous read was of delayed records that had become due. Unread records then
     /// have the next turn.
@@ -101,18 +102,18 @@ pub(super) struct PriorityLane {
     /// The order of the records by key. Only an ordered queue has it.
     pub chains: Option<Box<Chains>>,
     pub tallies: Tallies,
-    /// The first offset of a stretch of delayed records that the log start has moved into. Only a
-    /// read tells how many of its records were deleted.
+    /// The first offset of a delayed range that the log start has moved into. Only a read tells how
+    /// many of its records were deleted.
     pub cut_stretch: Option<i64>,
-    /// The time of the lane's last use, in milliseconds since 1970.
+    /// The time of the priority level's last use, in milliseconds since 1970.
     pub now: i64,
     pub edits: Vec<Edit>,
 }
 
 impl PriorityLane {
-    /// Builds a lane from its committed state. With `held_until`, consumers can get back the locks
-    /// that they may have had under the previous leader, and no other consumer gets those records
-    /// before that time.
+    /// Builds a priority level from its committed state. With `held_until`, consumers can get back
+    /// the locks that they may have had under the previous leader, and no other consumer gets those
+    /// records before that time.
     pub fn of(stored: &StoredLane, held_until: Option<i64>) -> PriorityLane {
         let mut lane = PriorityLane { next: stored.next, ..PriorityLane::default() };
         for (offsets, span) in stored.spans.iter() {
@@ -131,8 +132,8 @@ impl PriorityLane {
         lane
     }
 
-    /// Gives a state to offsets that the lane doesn't track yet, or marks their records as finished
-    /// if `span` is `None`.
+    /// Gives a state to offsets that the priority level doesn't track yet, or marks their records
+    /// as finished if `span` is `None`.
     pub fn put(&mut self, offsets: Range<i64>, span: Option<Span>) {
         self.note(offsets.clone(), span);
         match span {
@@ -147,8 +148,8 @@ impl PriorityLane {
         }
     }
 
-    /// Records a change of state for the journal, without listing the offsets in the lane. Used for
-    /// records that a consumer holds, and for finished ones.
+    /// Records a change of state for the journal, without listing the offsets in the priority
+    /// level. Used for records that a consumer holds, and for finished ones.
     pub fn note(&mut self, offsets: Range<i64>, span: Option<Span>) {
         self.lost_locks.remove(offsets.clone());
         if let (Some(chains), None) = (&mut self.chains, span) {
@@ -206,7 +207,7 @@ impl PriorityLane {
     }
 
     /// The due records from which a read of this kind delivers. `None` if the read is for another
-    /// purpose, or for records that the lane doesn't track one by one.
+    /// purpose, or for records that the priority level doesn't track one by one.
     pub fn source(&mut self, kind: Kind) -> Option<&mut Ranges<u16>> {
         match kind {
             Kind::Again => Some(&mut self.retries.again),
@@ -254,7 +255,7 @@ impl PriorityLane {
         }
     }
 
-    /// Replaces or removes the stretch that begins at an offset.
+    /// Replaces or removes the delayed range that begins at an offset.
     pub fn put_stretch(&mut self, start: i64, stretch: Option<Stretch>) {
         if let Some(old) = self.stretches.remove(&start) {
             self.wakes.remove(&DueKey { due: old.wake, start });
@@ -269,23 +270,23 @@ impl PriorityLane {
         self.edits.push(Edit::Stretch(start, stretch));
     }
 
-    /// The stretches of delayed records that have a record due by this time, the earliest first.
+    /// The delayed ranges that have a record due by this time, the earliest first.
     pub fn due_stretches(&self, now: i64) -> impl Iterator<Item = (i64, Stretch)> {
         let due = self.wakes.iter().take_while(move |key| key.due <= now);
         due.map(|key| (key.start, self.stretches[&key.start]))
     }
 
-    /// When the next listed record becomes due.
+    /// When the next of the records that are tracked one by one becomes due.
     pub fn next_span_due(&self) -> Option<i64> {
         self.later.keys().next().map(|key| key.due)
     }
 
-    /// When the next record in a stretch of delayed records becomes due.
+    /// When the next record in a delayed range becomes due.
     pub fn next_stretch_due(&self) -> Option<i64> {
         self.wakes.first().map(|key| key.due)
     }
 
-    /// How many unfinished records the lane lists one by one.
+    /// How many unfinished records the priority level tracks one by one.
     pub fn unfinished(&self) -> u64 {
         let waiting = self.later_offsets + self.parked() + self.dying.offsets();
         self.fresh.offsets() + self.retries.offsets() + waiting
@@ -296,7 +297,8 @@ impl PriorityLane {
         self.chains.as_ref().map_or(0, |chains| chains.parked)
     }
 
-    /// The offsets that the lane lists. Records that wait for their key are left out.
+    /// The offsets that the priority level tracks one by one. Records that wait for an earlier one
+    /// with their key are left out.
     pub fn listed(&self) -> impl Iterator<Item = Range<i64>> {
         let ready = [&self.fresh, &self.retries.again, &self.retries.last];
         let ready = ready.into_iter().flat_map(|ranges| ranges.iter().map(|(offsets, _)| offsets));
@@ -304,12 +306,12 @@ impl PriorityLane {
         ready.chain(later).chain(self.dying.iter().map(|(offsets, _)| offsets))
     }
 
-    /// The records that wait for a time, with their deliveries and that time.
+    /// The records that aren't due yet, with their numbers of deliveries and their due times.
     pub fn later(&self) -> impl Iterator<Item = (Range<i64>, u16, i64)> {
         self.later.iter().map(|(key, later)| (key.start..later.end, later.deliveries, key.due))
     }
 
-    /// How many listed records are due by a time.
+    /// How many of the records that are tracked one by one are due by `now`.
     pub fn ready(&self, now: i64) -> u64 {
         let due = self.later.range(..=DueKey { due: now, start: i64::MAX });
         let due: u64 = due.map(|(key, delayed)| size(&(key.start..delayed.end))).sum();
@@ -322,10 +324,11 @@ impl PriorityLane {
         env.rules.delay_ms > 0 && self.young.is_some_and(|young| young > latest)
     }
 
-    /// The offsets to read next among those that the lane doesn't list, if there are any.
+    /// The offsets to read next among those that the priority level doesn't track one by one, if
+    /// there are any.
     ///
     /// # Errors
-    /// The limit that keeps the lane from taking more records.
+    /// The limit that keeps the priority level from taking more records.
     pub fn next_unlisted(&self, env: &Env<'_>) -> Result<Option<Unlisted>, Bound> {
         let stretch = self.due_stretches(env.now.wallclock.0).next();
         let has_unseen = self.next < env.end && !self.is_held(env);
@@ -334,8 +337,8 @@ impl PriorityLane {
         }
         let (Footprint { spans, stretches }, bounds) = (env.places, &env.bounds);
         let (listed, own) = (self.unfinished(), self.stretches.len());
-        // A lane that tracks no waiting records one by one ignores the limit that all queues of the
-        // Raft group share, so that other queues can't hold it up.
+        // A priority level that tracks no waiting records one by one ignores the limit that all
+        // queues of the Raft group share, so that other queues can't hold it up.
         let parks_many = self.parked() > bounds.unfinished / 100;
         if listed >= bounds.unfinished {
             return Err(Bound::Unfinished);
@@ -357,12 +360,13 @@ impl PriorityLane {
         }
     }
 
-    /// The limit that keeps new records from an idle consumer, if one does.
+    /// The limit that keeps the priority level from taking new records, if it has none ready for a
+    /// first delivery.
     pub fn stalled(&self, env: &Env<'_>) -> Option<Bound> {
         if self.fresh.count() == 0 { self.next_unlisted(env).err() } else { None }
     }
 
-    /// Finishes those of these offsets that are ready or wait for a time.
+    /// Finishes those of these offsets that are ready, or wait for their due time.
     pub fn finish(&mut self, all: &Ranges<()>) {
         let later = self.later.iter().flat_map(|(&DueKey { due, start }, &Delayed { end, .. })| {
             all.within(start..end).map(move |(offsets, ())| (offsets, due))
@@ -378,8 +382,8 @@ impl PriorityLane {
         }
     }
 
-    /// Corrects the number of delayed records in the stretch with these offsets, if the log start
-    /// has cut that stretch. Returns how many of its records were lost.
+    /// Corrects the number of records in the delayed range with these offsets, if the log start has
+    /// moved into that range. Returns how many of its records were lost.
     pub fn recount(&mut self, offsets: Range<i64>, count: u32) -> u64 {
         let Some(&old) = self.stretches.get(&offsets.start) else { return 0 };
         if old.end != offsets.end || self.cut_stretch != Some(offsets.start) {

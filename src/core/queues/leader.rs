@@ -19,7 +19,8 @@ use hutong_protocol::model::time::Time;
 /// loses the delivery counts of this time.
 const LAZY_MS: u32 = 100;
 
-/// How long a new leader keeps records for the consumers that had them, unless locks are shorter.
+/// How long a new leader reserves records for the consumers that held them under the previous
+/// leader. If the lock duration is shorter, that applies instead.
 const HOLD_MS: u32 = 5_000;
 
 /// Once this many bytes of queue changes aren't applied yet, the leader delivers no more records
@@ -49,7 +50,8 @@ pub struct Leader {
     dying: BTreeSet<QueueId>,
     /// The queues whose dead letters can't be written now.
     blocked: BTreeSet<QueueId>,
-    /// When partitions have lately moved here from other Raft groups.
+    /// The partitions that have recently moved here from other Raft groups, with their times of
+    /// arrival.
     arrived: BTreeMap<PartitionKey, Time>,
 }
 
@@ -70,8 +72,8 @@ impl Leader {
         }
     }
 
-    /// Takes over the queues of a partition that has moved here. Their consumers keep their records
-    /// for a while, as at a change of leader.
+    /// Takes over the queues of a partition that has moved here. Locked records stay reserved for
+    /// their consumers for `HOLD_MS`, as after a change of leader.
     pub(crate) fn on_arrived(&mut self, store: &Store, partition: PartitionKey, now: Time) {
         self.arrived.retain(|_, at| now < at.after_ms(HOLD_MS));
         self.arrived.insert(partition, now);
@@ -79,13 +81,13 @@ impl Leader {
         self.dying.extend(ids.filter(|id| store.get(*id).is_some_and(Queue::has_dying)));
     }
 
-    /// A queue that this leader has used.
+    /// The working state of a queue, if this leader has used the queue in this term.
     pub fn live(&self, id: QueueId) -> Option<&Live> {
         self.queues.get(&id)
     }
 
-    /// Notes the offset before which retention would delete a partition's records, if it waited for
-    /// no queue.
+    /// Notes the offset before which retention would delete a partition's records, if it didn't
+    /// wait for queues to finish them.
     pub(crate) fn note_expired(&mut self, partition: PartitionKey, until: i64) {
         let id = |subscription| QueueId { partition, subscription };
         for (_, live) in self.queues.range_mut(id(0)..=id(u64::MAX)) {
@@ -104,7 +106,7 @@ impl Leader {
         live
     }
 
-    /// The sessions that have locks, with repetitions.
+    /// The share sessions that hold locks. A session may appear several times.
     pub(crate) fn owners(&self) -> impl Iterator<Item = Owner> {
         self.expiries
             .iter()
@@ -117,7 +119,8 @@ impl Leader {
         self.live(id).map(|live| live.number).or_else(|| Some(store.get(id)?.number))
     }
 
-    /// Begins a queue at an offset, or begins it again. Returns false if there are too many.
+    /// Begins a queue at an offset, or resets it to that offset. Returns false if the Raft group
+    /// has too many queues.
     pub(crate) fn begin(
         &mut self,
         store: &Store,
@@ -134,8 +137,8 @@ impl Leader {
     /// for it.
     pub(crate) fn import(&mut self, store: &Store, id: QueueId, queue: &Queue) -> bool {
         let (all, old, new) = (store.places(), store.places_of(id), queue.places());
-        // The Raft group's limit on spans and stretches only has to hold without this queue. So the
-        // last queue that is imported may exceed it, as a delivery may.
+        // The Raft group's limit on offset ranges and delayed ranges only has to hold without this
+        // queue. So the last queue that is imported may exceed it, as a delivery may.
         let fits = |all, old, new| new <= old || all - old < self.bounds.places;
         fits(all.spans, old.spans, new.spans)
             && fits(all.stretches, old.stretches, new.stretches)
@@ -233,7 +236,7 @@ impl Leader {
         Some(result)
     }
 
-    /// Answers a caller once all records so far are applied.
+    /// Answers a caller once all journal records that were made so far are applied.
     pub(crate) fn confirm(&mut self, caller: Caller) {
         self.outbox.then(Then::Answer(caller, ()));
         self.append_at = Time(0);

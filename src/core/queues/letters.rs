@@ -1,5 +1,5 @@
-//! Dead letters (KIP-1191). A letter goes into the same entry as the change that finishes its
-//! record, so each record gets exactly one.
+//! Dead letters (KIP-1191). A dead letter goes into the same journal entry as the change that
+//! finishes its record, so each record gets exactly one.
 
 use std::ops::Range;
 
@@ -56,8 +56,8 @@ impl Live {
         Some(start..near.map(|(offsets, _)| offsets.end).max()?)
     }
 
-    /// Finishes all records that wait for a dead letter without writing one, because the group
-    /// wants no dead letters any more.
+    /// Finishes all records that wait for a dead letter without writing one, because the share
+    /// group wants no dead letters any more.
     pub fn bury(&mut self) {
         self.finish_dying(0..i64::MAX);
     }
@@ -88,8 +88,9 @@ impl Live {
         }
         let Letter { offset: last, codec, why, .. } = *letters.last()?;
         self.finish_dying(covered.start..last + 1);
-        // A batch that is too large has one letter, whose record only fitted into its own batch
-        // because the producer had compressed it.
+        // A batch can only be too large if it has a single letter, whose record fitted into its
+        // original batch because the producer had compressed it. So try to compress the letter,
+        // too.
         let mut tries = [CODEC_NONE, CODEC_ZSTD, codec].into_iter();
         let whole = tries.find_map(|codec| {
             batch_of(&letters, now_ms, codec).filter(|batch| batch.len() <= bytes_max)

@@ -1,8 +1,8 @@
 //! A queue as its leader has it: ahead of the committed state, and with the locks of its consumers.
 //!
-//! Delivering has two halves, because records may have to come from the disk. [`Live::step`] says
-//! what to read, and changes nothing. When the bytes are there, the caller acquires whatever of
-//! them is still available.
+//! A delivery has two phases, because records may have to come from the disk. [`Live::step`] says
+//! which offsets to read, and locks nothing. When the bytes are there, the caller acquires those of
+//! the records that are still available.
 
 use std::ops::Range;
 
@@ -37,16 +37,17 @@ pub struct Rules<'a> {
     pub delay_ms: i64,
     /// Whether records may have due times of their own.
     pub has_due_times: bool,
-    /// Whether the topic is made for due times, so that its records are sorted from the start.
+    /// Whether the topic is configured for due times, so that its records are classified from the
+    /// start, and not only once a delayed record was seen.
     pub expects_due_times: bool,
     /// Whether a record that is rejected or delivered too often gets a dead letter.
     pub has_letters: bool,
     /// Whether all nodes can read the count of dead records in the journal.
     pub stores_dead: bool,
-    /// Whether the records of a key come one after the other.
+    /// Whether the records of one key are delivered one after the other.
     pub is_ordered: bool,
     pub is_paused: bool,
-    /// The name of a header, and the values that pass.
+    /// The share group's filter: the name of a header, and the values that let a record pass.
     pub filter: Option<&'a (String, Vec<String>)>,
 }
 
@@ -58,7 +59,7 @@ pub struct Env<'a> {
     /// The offsets that the share group may read.
     pub log_start: i64,
     pub end: i64,
-    /// The number of spans and stretches that all queues of the Raft group keep.
+    /// The number of offset ranges and delayed ranges that all queues of the Raft group keep.
     pub places: Footprint,
     /// How many records in all queues of the Raft group wait for an earlier record with their key.
     pub parked: u64,
@@ -75,12 +76,13 @@ pub struct Want {
     pub lane: Option<usize>,
     /// Whether the fetch already has records from any queue.
     pub has_records: bool,
-    /// Whether the fetch holds final attempts, which no other record may join.
+    /// Whether the fetch holds records on their last allowed delivery, which no other record may
+    /// join.
     pub is_alone: bool,
 }
 
 impl Want {
-    /// The start of a fetch's turn at a queue.
+    /// The demand of a fetch that begins to take records from a queue. Half of them may be retries.
     pub fn new(records: usize, has_records: bool) -> Want {
         Want { records, retries: records.div_ceil(2), has_records, ..Want::default() }
     }
@@ -95,13 +97,13 @@ pub enum Kind {
     Last,
     /// To deliver records for the first time, after their headers were examined.
     Fresh,
-    /// To deliver unread records without sorting them, unless one turns out to have a due time.
+    /// To deliver unread records without classifying them, unless one turns out to have a due time.
     New,
-    /// To sort unread records by priority, filter, due time and key.
+    /// To classify unread records by priority, filter, due time and key.
     Sift,
-    /// To sort a stretch of delayed records again, because some of them are due.
+    /// To classify the records of a delayed range again, because some of them are due.
     Wake,
-    /// To learn the keys of listed records.
+    /// To learn the keys of the records that an ordered queue already tracks.
     Keys,
 }
 
@@ -148,8 +150,8 @@ pub struct Counts {
     pub rejected: u64,
     /// Records whose locks ran out, or ended with their session.
     pub expired: u64,
-    /// Records that were finished after a rejection or too many deliveries. If the group has a
-    /// topic for dead letters, each has its letter.
+    /// Records that were finished after a rejection or too many deliveries. If the share group has
+    /// a topic for dead letters, each has its letter.
     pub dead: u64,
     /// Records that were deleted before they were finished.
     pub lost: u64,
@@ -184,12 +186,12 @@ pub struct Oldest {
 pub struct Live {
     pub(super) number: u64,
     pub(super) lanes: Vec<PriorityLane>,
-    /// Each lane's first unread offset, as the journal will have it once all changes so far are
-    /// applied.
+    /// Each priority level's first unread offset, as the journal will have it once all changes so
+    /// far are applied.
     stored_next: Vec<i64>,
-    /// How many records had died before this leader took over.
+    /// How many records were rejected or delivered too often before this leader took over.
     dead_before: u64,
-    /// How many of the records that have died under this leader are counted in the journal.
+    /// How much of `counts.dead` is already recorded in the journal.
     stored_dead: u64,
     pub(super) locks: Ranges<Lock>,
     /// No lock ends before this time.
@@ -207,10 +209,11 @@ pub struct Live {
     pub oldest: Option<Oldest>,
     /// The unread records before this offset are known to be due.
     pub screened_until: i64,
-    /// Whether this leader has seen a record that wasn't due yet. From then on it sorts all.
+    /// Whether this leader has seen a record that wasn't due yet. From then on it classifies all
+    /// records before it delivers them.
     pub has_met_due_times: bool,
     /// The offset before which retention would have deleted all records at its last check, if it
-    /// waited for no queue.
+    /// didn't wait for queues to finish them.
     pub expired_until: i64,
 }
 
@@ -253,7 +256,7 @@ impl Live {
         edits
     }
 
-    /// How many records were rejected or given up since the queue began.
+    /// How many records were rejected or delivered too often since the queue began.
     pub(super) fn dead(&self) -> u64 {
         self.dead_before + self.counts.dead
     }
@@ -369,7 +372,8 @@ impl Live {
         step.number == self.number && self.lanes[step.lane].chains.as_deref().is_none_or(fits)
     }
 
-    /// Notes that the batch at an offset is too young for the delay.
+    /// Notes that the batch at an offset is newer than the queue's delay allows, and so can't be
+    /// delivered yet.
     pub fn hold(&mut self, step: &Step, offset: i64, timestamp: i64) {
         let lane = &mut self.lanes[step.lane];
         if lane.next >= offset {
@@ -377,7 +381,7 @@ impl Live {
         }
     }
 
-    /// How many of these offsets are available for a step that delivers.
+    /// How many of these offsets the planned read `step` could still deliver.
     pub fn available(&mut self, step: &Step, offsets: Range<i64>) -> usize {
         let lane = &mut self.lanes[step.lane];
         (match lane.source(step.kind) {
@@ -386,7 +390,8 @@ impl Live {
         }) as usize
     }
 
-    /// Finishes the available ones of these offsets, which have no record for the share group.
+    /// Finishes those of these offsets that `step` could deliver. The caller has found that they
+    /// have no record for the share group.
     pub fn skip(&mut self, step: &Step, offsets: Range<i64>) {
         let lane = &mut self.lanes[step.lane];
         if offsets.is_empty() {
@@ -472,7 +477,7 @@ impl Live {
     }
 }
 
-/// The next read in one lane.
+/// The next read in one priority level.
 struct Turn {
     kind: Kind,
     offsets: Range<i64>,
@@ -480,8 +485,8 @@ struct Turn {
     records: usize,
 }
 
-/// Chooses a lane's next read among retries, final attempts and new records. At most `records`
-/// may be acquired from it.
+/// Chooses a priority level's next read among retries, final attempts and new records. At most
+/// `records` may be acquired from it.
 fn next_turn(
     lane: &mut PriorityLane,
     env: &Env<'_>,

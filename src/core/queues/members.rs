@@ -1,10 +1,11 @@
 //! The members of share groups. They are only in their coordinator's memory, and join again when
 //! there is a new coordinator. Their locks don't depend on the coordinator.
 //!
-//! Assignments are computed and not kept, because it costs nothing to move a partition. Each member
-//! gets all partitions, so that no record waits beside an idle one. But a fetch costs time for each
-//! of its partitions. So many members of a large topic form t teams: the i-th to join gets each
-//! partition p with p mod t = i mod t.
+//! Assignments are computed at each heartbeat, because it costs nothing to give a partition to
+//! another member. Normally each member gets all partitions, so that no record waits while a member
+//! is idle. But a fetch costs time for each of its partitions. So if a large topic has many
+//! members, they form t teams: the i-th member to join gets each partition p with p mod t = i mod
+//! t.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +16,7 @@ use hutong_protocol::limits::{
 use hutong_protocol::model::ids::TopicId;
 use hutong_protocol::model::time::Time;
 
-/// Members are searched for silent ones at most this often.
+/// The members are checked for expired sessions at most this often.
 const EXPIRY_INTERVAL_MS: u32 = 500;
 
 /// A member's partitions of one topic.
@@ -56,7 +57,7 @@ pub struct Member {
 /// A share group that has members.
 #[derive(Debug, Default)]
 pub struct Group {
-    /// The group's epoch, which rises whenever a member's assignment changes.
+    /// The share group's epoch, which rises whenever a member's assignment changes.
     pub epoch: i32,
     pub members: BTreeMap<String, Member>,
     /// For each topic, the numbers of the members that read it, in ascending order.
@@ -86,8 +87,8 @@ pub struct CoordinatorStart {
 /// The members of all share groups of one coordinator.
 #[derive(Debug)]
 pub struct Members {
-    /// When the coordinator began. A group that is older may have members that the coordinator
-    /// hasn't heard of yet.
+    /// When the coordinator began. A share group that is older may have members that the
+    /// coordinator hasn't heard of yet.
     pub since: CoordinatorStart,
     groups: BTreeMap<String, Group>,
     joined: u64,
@@ -101,18 +102,18 @@ impl Members {
         Members { since, groups: BTreeMap::new(), joined: 0, size: 0, next_expiry: Time::NEVER }
     }
 
-    /// A group, if it has members.
+    /// A share group, if it has members.
     pub fn group(&self, id: &str) -> Option<&Group> {
         self.groups.get(id)
     }
 
-    /// The ids of the groups that have members.
+    /// The ids of the share groups that have members.
     pub(crate) fn ids(&self) -> impl Iterator<Item = &str> {
         self.groups.keys().map(String::as_str)
     }
 
-    /// Takes a heartbeat. `find` returns the id and size of a topic that the group has subscribed
-    /// to. Returns the member, and whether it must be told its assignment.
+    /// Takes a heartbeat. `find` returns the id and size of a topic that the share group has
+    /// subscribed to. Returns the member, and whether it must be told its assignment.
     ///
     /// # Errors
     /// Kafka's error code and a message, if the member is unknown or fenced, or there are too many
@@ -185,7 +186,7 @@ impl Members {
         }
     }
 
-    /// Removes a member. Returns whether the group had it.
+    /// Removes a member. Returns whether the share group had it.
     pub(crate) fn leave(&mut self, id: &str, member: &str) -> bool {
         let Some(group) = self.groups.get_mut(id) else { return false };
         let Some(member) = group.members.remove(member) else { return false };

@@ -44,7 +44,8 @@ impl Message {
                 });
             }
             Message::Answer { request, queues } => {
-                // Queues only report held records once all nodes can read the longer state.
+                // The longer encoding, with `QueueState::held`, is only used if a queue has such
+                // records. Queues only report them once all nodes can read that encoding.
                 let mut states = queues.iter().filter_map(|(_, state)| state.as_ref());
                 let with_held = states.any(|state| state.held > 0);
                 out.push(if with_held { 4 } else { 3 });

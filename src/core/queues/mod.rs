@@ -1,23 +1,25 @@
-//! Queues. A *queue* is one share group's state in one partition, and only lists what is
-//! unfinished. It names offsets and never positions, so it pins no journal.
+//! Queues, which implement Kafka's share groups. A *queue* is one share group's state in one
+//! partition, and only lists the unfinished records. It names offsets and never positions, so it
+//! doesn't keep the journal from being trimmed.
 //!
-//! A queue has a *lane* for each priority. Whatever lies before a lane's `next` is finished, unless
-//! it is in a *span* or a *stretch*. A span *lists* records that wait for a delivery or a dead
-//! letter, or that a consumer holds. A stretch only sums up delayed records, which are read again
-//! when the earliest is due. A record is *dying* while it waits for its dead letter.
+//! A queue has one *priority level* for each priority. Every record before a level's `next` offset
+//! is finished, unless it is in one of two kinds of ranges. An *offset range* (`Span`) *lists*
+//! records that wait for a delivery or a dead letter, or that a consumer holds. A *delayed range*
+//! (`Stretch`) only sums up delayed records, which are read again when the earliest is due. A
+//! record is *dying* while it waits for its dead letter.
 //!
 //! - `ranges`: ranges of offsets, each with a value
 //! - `record`, `store`: the records in the journal, and their result on every replica
 //! - `leader`: the queues that a Raft group's leader works on, and its decisions
-//! - `live`, `lane`: one such queue with its locks, and what it delivers next
-//! - `retries`, `chains`: whose turn it is among failed records, and among those of one key
+//! - `live`, `lane`: one such queue with its locks, and the records that it delivers next
+//! - `retries`, `chains`: the order of delivery among failed records, and among those of one key
 //! - `census`, `jobs`: count records for operators, and list them
 //! - `acknowledge`: the ends of deliveries
-//! - `sift`: sorts records by priority, filter and due time
+//! - `sift`: classifies records by priority, filter and due time
 //! - `letters`: dead letters
-//! - `image`: a queue on its way to another cluster
+//! - `image`: a queue's state snapshot, which a mirror copies to another cluster
 //! - `members`: the members of share groups, and their partitions
-//! - `message`: the question for a queue's state, from a coordinator to a partition's leader
+//! - `message`: the request for a queue's state, from a coordinator to a partition's leader
 
 mod acknowledge;
 mod census;

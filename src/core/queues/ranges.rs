@@ -8,8 +8,8 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-/// Listed records that are at most this many offsets apart are fetched by one read, together with
-/// the records between them.
+/// Ranges that are at most this many offsets apart are fetched by one read, together with the
+/// records between them.
 const NEAR_OFFSETS: i64 = 64;
 
 /// A vector of ranges is split in two once it has this many.
@@ -121,7 +121,7 @@ impl<T: Copy + PartialEq> Ranges<T> {
     }
 
     /// Removes and returns the first part of a range that lies within `wanted`. Moves the start of
-    /// `wanted` behind that part.
+    /// `wanted` past that part.
     pub fn pop(&mut self, wanted: &mut Range<i64>) -> Option<(Range<i64>, T)> {
         if wanted.is_empty() || self.count == 0 {
             return None;
@@ -178,8 +178,8 @@ impl<T: Copy + PartialEq> Ranges<T> {
         }
     }
 
-    /// Locates the first range that ends behind an offset. If there is none, the result points
-    /// behind the last vector of ranges.
+    /// Locates the first range that ends after an offset. If there is none, the result points past
+    /// the last vector of ranges.
     fn find(&self, offset: i64) -> RangeIndex {
         let is_before = |(range, _): &(Range<i64>, T)| range.end <= offset;
         let chunk = self.chunks.partition_point(|ranges| ranges.last().is_some_and(is_before));
@@ -204,7 +204,7 @@ impl<T: Copy + PartialEq> Ranges<T> {
         self.count -= 1;
         self.chunks[chunk].remove(at);
         let left = self.chunks[chunk].len();
-        // Chunks that are nearly empty would waste memory.
+        // Drop an empty chunk, and merge a small one into its predecessor, to save memory.
         if left == 0 {
             self.chunks.remove(chunk);
         } else if chunk > 0 && self.chunks[chunk - 1].len() + left <= CHUNK_MAX / 2 {

@@ -1,4 +1,5 @@
-//! The records about queues, and their bytes. `docs/dev/journal-format.md` has the drawing.
+//! The journal records about queues, and their encoding. `docs/dev/journal-format.md` has the
+//! drawing.
 
 use std::ops::Range;
 
@@ -26,7 +27,7 @@ pub enum Cause {
 /// differs from 0, which means that a consumer may still hold the records.
 pub const GIVEN_BACK: i64 = 1;
 
-/// The state of the records of a span.
+/// The state that all records of one offset range share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Span {
     /// The records may be delivered from the time `due` on, in milliseconds since 1970. Locks
@@ -36,13 +37,13 @@ pub enum Span {
     Dying { deliveries: u16, cause: Cause },
 }
 
-/// A summary of the delayed records from some offset up to `end`. The records in that range that
-/// are due after `floor` still wait.
+/// A delayed range: a summary of the delayed records from some offset up to `end`. The records in
+/// that range that are due after `floor` still wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stretch {
     pub end: i64,
-    /// Records due by this time were already taken out of the stretch of delayed records. The time
-    /// never falls, even if the clock does.
+    /// Records due by this time were already taken out of the delayed range. The time never falls,
+    /// even if the clock does.
     pub floor: i64,
     /// When the earliest waiting record is due, in milliseconds since 1970.
     pub wake: i64,
@@ -55,17 +56,18 @@ pub struct Stretch {
 /// One step in a change of a queue's state for one priority.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Edit {
-    /// Moves the first offset that was never read.
+    /// Sets the first offset that was never read.
     Next(i64),
-    /// These offsets get a state, or are finished.
+    /// Sets the state of these offsets. `None` marks them as finished.
     Span(Range<i64>, Option<Span>),
-    /// The stretch that begins at this offset is replaced or removed.
+    /// The delayed range that begins at this offset is replaced or removed.
     Stretch(i64, Option<Stretch>),
-    /// So many records of all priorities were rejected or given up since the queue began.
+    /// Sets how many records, of all priorities, were rejected or delivered too often since the
+    /// queue began.
     Dead(u64),
 }
 
-/// A queue's memory of the last state that a mirror has given it.
+/// Identifies the last state that a mirror has imported into a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Copied {
     /// The fingerprint that the mirrored state had in the source cluster.
@@ -77,7 +79,7 @@ pub struct Copied {
     pub has_run: bool,
 }
 
-/// A record about a queue. To apply one, no clock, setting or catalog is needed.
+/// A journal record about a queue. To apply one, no clock, setting or catalog is needed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Record {
     /// The queue begins at an offset, and forgets all its records. `number` is the catalog version
@@ -85,7 +87,7 @@ pub enum Record {
     Begin { id: QueueId, number: u64, lanes: u8, offset: i64 },
     /// The queue is deleted.
     Drop(QueueId),
-    /// Edits that belong together, each with its lane.
+    /// Edits that belong together, each with its priority level.
     Change(QueueId, Vec<(u8, Edit)>),
     /// Marks the queue's state so far as imported by a mirror.
     Copied(QueueId, Copied),

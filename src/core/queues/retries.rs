@@ -1,8 +1,9 @@
-//! The due records of a lane that were delivered before, and whose turn it is among them.
+//! The due records of a priority level that were delivered before, and the order in which they are
+//! retried.
 //!
-//! Retries go in rounds, so that records that keep failing hold up no others. A record's final
-//! attempt comes alone, or one bad record would take its whole batch along. Only if final attempts
-//! pile up do more and more of them share a fetch.
+//! Retries go round-robin, so that records that keep failing hold up no others. A record's final
+//! attempt is delivered alone, or one bad record would make all records of its fetch fail for good.
+//! Only if final attempts pile up do more and more of them share a fetch.
 
 use std::ops::Range;
 
@@ -59,8 +60,8 @@ impl Retries {
 
     /// Adds records that became due at a time.
     pub fn put(&mut self, offsets: Range<i64>, deliveries: u16, due: i64) {
-        // Under a limit of two deliveries, final attempts aren't set apart, since every retry would
-        // then come alone.
+        // With a limit of two deliveries or fewer, final attempts aren't set apart, since every
+        // retry would then be delivered alone.
         if self.limit > 2 && u32::from(deliveries) + 1 >= self.limit {
             if self.last.count() == 0 {
                 self.pile = Pile { since: due, ..Pile::default() };
@@ -79,7 +80,7 @@ impl Retries {
         [self.again.take(offsets.clone()), self.last.take(offsets)].concat()
     }
 
-    /// Sorts the records anew if the limit of deliveries has changed.
+    /// Divides the records anew between `again` and `last`, if the limit of deliveries has changed.
     pub fn follow(&mut self, limit: u32, now: i64) {
         if std::mem::replace(&mut self.limit, limit) != limit {
             for (offsets, deliveries) in self.take(0..i64::MAX) {

@@ -1,12 +1,14 @@
-//! *Sifts* records, that is, sorts them by their headers: by priority, by the group's filter, and
-//! by their due times.
+//! Classifies records by their headers: by priority, by the share group's filter, and by their due
+//! times.
 //!
-//! The log is the store of delayed records. Those that are due within a second become spans. The
-//! others are only summed up in a stretch, which is sifted again when its earliest record is due. A
-//! stretch's *floor* is the due time up to which its records were taken out. This is exact because
-//! a due time follows from a record's bytes alone, and a floor never falls.
+//! Delayed records stay in the partition's log, and aren't copied. Those that are due within a
+//! second are tracked one by one. The others are only summed up in a delayed range, which is
+//! classified again when its earliest record is due. A delayed range's `floor` is the due time up
+//! to which its records were taken out. This is exact because a due time follows from a record's
+//! bytes alone, and `floor` never falls.
 //!
-//! An ordered queue makes no stretches: a delayed record holds up the later ones of its key.
+//! An ordered queue makes no delayed ranges: it tracks each delayed record, since that record holds
+//! up the later ones of its key.
 
 use std::ops::Range;
 
@@ -21,27 +23,28 @@ use hutong_protocol::limits::{
     PRODUCE_DECOMPRESSED_BYTES_MAX, QueueBounds, TURN_DECOMPRESSED_BYTES,
 };
 
-/// Records that are due within this time are listed one by one. So a stretch of delayed records is
-/// read at most once a second.
+/// Records that are due within this time are tracked one by one. So a delayed range is read at most
+/// once a second.
 const HORIZON_MS: i64 = 1_000;
 
-/// The more stretches a lane has, the larger it makes new ones. Each size is twice the one before.
+/// How many sizes of delayed ranges there are, each twice the one before. The more delayed ranges a
+/// priority level has, the larger it makes new ones.
 const STRETCH_SIZES: usize = 5;
 
-/// Tells which records belong to one lane, or to one stretch of it. Sifting and counting both
-/// use it, so that they agree.
+/// Tells which records belong to one priority level, or to one delayed range of it. Classifying and
+/// counting both use it, so that they agree.
 #[derive(Clone, Copy)]
 pub(super) struct Selection {
     pub lane: usize,
     pub highest_lane: usize,
-    /// Set when a stretch is read again. Its records due by this time were already taken.
+    /// Set when a delayed range is read again. Its records due by this time were already taken.
     pub floor: Option<i64>,
     pub has_due_times: bool,
 }
 
 impl Selection {
     /// The due time of a record in milliseconds since 1970, or 0 if it has none. `None` if the
-    /// record has another priority, or was already taken out of the stretch.
+    /// record has another priority, or was already taken out of the delayed range.
     #[inline]
     pub fn due_if_selected(&self, record: &Record<'_>) -> Option<i64> {
         if self.highest_lane > 0 && priority_of(record).min(self.highest_lane) != self.lane {
@@ -52,8 +55,7 @@ impl Selection {
     }
 }
 
-/// The records that were read and aren't due soon. They are only summed up, in a stretch of delayed
-/// records.
+/// The records that were read and aren't due soon. They are only summed up, in a delayed range.
 #[derive(Clone, Copy)]
 struct Waiting {
     first: i64,
@@ -62,31 +64,31 @@ struct Waiting {
     count: u32,
 }
 
-/// Sorts the records of one read into a lane, by their headers.
+/// Classifies the records of one read by their headers, and adds them to a priority level.
 struct Sieve<'a> {
     lane: &'a mut PriorityLane,
     rules: &'a Rules<'a>,
     bounds: QueueBounds,
     selection: Selection,
-    /// The offsets whose records are being sorted. Their end is lowered if the lane would track too
-    /// many records one by one.
+    /// The offsets whose records are being classified. Their end is lowered if the priority level
+    /// would track too many records one by one.
     offsets: Range<i64>,
     now: i64,
-    /// Records that are due after this time go on waiting in a stretch of delayed records. Earlier
-    /// ones are tracked one by one.
+    /// Records that are due after this time go on waiting in a delayed range. Earlier ones are
+    /// tracked one by one.
     horizon: i64,
-    /// How many more records may be listed one by one.
+    /// How many more records may be tracked one by one.
     room: u64,
-    /// Consecutive offsets with one due time, which aren't added to the lane yet.
+    /// Consecutive offsets with one due time, which aren't added to the priority level yet.
     run: Option<(Range<i64>, i64)>,
     waiting: Option<Waiting>,
-    /// How many of the lane's records this sorting has met, whether they are due or not.
+    /// How many of the priority level's records were found so far, whether they are due or not.
     met: u32,
 }
 
 impl Live {
-    /// Sorts the records that were read for a step by their headers. `batches` has all records of
-    /// the `covered` offsets. Returns how many bytes were examined.
+    /// Classifies the records that were read for `step` by their headers. `batches` has all records
+    /// of the `covered` offsets. Returns how many bytes were examined.
     pub fn sift<'a>(
         &mut self,
         env: &Env<'_>,
@@ -102,27 +104,27 @@ impl Live {
         let soon = now.saturating_add(HORIZON_MS);
         let is_wake = step.kind == Kind::Wake;
         let start = if is_wake { step.offsets.start } else { lane.next };
-        // The stretch of delayed records that this sorting replaces or extends.
+        // The delayed range that this call replaces or extends.
         let old =
             if is_wake { lane.stretches.get_key_value(&start) } else { lane.growing(env, soon) };
         let old = old.map(|(first, stretch)| (*first, *stretch));
         let woken = if is_wake { old.map(|(_, stretch)| stretch) } else { None };
-        // Another fetch may have sorted these records during the read.
+        // Another fetch may have classified these records during the read.
         if !covered.contains(&start) || (is_wake && woken.is_none_or(|stretch| stretch.wake > now))
         {
             return 0;
         }
         let horizon = match old {
             Some((_, stretch)) if is_wake => stretch.floor.max(soon),
-            // Records due by a stretch's `floor` count as taken out of it. So when a stretch grows,
-            // its floor must stay below the due times of the records that wait in it.
+            // Records due by a delayed range's `floor` count as taken out of it. So when a delayed
+            // range grows, its floor must stay below the due times of the records that wait in it.
             Some((_, stretch)) => stretch.floor.max(soon.min(stretch.wake.saturating_sub(1))),
             None if env.rules.is_ordered => i64::MAX,
             None => soon,
         };
         lane.has_woken = is_wake;
-        // Sorting may exceed the limit on a lane's unfinished records by a quarter. Stopping right
-        // at the limit would split a stretch of delayed records each time that a record is
+        // Classifying may exceed the limit on a priority level's unfinished records by a quarter.
+        // Stopping right at the limit would split a delayed range each time that a record is
         // finished.
         let room = (env.bounds.unfinished / 4 * 5).saturating_sub(lane.unfinished());
         let mut sieve = Sieve {
@@ -162,7 +164,7 @@ impl Live {
 }
 
 impl Sieve<'_> {
-    /// Sorts the records of one batch. Returns how many bytes were examined.
+    /// Classifies the records of one batch. Returns how many bytes were examined.
     fn batch(&mut self, batch: &[u8], header: &BatchHeader) -> u64 {
         let (bytes, rest) = each_record(batch, header, |record| self.record(record));
         let rest = rest.start.max(self.offsets.start)..rest.end.min(self.offsets.end);
@@ -213,8 +215,8 @@ impl Sieve<'_> {
         }
     }
 
-    /// Ends the sorting: replaces or extends the `old` stretch of delayed records. The sorted
-    /// batches had this many `bytes`.
+    /// Ends the classification: replaces or extends the `old` delayed range. `bytes` is the size of
+    /// the classified batches.
     fn finish(mut self, old: Option<(i64, Stretch)>, bytes: u32) {
         self.end_run();
         let (end, floor, lane) = (self.offsets.end, self.horizon, self.lane);
@@ -246,10 +248,10 @@ impl Sieve<'_> {
 }
 
 impl PriorityLane {
-    /// The last stretch of delayed records, if it may be extended by the unread records.
+    /// The last delayed range, if it may be extended by the unread records.
     fn growing(&self, env: &Env<'_>, soon: i64) -> Option<(&i64, &Stretch)> {
-        // A small stretch is cheap to read again. So a stretch that is due soon is only extended if
-        // the lane already has many.
+        // A small delayed range is cheap to read again. So a delayed range that is due soon is only
+        // extended if the priority level already has many.
         let has_many = self.stretches.len() > env.bounds.stretches / 16;
         let makes_any = env.rules.has_due_times && !env.rules.is_ordered;
         let last = self.stretches.last_key_value();
@@ -258,8 +260,8 @@ impl PriorityLane {
         })
     }
 
-    /// Reads the keys of listed records, and links the records by key. Returns how many bytes were
-    /// examined.
+    /// Reads the keys of the records that are tracked one by one, and links the records by key.
+    /// Returns how many bytes were examined.
     fn read_keys<'a>(
         &mut self,
         mut covered: Range<i64>,
@@ -295,8 +297,8 @@ impl PriorityLane {
                 self.on_due(offsets, deliveries, self.now);
             }
         }
-        // Listed records that compaction has removed are finished. A later leader may still have
-        // them, and would deliver them out of order.
+        // Finish the tracked records that compaction has removed on this node. A later leader may
+        // still have them, and would deliver them out of order.
         if gone.count() > 0 {
             self.finish(&gone);
         }
@@ -305,7 +307,7 @@ impl PriorityLane {
 }
 
 impl Rules<'_> {
-    /// Whether the group's filter lets a record through.
+    /// Whether the share group's filter lets a record through.
     pub(super) fn passes(&self, record: &Record<'_>) -> bool {
         self.filter.is_none_or(|filter| passes(record, filter))
     }

@@ -17,7 +17,8 @@ pub struct Queue {
     pub(super) lanes: Vec<StoredLane>,
     /// Set if a mirror has given the queue its state. It outlasts a reset of the queue.
     pub copied: Option<Copied>,
-    /// How many records were rejected or given up. It is only stored from level 6 on.
+    /// How many records were rejected or delivered too often. It is only stored from feature level
+    /// 6 on.
     pub(super) dead: u64,
 }
 
@@ -28,7 +29,8 @@ pub(super) struct StoredLane {
     pub stretches: BTreeMap<i64, Stretch>,
 }
 
-/// The number of spans and stretches that queues keep, which decides how much memory they take.
+/// The number of offset ranges and delayed ranges that queues keep, which decides how much memory
+/// they take.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Footprint {
     pub spans: usize,
@@ -39,7 +41,7 @@ pub struct Footprint {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Store {
     queues: BTreeMap<QueueId, Queue>,
-    /// How many spans and stretches all queues have together.
+    /// How many offset ranges and delayed ranges all queues have together.
     places: Footprint,
 }
 
@@ -64,7 +66,7 @@ impl Queue {
         (unseen + self.listed()).min(end - self.start()).max(0)
     }
 
-    /// How many unfinished records the queue lists or sums up as delayed.
+    /// How many unfinished records the queue has in offset ranges and delayed ranges.
     pub(super) fn listed(&self) -> i64 {
         let listed = self.lanes.iter().map(|lane| {
             let delayed: u64 =
@@ -174,7 +176,7 @@ impl Store {
         self.apply_all(records)
     }
 
-    /// How many spans all queues have together, and how many stretches.
+    /// How many offset ranges all queues have together, and how many delayed ranges.
     pub(crate) fn places(&self) -> Footprint {
         self.places
     }
@@ -219,8 +221,9 @@ impl Store {
         self.get(id).map_or(Footprint::default(), Queue::places)
     }
 
-    /// Fits the queues to a catalog of this version, which has lost its later commands. Otherwise a
-    /// new subscription could get the key of a lost one, and inherit its queues.
+    /// Fits the queues to a catalog that has lost all commands after `version`: drops the queues of
+    /// later subscriptions. Otherwise a new subscription could get the key of a lost one, and
+    /// inherit its queues.
     pub(crate) fn go_back_to(&mut self, version: u64) {
         let lost = self.iter().map(|(id, _)| id).filter(|id| id.subscription > version);
         for id in lost.collect::<Vec<_>>() {

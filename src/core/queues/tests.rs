@@ -42,12 +42,14 @@ const RULES: Rules<'static> = Rules {
 enum Action {
     /// A batch of records, each with its delay and its priority, which is also its key.
     Produce(Vec<(i64, usize)>),
-    /// A consumer asks for so many records. A read ends after so many batches.
+    /// A fetch, as its consumer, the number of records that it asks for, and the most batches in
+    /// one read.
     Fetch(u64, usize, usize),
     /// A consumer accepts or releases each of its records, depending on one bit of this number.
     Judge(u64, u32),
     Disconnect(u64),
-    /// Both clocks move, or only the time of day goes back.
+    /// Moves both clocks forward by this many milliseconds. A negative value only sets the time of
+    /// day back.
     Wait(i64),
     DeleteRecords(i64),
     NewLeader,
@@ -260,7 +262,8 @@ impl World {
         }
     }
 
-    /// The store lists no finished record, and has the count of each one that was delivered.
+    /// Checks that the store lists no finished record, and has the number of deliveries of each
+    /// delivered one.
     fn check_store(&mut self) {
         self.with(|_, _, _| ());
         let spans = self.store.get(ID).unwrap().lanes.iter().flat_map(|lane| lane.spans.iter());
