@@ -1,11 +1,13 @@
-//! The vote of a member that has given up its log for a snapshot, and has no Raft meanwhile.
+//! Lets a member vote while it installs a snapshot. It has discarded its log, and runs no Raft
+//! meanwhile.
 //!
 //! Without this vote, a group that has lost one member would have no leader after a restart of the
-//! node that sends the snapshot. A candidate must know that all entries of the snapshot are
-//! committed. So it has them, and would get the member's vote if the snapshot were complete.
+//! node that sends the snapshot. The member only votes for a candidate that knows all entries of
+//! the snapshot to be committed. Such a candidate has these entries, and would also get the vote if
+//! the snapshot were complete.
 //!
 //! After a crash, a candidate may have these entries, and not know that they are committed. The
-//! member's refusal tells it.
+//! member's refusal then tells it that they are.
 
 use raft::eraftpb::{Message, MessageType};
 
@@ -14,16 +16,18 @@ use crate::replica::{ELECTION_TICKS, Incoming, Outgoing, Vote, node_of};
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::position::{Chain, LogIndex, Term};
 
-/// The members that have their logs get this long to elect a leader by themselves. Only they know
-/// the entries that were acknowledged from memory.
+/// How many ticks without a leader pass before a member that installs a snapshot votes. The members
+/// that have their logs should elect a leader by themselves first, since only they know the entries
+/// that were acknowledged from memory.
 const LEADERLESS_TICKS: usize = 10 * ELECTION_TICKS;
 
-/// The last entry of the snapshot for which a member has given up its journal. The member has
-/// discarded no later entry that anyone may rely on.
+/// The last entry of the snapshot for which a member has discarded its journal. The discarded
+/// journal had no later entry that anyone may rely on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct GivenUp {
     pub index: LogIndex,
-    /// The entry's term. `None` after a start from a marker file without it.
+    /// The entry's term. `None` after a restart, if the snapshot's in-progress file doesn't record
+    /// it.
     pub term: Option<Term>,
 }
 
@@ -37,7 +41,7 @@ impl GivenUp {
 /// runs no Raft. They decide whether it answers a request for a vote.
 #[derive(Debug, Default)]
 pub(crate) struct Ballot {
-    /// The latest leader that was heard. It may not serve yet.
+    /// The latest leader whose heartbeat has arrived. It may not serve requests yet.
     pub leader: Option<HeardLeader>,
     leaderless_ticks: usize,
 }
@@ -54,7 +58,8 @@ impl Ballot {
         self.leaderless_ticks += 1;
     }
 
-    /// Notes a leader's heartbeat. Returns whether it ends a long time without one.
+    /// Notes a leader's heartbeat. Returns whether it is the first one after at least
+    /// `LEADERLESS_TICKS`.
     pub(crate) fn hear(&mut self, incoming: &Incoming) -> bool {
         let Message { msg_type, from, term, .. } = incoming.message;
         if msg_type != MessageType::MsgHeartbeat || !has_valid_numbers(&incoming.message) {

@@ -1,6 +1,6 @@
 //! Checks the messages of other members before Raft sees them.
 //!
-//! Raft assumes that a member still has everything it acknowledged, that a leader has everything
+//! raft-rs assumes that a member still has everything it acknowledged, that a leader has everything
 //! that is committed, and that messages are valid. If that isn't so, it ends the process or relies
 //! on entries that don't exist. A data directory that was replaced by an older copy of itself
 //! breaks the first two assumptions. So they are checked here, and a violation becomes a
@@ -17,7 +17,7 @@ use hutong_protocol::model::position::{LogIndex, Term};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LostEntries {
     /// This member has told its leader that it has all entries up to `acknowledged`, but its log
-    /// ends with `last`, or has other entries behind that.
+    /// ends with `last`, or has other entries after that.
     Lost { leader: NodeId, acknowledged: LogIndex, last: LogIndex },
     /// The leader has a different entry at `index` than this member. Here that entry is committed,
     /// like all others up to `committed`.
@@ -34,14 +34,16 @@ impl Replica {
         let log = &self.raw.raft.raft_log;
         let is_persisted = log.persisted == log.last_index();
         match message.msg_type {
-            // Snapshots are sent in another way, and only the leader itself hands over its lead.
+            // Snapshots are sent outside of Raft, and only the leader itself begins a transfer of
+            // leadership.
             MessageType::MsgSnapshot | MessageType::MsgTransferLeader => false,
             MessageType::MsgAppend => is_in_order(message),
-            // The response refers to entries that this leader has sent.
+            // A response can only refer to entries that this leader has.
             MessageType::MsgAppendResponse if self.is_leader() && term == self.term().0 => {
                 index.max(reject_hint) <= log.last_index()
             }
-            // This member only asked for votes when its whole log was on disk.
+            // A member only asks for votes when its whole log is on disk, so no real response can
+            // arrive otherwise.
             MessageType::MsgRequestVoteResponse => is_persisted,
             // The only voter wins at once, and raft-rs then requires that its whole log is on disk.
             MessageType::MsgTimeoutNow => is_persisted || !self.is_alone(),
@@ -49,7 +51,7 @@ impl Replica {
         }
     }
 
-    /// Finds the proof in a leader's message that one of the two members lacks entries that it
+    /// Looks in a leader's message for proof that the leader or this member lacks entries that it
     /// should have. A message of an earlier term proves nothing, since its sender no longer leads.
     pub(super) fn trouble_in(&self, message: &Message) -> Option<LostEntries> {
         let term = self.term().0;
@@ -94,11 +96,11 @@ impl Replica {
     /// leader's.
     ///
     /// A heartbeat's commit index comes without a term. If the follower's disk has lost a write, a
-    /// restart may have brought back an entry at that index that was cut off before. That can't be
-    /// so if the follower's log ends in the leader's term. Otherwise the follower only believes a
-    /// commit index that comes with a term. An idle leader sends none, so the follower asks it for
-    /// a pre-vote in the leader's own term. That changes nothing at the leader, whose refusal names
-    /// the index and term of its last committed entry.
+    /// restart may have brought back an entry at that index that had been truncated. This is
+    /// impossible if the follower's log ends in the leader's term. Otherwise the follower only
+    /// believes a commit index that comes with a term. An idle leader sends none, so the follower
+    /// asks it for a pre-vote in the leader's own term. That changes nothing at the leader, whose
+    /// refusal names the index and term of its last committed entry.
     pub(super) fn doubt_commit(&mut self, heartbeat: &mut Message) {
         let (log, term) = (&self.raw.raft.raft_log, heartbeat.term);
         if heartbeat.commit <= log.committed || log.last_term() == term || term < self.term().0 {
@@ -124,8 +126,8 @@ impl Replica {
         Some(LostEntries::Lost { leader, acknowledged: LogIndex(acknowledged), last: committed })
     }
 
-    /// If another member has committed this entry while this log has a different one there, returns
-    /// an entry of this log that proves it to that member.
+    /// Takes an entry that another member has committed. If this log lacks it, or has a different
+    /// one there, returns the index and term of an entry that shows the conflict to that member.
     pub(crate) fn contradiction(&self, index: LogIndex, term: Term) -> Option<(LogIndex, Term)> {
         let store = self.raw.store();
         let last = self.last_index();
@@ -139,7 +141,7 @@ impl Replica {
     }
 }
 
-/// Whether another member could send these terms and indexes at any time.
+/// Whether the terms and indexes of a message are within the range that any member could send.
 pub(super) fn has_valid_numbers(message: &Message) -> bool {
     let Message { term, log_term, index, commit, commit_term, reject_hint, .. } = *message;
     let numbers = [term, log_term, index, commit, commit_term, reject_hint];
@@ -289,7 +291,8 @@ mod tests {
         })
     }
 
-    /// Something that happens to a member: a message, or its disk catches up and its clock ticks.
+    /// An event for a member. It is either a message or, with `None`, the end of its disk writes
+    /// followed by this many ticks.
     fn any_event() -> impl Strategy<Value = (Option<Message>, usize)> {
         (prop::option::weighted(0.7, any_message()), 0..25usize)
     }

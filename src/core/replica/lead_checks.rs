@@ -1,17 +1,17 @@
-//! Lets a leader find out that it hasn't been replaced, by Raft's ReadIndex.
+//! Raft's read index protocol, by which a leader confirms that it hasn't been replaced.
 //!
-//! A *lead check* is a numbered heartbeat. It has passed once a majority has answered it in the
-//! leader's term. It needs no clock and no room on a disk.
+//! A *read index check* is a numbered heartbeat. It has passed once a majority has answered it in
+//! the leader's term. It needs no clock and no room on a disk.
 
 use raft::ReadState;
 
 use crate::replica::Replica;
 
-/// The number of a lead check. A check that passes stands for all earlier ones too.
+/// The number of a read index check. When a check passes, all earlier ones count as passed, too.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct LeadCheck(u64);
 
-/// The last lead checks that a replica has begun and passed.
+/// The last read index checks that a replica has begun and passed.
 #[derive(Debug, Default)]
 pub(super) struct LeadChecks {
     begun: LeadCheck,
@@ -28,7 +28,8 @@ impl LeadChecks {
 }
 
 impl Replica {
-    /// The first check that hasn't begun yet. The answers to earlier ones may already be old.
+    /// The first check that hasn't begun yet. A caller must wait for this one, since an earlier
+    /// check may have been answered before the caller's request arrived.
     pub(crate) fn next_lead_check(&self) -> LeadCheck {
         LeadCheck(self.lead_checks.begun.0 + 1)
     }

@@ -46,13 +46,14 @@ impl Descriptor {
     }
 }
 
-/// One entry of the log. An entry of Raft's own has no descriptor until the journal has placed it.
+/// One entry of the log. An entry that Raft has made itself has no descriptor until the journal has
+/// stored it.
 struct Stored {
     entry: Entry,
     descriptor: Option<Descriptor>,
 }
 
-/// The entries behind `base`, which are all in memory.
+/// Raft's log in memory: the descriptors of the entries after `base_index`.
 pub(crate) struct LogStore {
     hard_state: HardState,
     conf_state: ConfState,
@@ -69,7 +70,7 @@ pub(crate) struct LogStore {
 const TERMS_MAX: usize = 1024;
 
 impl LogStore {
-    /// A log that begins behind `base`.
+    /// A log that begins after the entry `base`.
     pub fn new(
         hard_state: HardState,
         conf_state: ConfState,
@@ -105,7 +106,7 @@ impl LogStore {
         self.hard_state = hard_state;
     }
 
-    /// Adds an entry from Raft. It replaces the entry at its index and all behind it.
+    /// Adds an entry from Raft. It replaces the entry at its index and all after it.
     pub fn append(&mut self, entry: Entry) {
         assert!(entry.index > self.base_index, "what is compacted is committed");
         assert!(entry.index <= self.last() + 1, "the log has no gap");
@@ -114,7 +115,7 @@ impl LogStore {
         self.entries.push_back(Stored { entry, descriptor });
     }
 
-    /// Sets the descriptor of an entry of Raft's own.
+    /// Sets the descriptor of an entry that Raft has made itself.
     pub fn place(&mut self, index: LogIndex, descriptor: Descriptor) {
         let at = (index.0 - self.base_index - 1) as usize;
         self.entries[at].descriptor = Some(descriptor);
@@ -125,7 +126,7 @@ impl LogStore {
         self.stored(index)?.descriptor
     }
 
-    /// Forgets the entries up to and with `index`.
+    /// Forgets the entries up to and including `index`.
     pub fn compact(&mut self, index: u64) {
         while self.base_index < index {
             let Some(first) = self.entries.pop_front() else { return };
@@ -160,9 +161,9 @@ impl LogStore {
 
     /// Whether the log is known to have had an entry of this term at this index, in memory or not.
     ///
-    /// Index and term identify an entry, since a term has only one leader. Entries that are older
-    /// than everything ever in memory are known only if they are of the oldest remembered term. The
-    /// leader of that term made both entries, and put this one before the other.
+    /// Index and term identify an entry, since a term has only one leader. An entry from before the
+    /// oldest remembered one is only known if it has the same term as that one. The leader of that
+    /// term then made both entries, so a log with the later one has also had the earlier one.
     pub(crate) fn has_had(&self, index: LogIndex, term: Term) -> bool {
         if index.0 > self.base_index {
             return self.term_at(index) == Some(term);
@@ -258,7 +259,8 @@ impl Storage for LogStore {
     }
 
     fn snapshot(&self, _request_index: u64, _to: u64) -> Result<Snapshot> {
-        // Only a leader asks for this, if a follower lags behind the log.
+        // A leader asks for this if a follower needs entries that are no longer in memory. The
+        // shard sends those entries or a snapshot itself, so Raft never gets one.
         Err(Error::Store(StorageError::SnapshotTemporarilyUnavailable))
     }
 }
@@ -273,7 +275,7 @@ pub(super) fn raft_entry(index: u64, term: Term, descriptor: &Descriptor) -> Ent
 mod tests {
     use super::*;
 
-    /// A log with one entry for each of these terms behind `base`. Each entry has one block.
+    /// A log with one entry for each of these terms after `base`. Each entry has one block.
     fn log(base: (u64, u64), terms: &[u64]) -> LogStore {
         let place = |number: usize| Descriptor {
             position: Position(4096 * (1 + number as u64)),
@@ -300,8 +302,8 @@ mod tests {
             }
             assert!(!log.has_had(LogIndex(17), Term(8)), "nothing is there yet");
             assert!(log.has_had(LogIndex(10), Term(3)) && !log.has_had(LogIndex(10), Term(2)));
-            // A member's entry of term 3 there comes from the same leader as this log's entries of
-            // term 3.
+            // Index 9 lies before the log's base. An entry of term 3 there comes from the same
+            // leader as the base entry, so this log must have had it.
             assert!(log.has_had(LogIndex(9), Term(3)));
             assert!(!log.has_had(LogIndex(9), Term(2)), "it may be or not");
         }

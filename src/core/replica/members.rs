@@ -1,11 +1,11 @@
-//! The members of a group, and how they change.
+//! The members of a group, and how they change: one at a time, as in Raft's single-server changes.
 //!
 //! A change is an entry in the group's journal with the new list of members. It takes effect on
 //! each member once it is committed. The new list differs from the old one in one member, so that
 //! any two majorities of them share a member (raft thesis, 4.1). The leader makes the next change
 //! only after it has applied this one.
 //!
-//! After a restart, a member no longer knows which of the changes behind its checkpoint were
+//! After a restart, a member no longer knows which of the changes after its checkpoint were
 //! committed. All but the last one were, since each was made after the one before had been applied.
 //! So the member begins with the last but one ([`Members::at_start`]). With an older list, two
 //! majorities might have no member in common.
@@ -65,7 +65,8 @@ impl Members {
         self.voters.contains(&node) || self.learners.contains(&node)
     }
 
-    /// Whether the group has exactly these different nodes as voters, and no learners.
+    /// Whether the group has exactly these nodes as voters, and no learners. `voters` must have no
+    /// repetitions.
     pub fn are(&self, voters: &[NodeId]) -> bool {
         self.learners.is_empty()
             && self.voters.len() == voters.len()
@@ -96,8 +97,9 @@ impl Members {
         }
     }
 
-    /// The next change towards `wanted` voters, for a group led by `own`. New members are added
-    /// before others leave. The leader never removes itself, since it hands over its lead first.
+    /// The next change towards the `wanted` voters, for a group led by `own`. New members are added
+    /// before others leave, and a learner is promoted once `has_all` says that it has caught up.
+    /// The leader never removes itself, since it transfers its leadership first.
     pub(crate) fn step_towards(
         &self,
         wanted: &[NodeId],
@@ -140,7 +142,7 @@ impl Members {
         }
     }
 
-    /// Reads the members at the front of `bytes`, and moves `bytes` behind them.
+    /// Reads the members at the front of `bytes`, and advances `bytes` past them.
     ///
     /// # Errors
     /// If there are none, or more than [`NODES_MAX`].
@@ -210,9 +212,10 @@ impl Replica {
             return;
         }
         let mut changes = self.members.differences(members);
-        // A new node begins from the group's first members. The group may have begun again with
-        // others, on the last node of its cluster. So a node that is no member takes any list, one
-        // change after the other. New voters come first, because Raft needs at least one.
+        // A new node starts with the list of members that the group was formed with. The group may
+        // since have been recovered with quite other members, from the last node of its cluster. So
+        // a node that is no member accepts any list, and gives it to Raft one change after the
+        // other. New voters come first, because Raft needs at least one.
         let at_once = if self.members.has(self.node) { changes.len().max(1) } else { 1 };
         changes.sort_by_key(|change| change.change_type != ConfChangeType::AddNode);
         self.members = members.clone();
@@ -222,10 +225,11 @@ impl Replica {
                 ConfChangeV2 { changes: changes.to_vec().into(), ..ConfChangeV2::default() };
             self.raw.apply_conf_change(&change).expect("one member was added or taken away");
         }
-        // A leader normally hands over before it is removed. But an entry of the leader before it
-        // may contain its own removal. Raft would let it continue to lead, and refuse its
-        // proposals. A candidate may also learn of such a change together with a vote. The others
-        // voted as members of an older list, and this node may no longer belong to the group.
+        // A leader normally transfers its leadership before it is removed. But its removal may be
+        // in an entry of the previous leader. Raft would let it continue to lead, and refuse its
+        // proposals, so it steps down. A candidate steps down, too: it may learn of such a change
+        // together with a vote. The others voted as members of an older list, and this node may no
+        // longer belong to the group.
         let is_out = self.is_leader() && !members.voters.contains(&self.node);
         let campaigns = [StateRole::PreCandidate, StateRole::Candidate];
         if is_out || campaigns.contains(&self.raw.raft.state) {
@@ -300,7 +304,7 @@ mod tests {
         assert_eq!(formed.clone().at_start(vec![], own), formed);
         assert_eq!(formed.clone().at_start(vec![first.clone()], own), formed);
         assert_eq!(formed.clone().at_start(vec![first.clone(), second.clone()], own), first);
-        // The checkpoint may already cover changes that lie behind it.
+        // The checkpoint may already include the changes that are found in the journal.
         assert_eq!(second.clone().at_start(vec![first.clone(), second.clone()], own), second);
 
         let alone = second.after(Step::Remove(NodeId(1)));

@@ -14,7 +14,7 @@ use hutong_protocol::limits::RAFT_NUMBER_MAX;
 use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::position::{Chain, LogIndex, Position, Term};
 
-/// A member that lacks no more entries than this will have them in a moment.
+/// A member that lacks at most this many entries counts as caught up.
 const NEARLY_ALL: u64 = 64;
 
 /// An entry that was read from the journal on disk, for a member that lacks it.
@@ -40,8 +40,9 @@ impl Outgoing {
         wire::encode(&self.message, &self.places, out);
     }
 
-    /// Whether the message may wait for a tick. That is so for the response to a heartbeat, unless
-    /// a lead check waits for it: a leader only counts who has responded once in ten ticks.
+    /// Whether the message may wait for the next tick. A heartbeat response may, since a leader
+    /// only checks its quorum once in ten ticks. The exception is one that a read index check waits
+    /// for.
     pub(crate) fn may_wait(&self) -> bool {
         self.message.msg_type == MessageType::MsgHeartbeatResponse
             && self.message.context.is_empty()
@@ -62,8 +63,8 @@ pub struct Incoming {
 }
 
 impl Incoming {
-    /// Reads the message at the front of `bytes`. Moves `bytes` behind it, to the entries that came
-    /// with it.
+    /// Reads the message at the front of `bytes`. Advances `bytes` past it, to the entries that
+    /// came with it.
     ///
     /// # Errors
     /// If there is no valid message.
@@ -81,7 +82,7 @@ impl Incoming {
     }
 
     /// Whether the message names the entry that the sender expects at the end of the receiver's
-    /// log. Such a message only makes sense after the one with that entry.
+    /// log. Such a message must be handled after the message that brings that entry.
     pub(crate) fn names_entry(&self) -> bool {
         self.message.msg_type == MessageType::MsgAppend
     }
@@ -103,8 +104,8 @@ impl Incoming {
 }
 
 impl Replica {
-    /// The next message for another member. If the journal hasn't placed all its entries yet, it
-    /// waits, and the messages behind it do, too.
+    /// The next message for another member. A message waits until all its entries have a position
+    /// in the journal, and the messages after it wait, too.
     pub(crate) fn poll_message(&mut self) -> Option<Outgoing> {
         loop {
             let message = self.outbox.front()?;
@@ -115,7 +116,8 @@ impl Replica {
                 return None;
             }
             let message = self.outbox.pop_front().expect("it was just seen");
-            // The entries were cut off or compacted meanwhile. Raft will send a newer message.
+            // If some entries were truncated or compacted meanwhile, the message is dropped. Raft
+            // will send a newer one.
             let stale = places.len() < message.entries.len();
             if !stale && let Some(to) = node_of(message.to) {
                 return Some(Outgoing { to, places, message });
@@ -162,9 +164,9 @@ impl Replica {
         Ok(())
     }
 
-    /// Whether this replica may vote for a candidate whose last entry has this term and index.
-    /// After a start it may not vote at first, and then only for a log as long as that of any
-    /// earlier candidate.
+    /// Whether this replica may vote for the candidate that has sent `request`. After a restart it
+    /// may not vote at first, and then only for a log as long as that of any candidate that asked
+    /// meanwhile.
     fn may_vote_for(&mut self, request: &Message) -> bool {
         let last = TermAndIndex { term: request.log_term, index: request.index };
         if self.silent > 0 {
@@ -182,7 +184,8 @@ impl Replica {
         }
     }
 
-    /// Stops leading. This replica becomes a candidate again only after all others had time to.
+    /// Stops leading. This replica becomes a candidate again only after all other members have had
+    /// the time to do so.
     pub fn give_way(&mut self) {
         self.aside = ASIDE_TICKS;
         self.step_down(self.term());
@@ -211,8 +214,8 @@ impl Replica {
     }
 
     /// The members that lack entries before `from`, if this replica leads. The value says whether
-    /// Raft has heard from the member since it last counted who is there. Raft counts once in each
-    /// election timeout, so a member that is there may briefly seem silent.
+    /// Raft has heard from the member since its last check of the quorum. Raft checks once in each
+    /// election timeout, so a healthy member may briefly seem silent.
     pub(crate) fn lagging(&self, from: LogIndex) -> BTreeMap<NodeId, bool> {
         if !self.is_leader() {
             return BTreeMap::new();
@@ -268,15 +271,15 @@ impl Replica {
         Some(Outgoing { to, places, message })
     }
 
-    /// Another node can't be reached, so messages to it may be lost.
+    /// Tells Raft that another node can't be reached, so that messages to it may have been lost.
     pub fn unreachable(&mut self, node: NodeId) {
         self.raw.report_unreachable(raft_id(node));
         self.after_call();
     }
 
-    /// Whether a member has nearly all entries, if this replica leads. This doesn't ask whether the
-    /// member was heard lately. Raft forgets that once in each election timeout, and a caller that
-    /// always asks just then would never find anybody.
+    /// Whether a member has nearly all entries, if this replica leads. This ignores whether the
+    /// member was heard lately. Raft resets that flag once in each election timeout, and a caller
+    /// that always asks right after the reset would never find such a member.
     pub fn has_all(&self, node: NodeId) -> bool {
         let last = self.raw.raft.raft_log.last_index();
         let progress = self.raw.raft.prs().get(raft_id(node));
@@ -288,12 +291,12 @@ impl Replica {
             })
     }
 
-    /// Whether the lead is being handed over.
+    /// Whether a transfer of the leadership is under way.
     pub(crate) fn is_transferring(&self) -> bool {
         self.raw.raft.lead_transferee.is_some()
     }
 
-    /// Hands the lead to another member as soon as that member has all entries.
+    /// Transfers the leadership to another member, as soon as that member has all entries.
     pub fn transfer(&mut self, to: NodeId) {
         self.raw.transfer_leader(raft_id(to));
         self.after_call();

@@ -1,9 +1,9 @@
 //! One Raft group over one journal.
 //!
-//! Consensus is the work of raft-rs, whose types stay within this module. Its log holds small
-//! descriptors (position, size, checksum). The bytes are in the journal, and one disk write stores
-//! them together with their header. An entry holds many requests, so the cost of Raft for a single
-//! request is negligible.
+//! The crate raft-rs implements the consensus, and its types stay within this module. Its log holds
+//! small descriptors (position, size, checksum). The entries' bytes are in the journal, and one
+//! disk write stores them together with their header. An entry holds many requests, so the cost of
+//! Raft for a single request is negligible.
 //!
 //! raft-rs leaves some rules to its user. They are kept in this way:
 //! - Raft isn't called between taking a `Ready` and handing it back. Both happen inside
@@ -15,16 +15,18 @@
 //! - Clients are answered by the commit index. The list of committed entries isn't used for that,
 //!   since this release of raft-rs only lists entries that are on the local disk.
 //! - A message that would break Raft's assumptions never reaches it (`guard`).
-//! - Its only randomness, the election timeout, is replaced after each call.
+//! - The only randomness in raft-rs, the election timeout, is replaced after each call.
 //!
-//! - `log_store`: the Raft log, as the crate reads it
-//! - `guard`: checks the messages of other members before the crate sees them
+//! The files of this module:
+//!
+//! - `log_store`: the Raft log, as raft-rs reads it
+//! - `guard`: checks the messages of other members before raft-rs sees them
 //! - `message`, `wire`: Raft's messages for other members, and their bytes
 //! - `members`: which nodes belong to the group, and how that changes
-//! - `lead_checks`: a leader finds out that it hasn't been replaced
+//! - `lead_checks`: read index checks, by which a leader confirms that it hasn't been replaced
 //! - `received`: up to where a majority has the log in memory
 //! - `vote`: the file with Raft's term and vote. It has two slots, which are written in turn
-//! - `ballot`: the vote of a member that waits for a snapshot
+//! - `ballot`: the vote of a member that is installing a snapshot
 //! - `status`: how far each member is, for metrics and tools
 
 use std::collections::{BTreeMap, VecDeque};
@@ -65,8 +67,9 @@ const ELECTION_TICKS: usize = 10;
 const SILENT_TICKS: usize = 2 * ELECTION_TICKS;
 const ASIDE_TICKS: usize = 2 * SILENT_TICKS;
 
-/// How long a replica whose data directory may have been lost waits for other nodes to say so. See
-/// `Replica::listening`. Running nodes connect to a node that was away at least once a second.
+/// How many ticks a replica without any Raft state waits for other nodes to report that its node
+/// has lost its data directory. See `Replica::listening`. Running nodes connect to a node that was
+/// away at least once a second.
 const LISTENING_TICKS: usize = 10 * ELECTION_TICKS;
 
 /// The state on disk from which a replica is made.
@@ -78,9 +81,10 @@ pub struct ReplicaStart {
     pub vote: Vote,
     /// The last entry that is applied and covered by the checkpoint.
     pub applied: Chain,
-    /// The entries that were recovered behind the checkpoint, in order.
+    /// The entries that were recovered after the checkpoint, in order.
     pub entries: Vec<(Term, Descriptor)>,
-    /// Whether other members may know this node by a data directory that was lost.
+    /// Whether this node may have lost an earlier data directory, which other members would
+    /// remember.
     pub may_be_lost: bool,
     pub seed: u64,
 }
@@ -93,7 +97,7 @@ pub enum Work {
     AppendEmpty { term: Term, index: LogIndex },
     /// Append an entry from the leader. Its bytes came with the message.
     Append { term: Term, index: LogIndex, place: Descriptor },
-    /// The leader's log differs from the entry `from` on. Cut the journal off at `to`.
+    /// The leader's log differs from the entry `from` on. Truncate the journal at `to`.
     Truncate { from: LogIndex, to: Position },
     /// Write this vote to disk before anything that follows takes effect.
     WriteVote(Vote),
@@ -110,7 +114,8 @@ pub struct Replica {
     votes_written: u64,
     flushed: Position,
     seed: u64,
-    /// The other members must be told at once when this entry, or an earlier one, is committed.
+    /// Until this entry is committed, each new commit index is sent to the other members at once,
+    /// and not with the next message.
     hurried: LogIndex,
     /// The term in which this leader tells its followers of each new commit index at once, and not
     /// with its next message.
@@ -126,15 +131,16 @@ pub struct Replica {
     /// has them must get the chance to lead first.
     silent: usize,
     /// For how many more ticks this replica doesn't become a candidate. After a restart this lasts
-    /// longer than `silent`. In between, every candidate asks for votes at least once more.
+    /// longer than `silent`, so that every other candidate asks for votes at least once more in
+    /// between.
     aside: usize,
-    /// For how many more ticks a replica neither votes nor becomes a candidate because its data
+    /// For how many more ticks a replica neither votes nor becomes a candidate, because its data
     /// directory may have been lost. Nodes that know of the lost directory must get the chance to
-    /// say so.
+    /// report it first.
     listening: usize,
-    /// Term and index of the last entry of the longest log among the candidates that asked during
-    /// the silent ticks. Candidates with a shorter log get no vote until this replica may become a
-    /// candidate itself.
+    /// The term and index of the last entry in the longest log among the candidates that asked for
+    /// a vote while `silent` ran. Candidates with a shorter log get no vote until this replica may
+    /// become a candidate itself.
     longest_asked: TermAndIndex,
     /// The term and commit index of the leader's last heartbeat whose commit index this follower
     /// ignored, since its own entries might differ. See `doubt_commit`.
@@ -153,7 +159,8 @@ struct TermAndIndex {
     index: u64,
 }
 
-/// A `Ready` whose writes are under way.
+/// A `Ready`, which is raft-rs's batch of state to persist and messages to send, whose writes are
+/// under way.
 struct Persisting {
     number: u64,
     /// The journal must be on disk up to this position before the `Ready` is persisted.
@@ -172,8 +179,9 @@ impl Replica {
     pub fn new(start: ReplicaStart) -> Replica {
         let Chain { index: applied, term: applied_term, end: applied_end, .. } = start.applied;
         let last_term = start.entries.last().map_or(applied_term, |(term, _)| *term);
-        // An entry may reach the disk before the vote of its term. Then the term is known and the
-        // vote isn't. The vote can't have gone to another node (raft thesis, 3.8).
+        // An entry may reach the disk before the vote file of its term. Then the term is known and
+        // the vote isn't. It is safe to start without one: a vote is only sent once it is on disk,
+        // so none can have gone to another node (Raft thesis, 3.8).
         let term = start.vote.term.0.max(last_term.0);
         let voted_for = if term == start.vote.term.0 { start.vote.voted_for } else { None };
         let vote = voted_for.map_or(0, raft_id);
@@ -248,7 +256,8 @@ impl Replica {
         self.listening > 0
     }
 
-    /// All other nodes were heard, and none knows this node by another data directory.
+    /// Ends the wait of `is_listening`: all other nodes were heard, and none knows this node with
+    /// another data directory.
     pub(crate) fn has_heard_all(&mut self) {
         self.listening = 0;
     }
@@ -287,12 +296,14 @@ impl Replica {
         self.after_call();
     }
 
-    /// Hurries all entries for the rest of this term, because consumers read from followers.
+    /// For the rest of this term, tells the followers of each new commit index at once, because
+    /// consumers read from followers.
     pub(crate) fn hurry_term(&mut self) {
         self.hurried_term = self.raw.raft.term;
     }
 
-    /// An entry of Raft's own was appended to the journal.
+    /// Reports where the journal has stored an entry that Raft has made itself
+    /// (`Work::AppendEmpty`).
     pub fn placed(&mut self, index: LogIndex, descriptor: Descriptor) {
         self.raw.mut_store().place(index, descriptor);
         let waiting =
@@ -310,7 +321,7 @@ impl Replica {
         self.report_persisted();
     }
 
-    /// A requested vote is on disk.
+    /// Reports that the oldest pending `Work::WriteVote` is on disk.
     pub(crate) fn on_vote_written(&mut self) {
         self.votes_written += 1;
         self.report_persisted();
@@ -350,8 +361,8 @@ impl Replica {
         }
         self.outbox.extend(ready.take_messages());
         for message in ready.take_persisted_messages() {
-            // This answer only confirms the term. It is sent early, so that a node with a slow disk
-            // doesn't seem dead.
+            // A heartbeat response only confirms the term. If that term is on disk, the response
+            // needn't wait for the journal, so that a node with a slow disk doesn't seem dead.
             let early = message.msg_type == MessageType::MsgHeartbeatResponse
                 && self.votes_written == self.vote_writes;
             if early {
@@ -387,8 +398,8 @@ impl Replica {
                 }
             }
             None => {
-                // The entry has no place yet. It isn't persisted until `placed` has said where it
-                // ends.
+                // Raft has made this entry itself, so it has no journal position yet. It isn't
+                // persisted until `placed` has said where it ends.
                 persisting.unplaced = Some(entry.index);
                 self.work.push_back(Work::AppendEmpty { term, index });
             }
@@ -396,8 +407,8 @@ impl Replica {
         self.raw.mut_store().append(entry);
     }
 
-    /// Entries behind a truncation will never be on disk, so the messages that would say so are
-    /// dropped.
+    /// Handles a truncation at `cut`. The entries after it will never be on disk, so the held
+    /// messages that would acknowledge them are dropped.
     fn give_up_behind(&mut self, cut: Position) {
         self.flushed = self.flushed.min(cut);
         for persisting in &mut self.persisting {
@@ -427,8 +438,9 @@ impl Replica {
         }
     }
 
-    /// raft-rs now and then draws a new election timeout from the system's random numbers. This
-    /// replaces it with one that depends only on the seed and the term.
+    /// Must follow each call into raft-rs, which now and then draws a new election timeout from the
+    /// system's random numbers. This replaces the timeout with one that depends only on the seed
+    /// and the term.
     fn after_call(&mut self) {
         let term = self.raw.raft.term;
         if self.drawn_for != term {
@@ -445,8 +457,8 @@ impl Replica {
         self.leaderships.note(self.is_leader().then_some(term));
     }
 
-    /// Raft no longer needs the entries up to `index`. They are applied, and members that lack them
-    /// get them in another way.
+    /// Drops the entries up to `index` from Raft's log in memory, as far as they are applied.
+    /// Members that lack them get them from the journal on disk, or by a snapshot.
     pub fn compact(&mut self, index: LogIndex) {
         let applied = self.raw.raft.raft_log.applied;
         self.raw.mut_store().compact(index.0.min(applied));

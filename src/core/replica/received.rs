@@ -1,9 +1,9 @@
-//! Keeps track of what a majority has in memory. Raft itself only counts what is on disk.
+//! Tracks up to where a majority has the log in memory. Raft itself only counts entries on disk.
 //!
-//! Redpanda calls this the majority of dirty offsets. It must never reach Raft as an append
-//! response. Entries in the memory of a majority survive the crash of any one node. Votes wait
-//! until they are on disk, and a member that has an entry in memory refuses its vote to candidates
-//! that lack it.
+//! Redpanda calls this the majority of dirty offsets. A report that entries are in memory must
+//! never reach Raft as an append response, or Raft would commit them. Entries in the memory of a
+//! majority survive the crash of any one node: votes wait until they are on disk, and a member that
+//! has an entry in memory refuses its vote to candidates that lack it.
 
 use raft::ProgressState;
 
@@ -12,8 +12,9 @@ use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::position::{LogIndex, Position, Term};
 
 impl Replica {
-    /// A member reports that it has all entries up to `index` in memory, including those of `term`.
-    /// So more messages may be sent to it, however long its disk takes.
+    /// Handles a member's report, made in `term`, that it has all entries up to `index` in memory.
+    /// This frees its window of messages in flight, so more may be sent to it, however long its
+    /// disk takes.
     pub(crate) fn on_received(&mut self, from: NodeId, term: Term, index: LogIndex) {
         if !self.is_leader() || term != self.term() {
             return;
@@ -34,8 +35,8 @@ impl Replica {
         }
     }
 
-    /// A member has answered this leader in `term`, though not with a Raft message. Raft then
-    /// counts the member as present.
+    /// Notes that a member has answered this leader in `term`, though not with a Raft message. Raft
+    /// then counts the member as active when it checks its quorum.
     pub fn hear(&mut self, from: NodeId, term: Term) {
         if self.is_leader()
             && term == self.term()

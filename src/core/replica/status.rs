@@ -1,5 +1,5 @@
 //! The facts that a replica reports about its group: how far each member is, and how often this
-//! replica won and lost the lead.
+//! replica has won and lost the leadership.
 
 use std::collections::BTreeSet;
 
@@ -66,8 +66,8 @@ impl Replica {
         self.is_leader() || (self.leader().is_some() && !is_late)
     }
 
-    /// Whether this replica leads and has heard from a member since Raft last counted who is there.
-    /// Raft counts once in each election timeout.
+    /// Whether this replica leads and has heard from a member since Raft last checked its quorum.
+    /// Raft checks once in each election timeout.
     pub fn hears(&self, member: NodeId) -> bool {
         let progress = self.raw.raft.prs().get(raft_id(member));
         member != self.node
@@ -75,7 +75,7 @@ impl Replica {
             && progress.is_some_and(|progress| progress.recent_active)
     }
 
-    /// How often this replica has won and lost the lead.
+    /// How often this replica has won and lost the leadership.
     pub(crate) fn leaderships(&self) -> Leaderships {
         self.leaderships
     }

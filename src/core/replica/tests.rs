@@ -192,14 +192,15 @@ fn a_leader_that_hears_of_a_later_term_from_a_member_leads_no_longer() {
     leader.hear_of_term(NodeId(1), later);
     assert!(!leader.is_leader());
     assert_eq!(leader.term(), later);
-    // The next leader has a later term than that.
+    // The later term is written to disk, so no later campaign can use an earlier one.
     assert_eq!(work(&mut leader), [Work::WriteVote(Vote { term: later, voted_for: None })]);
     leader.on_vote_written();
     leader.campaign();
     assert!(leader.term() >= later);
 }
 
-/// Three members after a restart: a long one with two entries, a short one and a voter with one.
+/// Three members after a restart: a candidate with two entries, a candidate with one, and a voter
+/// with one.
 fn restarted() -> [Replica; 3] {
     [(0, 2), (2, 1), (1, 1)].map(|(node, count)| {
         let vote = Vote { term: Term(1), voted_for: None };

@@ -1,6 +1,6 @@
-//! Stores term and vote on disk. The file has two slots that are written in turn, so that a torn
-//! write leaves the other one intact. For recovery, it also notes where the journal was last cut
-//! off, and how much of it was on disk.
+//! The vote file, which stores Raft's term and vote on disk. The file has two slots that are
+//! written in turn, so that a torn write leaves the other one intact. For recovery, it also notes
+//! where the journal was last truncated, and how much of it was on disk.
 
 use crate::journal::format::checksum;
 use crate::journal::recovery::Truncation;
@@ -11,7 +11,8 @@ use hutong_protocol::model::position::{Position, Term};
 /// The size of a vote file: two slots of one alignment unit each.
 pub const VOTE_FILE_BYTES: usize = 2 * ENTRY_ALIGN_BYTES;
 
-/// The size of a vote's copy: the used part of a slot.
+/// The size of the copy of a vote that lies outside the group's folder. It is the used part of a
+/// slot.
 pub const VOTE_COPY_BYTES: usize = 64;
 
 const MAGIC: [u8; 4] = *b"HTV3";
@@ -31,7 +32,7 @@ pub struct Vote {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct VoteFile {
     pub vote: Vote,
-    /// Where the journal was last cut off.
+    /// Where the journal was last truncated.
     pub truncation: Option<Truncation>,
     /// When the file was written, all of the journal before this position was on disk.
     pub flushed: Position,
@@ -54,7 +55,8 @@ impl VoteFile {
         Err("the vote file is damaged: neither of its two slots has a right checksum".into())
     }
 
-    /// Reads the copy of a vote, which is also the beginning of its slot.
+    /// Reads the copy of a vote that lies outside the group's folder. It has the same bytes as the
+    /// beginning of a slot.
     pub fn of_copy(bytes: &[u8]) -> Option<VoteFile> {
         decode_slot(bytes.get(..VOTE_COPY_BYTES)?)
     }
@@ -71,7 +73,8 @@ impl VoteFile {
         self.sequence < other.sequence
     }
 
-    /// A state without any promise, whose next write is newer than this one.
+    /// This state with its term, vote and notes on the journal cleared. It keeps the sequence
+    /// number, so that its next write supersedes the old slots.
     pub fn forgotten(self) -> VoteFile {
         VoteFile { sequence: self.sequence, ..VoteFile::default() }
     }

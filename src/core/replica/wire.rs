@@ -51,9 +51,10 @@ pub(super) const MESSAGE_TYPES: [MessageType; 11] = [
 const ENTRY_TYPES: [EntryType; 3] =
     [EntryType::EntryNormal, EntryType::EntryConfChange, EntryType::EntryConfChangeV2];
 
-/// The longest context. It holds the name of a kind of campaign, or the number of a lead check.
+/// The size limit of a message's context. A context holds the name of a kind of campaign, or the
+/// number of a read index check.
 const CONTEXT_BYTES_MAX: usize = 64;
-/// The most data in an entry of Raft's own, which holds a change of members.
+/// The most bytes of data in an entry that Raft has made itself, which holds a change of members.
 const DATA_BYTES_MAX: usize = 64 << 10;
 /// The most members in each list of a snapshot.
 const MEMBERS_MAX: usize = 1000;
@@ -109,8 +110,8 @@ fn put_members(state: &ConfState, out: &mut Vec<u8>) {
     out.push(u8::from(state.auto_leave));
 }
 
-/// Reads the message at the front of `bytes` and the places of its entries, and moves `bytes`
-/// behind it.
+/// Reads the message at the front of `bytes` and the places of its entries, and advances `bytes`
+/// past it.
 pub(super) fn decode(bytes: &mut &[u8]) -> Result<(Message, Vec<Descriptor>), WireError> {
     let mut reader = RaftFields::new(bytes);
     let mut message = Message::default();
@@ -199,7 +200,8 @@ type RaftFields<'a> = Fields<'a, WireError>;
 
 impl From<BadEnd> for WireError {
     fn from(_: BadEnd) -> WireError {
-        // The entries follow the message, so there can't be bytes left over.
+        // Only a short message can cause this error. Leftover bytes are no error, since the entries
+        // follow the message.
         WireError::Truncated
     }
 }
