@@ -22,17 +22,18 @@ struct LaggingPart {
     part: usize,
 }
 
-/// The parts of a fetch that are behind the cache.
+/// The partitions of a fetch whose next records are older than the journal cache. They are read
+/// from the journal's files, one chunk (a range of entries) at a time.
 #[derive(Debug, Default)]
 pub struct Behind {
-    /// Parts whose next chunk may be in memory.
+    /// Partitions whose next chunk of the journal may be in memory.
     moving: BinaryHeap<Reverse<LaggingPart>>,
-    /// Parts whose next chunk must be read first.
+    /// Partitions whose next chunk of the journal must first be read from the disk.
     waiting: Vec<LaggingPart>,
     /// The chunk that is being read.
     reading: Option<(RaftGroupId, Position)>,
     chunks_read: u32,
-    /// Whether a part has all the bytes that it may have, although there are more records.
+    /// Whether one of the partitions has reached its size limit, although it has more records.
     is_full: bool,
 }
 
@@ -43,8 +44,8 @@ impl Behind {
         self.moving.is_empty() && self.waiting.is_empty()
     }
 
-    /// Adds a part that needs the chunk at a position. `in_memory` says whether that chunk may be
-    /// in memory.
+    /// Adds the fetch's partition with the index `part`, which needs the chunk of the journal at
+    /// `position`. `in_memory` says whether that chunk may be in memory.
     pub fn put(&mut self, part: usize, group: RaftGroupId, position: Position, in_memory: bool) {
         let lagging = LaggingPart { group, position, part };
         match in_memory {
@@ -53,13 +54,15 @@ impl Behind {
         }
     }
 
-    /// Takes the part that is furthest behind, out of those that needn't wait for a read.
+    /// Takes the index of the partition that is furthest behind, out of those that needn't wait for
+    /// the disk.
     pub(crate) fn furthest(&mut self) -> Option<usize> {
         self.moving.pop().map(|Reverse(lagging)| lagging.part)
     }
 
-    /// Notes that a part needs no more chunks. If it `is_full`, the other parts stop as well and
-    /// continue with the next request. Parts that stay together share their chunks.
+    /// Notes that a partition needs no more chunks of the journal. If it has reached its size limit
+    /// (`is_full`), the other partitions stop as well and continue with the next request. That
+    /// keeps them at the same position, so they go on sharing their disk reads.
     pub fn done(&mut self, is_full: bool) {
         self.is_full |= is_full;
     }
@@ -70,11 +73,11 @@ impl Behind {
         self.is_full || self.chunks_read >= chunks_max
     }
 
-    /// The chunk to read next for the waiting parts. `None` if no part waits.
+    /// Chooses the chunk of the journal to read next. `None` if no partition waits for one.
     pub fn next_read(&mut self) -> Option<(RaftGroupId, Position)> {
-        // The first chunk is for the first part of the request. Clients put the partitions first
-        // from which they got nothing last time. Such a partition must not wait until the others
-        // have caught up with it.
+        // The first read is for the partition that the request names first. Clients put those
+        // partitions first from which they got nothing last time. Such a partition must not wait
+        // until the others have caught up with it.
         let next = match self.chunks_read {
             0 => self.waiting.iter().min_by_key(|lagging| lagging.part),
             _ => self.waiting.iter().min(),
@@ -84,25 +87,26 @@ impl Behind {
         self.reading
     }
 
-    /// The chunk that is being read. Afterwards, all parts check again what they need.
+    /// The Raft group and the position of the chunk that is being read from the disk, if any.
     pub fn reading(&self) -> Option<(RaftGroupId, Position)> {
         self.reading
     }
 
-    /// Notes that the read is done, so all waiting parts check again what they need.
+    /// Notes that the disk read is done, so all waiting partitions look for their chunks again.
     pub fn go_on(&mut self) {
         self.reading = None;
         self.moving.extend(self.waiting.drain(..).map(Reverse));
     }
 
-    /// The parts that needed the chunk whose read has failed.
+    /// The indexes of the partitions that needed the chunk whose read has failed.
     pub fn failed(&self) -> Vec<usize> {
         let needed =
             |lagging: &&LaggingPart| Some((lagging.group, lagging.position)) == self.reading;
         self.waiting.iter().filter(needed).map(|lagging| lagging.part).collect()
     }
 
-    /// Removes and returns all waiting parts. They get nothing in this response.
+    /// Removes and returns all partitions that wait for the disk. They get no further records in
+    /// this response.
     pub fn give_up(&mut self) -> Vec<usize> {
         self.waiting.drain(..).map(|lagging| lagging.part).collect()
     }

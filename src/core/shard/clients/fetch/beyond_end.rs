@@ -1,8 +1,9 @@
 //! Fetches from an offset beyond the end of the leader's log.
 //!
-//! A consumer gives up its position when it hears that its offset is out of range. But a leader
-//! that was replaced, and doesn't know it yet, lacks offsets that exist. So such a fetch waits as a
-//! long poll until the leader has passed a lead check.
+//! A consumer resets its position when it hears that its offset is out of range. But a leader that
+//! was replaced, and doesn't know it yet, lacks offsets that exist at the new leader. So such a
+//! fetch waits as a long poll until a majority has confirmed that this node still leads. This is
+//! Raft's read index check.
 
 use std::time::Duration;
 
@@ -15,11 +16,11 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::time::Time;
 
-/// How long a fetch may wait for a lead check, even if its own wait is shorter. A leader without a
-/// majority resigns within this time.
+/// How long a fetch may wait for a read index check, even if its own wait is shorter. A leader
+/// without a majority resigns within this time.
 const LEAD_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A lead check that a fetch waits for.
+/// A read index check that a fetch waits for.
 #[derive(Debug)]
 pub(super) struct PendingCheck {
     job: JobId,
@@ -28,8 +29,9 @@ pub(super) struct PendingCheck {
 }
 
 impl Fetches {
-    /// Whether a fetch whose parts have all been read must wait for a lead check. At its deadline,
-    /// the consumer is told to look for the leader instead.
+    /// Whether a fetch must wait for a read index check before it may report an offset beyond the
+    /// log's end as out of range. If the check hasn't passed by the fetch's deadline, the consumer
+    /// gets NOT_LEADER_OR_FOLLOWER instead.
     #[cold]
     pub(super) fn needs_lead_check(&mut self, id: JobId, now: Time, groups: &RaftGroups) -> bool {
         let job = &mut self.jobs[id];
@@ -62,8 +64,8 @@ impl Fetches {
         waits
     }
 
-    /// Begins the lead checks that fetches wait for. Wakes a fetch once its check has passed or
-    /// the leader has resigned. Returns whether the shard needs another turn.
+    /// Begins the read index checks that fetches wait for. Wakes a fetch once its check has passed
+    /// or the leader has resigned. Returns whether the shard needs another turn.
     #[inline]
     pub(crate) fn tend_lead_checks(&mut self, groups: &mut RaftGroups) -> bool {
         !self.pending_checks.is_empty() && self.step_lead_checks(groups)
@@ -80,7 +82,8 @@ impl Fetches {
                 again |= group.log.replica.begin_lead_check(check);
                 return true;
             }
-            // The job's number may belong to another long poll by now, which just waits on.
+            // The job's id may have been reused for another long poll. Waking that one is harmless,
+            // since it goes back to waiting.
             self.ready.push(job);
             again = true;
             false

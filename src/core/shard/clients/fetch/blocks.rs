@@ -40,10 +40,11 @@ impl BlockOf {
     }
 }
 
-/// The purpose of a read.
+/// The data that a read of a dense file asks for.
 #[derive(Debug)]
 enum Reading {
-    /// A whole block, or the list of runs of a scattered block.
+    /// A whole block. For a scattered block, whose runs lie apart in a kept segment, it is the list
+    /// that says where these runs are.
     Extent(BlockOf),
     /// Some runs of scattered blocks. The number identifies the *sweep*, which reads several such
     /// blocks of one file together.
@@ -104,7 +105,7 @@ impl Blocks {
         self.kept_bytes -= page.map_or(0, |page| page.bytes().len());
     }
 
-    /// The intact bytes of a block, if it is in memory.
+    /// The bytes of a block, if it is cached. Only blocks with a valid checksum are cached.
     pub fn get(&self, of: &BlockOf) -> Option<&Page> {
         self.kept.get(&of.cache_key())
     }
@@ -118,9 +119,9 @@ impl Blocks {
         }
     }
 
-    /// Reads scattered `blocks` ahead, together with those of the same file for which one fetch has
-    /// just begun to wait. It adds none while other fetches wait for blocks, since their blocks
-    /// would evict these before they are used.
+    /// Reads scattered `blocks` ahead, by adding them to the joint read that is being prepared for
+    /// their file. It adds none while other fetches wait for blocks, since the blocks of those
+    /// fetches would evict these before they are used.
     pub(crate) fn join_sweeps(
         &mut self,
         blocks: impl Iterator<Item = BlockOf>,

@@ -1,6 +1,6 @@
-//! Checks a fetch again if the catalog has changed while it waited. Its topic may have gone into
-//! the trash, where its partitions still exist. Or a topic for dead letters may have got another
-//! source, which the client then needs the right to read.
+//! Checks a fetch again if the catalog has changed while it waited. Its topic may have been deleted
+//! into the trash, where its partitions still exist. Or a dead-letter topic may now take letters
+//! from one more source topic, and the client then needs the right to read that source, too.
 
 use crate::shard::clients::fetch::job::{Job, Named, Purpose};
 use crate::shard::clients::fetch::{FetchContext, place};
@@ -22,7 +22,8 @@ impl Job {
     fn check_again(&mut self, context: &FetchContext<'_>) {
         let Purpose::Fetch(fetch) = &self.purpose else { return };
         let rights = context.sessions.rights(context.catalog).of(fetch.ticket.into());
-        // With the right of Kafka's followers, a client may fetch from every topic.
+        // Kafka's followers need a right on the cluster. A client with that right may fetch from
+        // every topic.
         let reads_all = rights.has(ResourceKind::Cluster, CLUSTER_NAME);
         let mut parts = self.progress.parts.iter_mut();
         for (named, count) in &fetch.topics {
@@ -31,7 +32,8 @@ impl Job {
                 Named::Id(id) => context.catalog.topic_by_id(id),
             };
             let denial = topic.filter(|_| !reads_all).and_then(|topic| rights.letters(topic).err());
-            // A part that has begun to read ends before the letters of a new source.
+            // A partition that has begun to read needs no new check. Its read ends before any dead
+            // letter from the newly added source topic.
             for part in parts.by_ref().take(*count).filter(|part| part.reader.is_none()) {
                 let placement = topic.and_then(|topic| place(topic, part.partition));
                 if part.error.is_none() && placement.is_none_or(|at| at.key != part.asked.key) {

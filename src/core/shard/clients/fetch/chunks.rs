@@ -1,15 +1,16 @@
-//! Pieces of the journal that are read from disk for consumers that lag behind.
+//! An LRU cache of *chunks*: ranges of the journal that are read from disk for consumers that lag
+//! behind.
 //!
-//! A chunk begins at an entry and holds complete entries. Each entry is checked once, and the chunk
-//! ends before a stale one. So a reader finds no record in it that Raft has cut off. Readers that
-//! follow one another through the journal ask for chunks at the same positions, so one read serves
-//! them all. When a reader moves on from one chunk to the next, the next few chunks are read ahead.
-//! There are only a few, because chunks that are read too early would push out others that are
-//! still needed.
+//! A chunk begins at an entry and holds complete entries. Each entry is checked once. The chunk
+//! ends before a stale entry, which Raft has truncated but the disk still returns. So a reader
+//! never sees truncated records. Readers that follow one another through the journal ask for chunks
+//! at the same positions, so one read serves them all. When a reader moves on from one chunk to the
+//! next, the next few chunks are read ahead. There are only a few, because chunks that are read too
+//! early would push out others that are still needed.
 //!
-//! A bad sector fails the read of a whole chunk. Each entry there is then read by itself. An entry
-//! that fails again is treated as damaged, while a bad sector behind a segment's last entry harms
-//! nothing.
+//! A bad sector fails the read of a whole chunk. Each entry of that chunk is then read by itself.
+//! An entry that fails again is treated as damaged, while a bad sector after a segment's last entry
+//! harms nothing.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -47,15 +48,15 @@ pub struct Chunk {
     is_unreadable: bool,
 }
 
-/// The state of the journal behind the last complete entry that a read from the disk has returned.
+/// The part of the journal that follows the last complete entry of a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Then {
     /// Another chunk, which must have at least this many bytes.
     More { bytes: usize },
     /// Nothing more in this segment.
     NextSegment,
-    /// An entry with a wrong checksum. It may also be left over from an older entry, if it doesn't
-    /// follow the entry before it.
+    /// An entry with a wrong checksum. If it doesn't name the checksum of the entry before it, it
+    /// may also be leftover bytes of an older, truncated entry.
     Damaged(Damaged),
 }
 
@@ -94,8 +95,8 @@ pub struct Chunks {
 pub struct Ahead {
     pub group: RaftGroupId,
     pub position: Position,
-    /// How many reads of the journal lie between this read-ahead and the bytes that a reader is
-    /// using, counting this one.
+    /// How many chunks this one is ahead of the chunk that a reader is using. The very next chunk
+    /// has 1.
     ahead: u32,
 }
 
@@ -116,7 +117,7 @@ struct Reading {
     until: Position,
     readers: Vec<JobId>,
     ahead: u32,
-    /// The journal was cut off during the read, so the bytes may be from before the cut.
+    /// Whether the journal was truncated during the read, so that the bytes may be outdated.
     stale: bool,
 }
 
@@ -196,7 +197,8 @@ impl Chunks {
         wanted_by: For,
         outputs: &mut VecDeque<Output>,
     ) {
-        // A node with a small cache is meant to take little memory.
+        // Keep fewer chunks if the journal cache is small, since such a node is meant to use little
+        // memory.
         let like_cache = journal.recent_bytes_max() / READ_CHUNK_BYTES;
         self.kept_max = like_cache.clamp(READ_CHUNKS_KEPT / 2, READ_CHUNKS_KEPT);
         let (reader, ahead) = match wanted_by {
@@ -206,8 +208,8 @@ impl Chunks {
         let is_careful =
             self.careful.iter().any(|(of, failed)| *of == group && failed.contains(&position));
         let end = journal.chunk_end(position).filter(|end| {
-            // The end that is remembered for a read at this position is ignored if it is nearer
-            // than `bytes_min`. No journal entry begins there any more.
+            // The journal may know of a later entry's start, at which the chunk can end. That end
+            // is ignored if it is less than `bytes_min` away, since no entry begins there any more.
             end.0 - position.0 >= bytes_min as u64 && !is_careful
         });
         if let (For::Later(later), Some(position)) = (wanted_by, end)
@@ -321,8 +323,8 @@ impl Chunks {
         self.kept.retain(|chunk| !chunk.is_unreadable);
     }
 
-    /// Drops chunks with bytes after the cut when a group's journal is cut off, because these
-    /// entries no longer exist.
+    /// Drops the chunks that have bytes after `cut` when a group's journal is truncated there,
+    /// because these entries no longer exist.
     pub fn truncate(&mut self, group: RaftGroupId, cut: Position) {
         self.kept.retain(|chunk| {
             let read_to = chunk.start.0 + chunk.page.bytes().len() as u64;
@@ -341,7 +343,8 @@ impl Chunks {
 }
 
 impl Chunk {
-    /// Checks the entries of a page that was read from `start`. None of them ends after `until`.
+    /// Makes a chunk of a buffer that was read from the journal at `start`, and checks its entries.
+    /// None of them ends after `until`.
     fn check(judge: &Judge<'_>, start: Position, until: Position, ahead: u32, page: Page) -> Chunk {
         let (group, bytes) = (judge.log.id, page.bytes());
         let (end, behind) = scan(bytes, start, until, |head| !judge.is_stale(head, bytes, start));
@@ -353,8 +356,9 @@ impl Chunk {
         Chunk { group, start, page, end, then, ahead, is_unreadable: false }
     }
 
-    /// The entry at a position in the chunk, and where it begins in the page. The position may come
-    /// from a damaged entry. Then it isn't `sure` that an entry begins there.
+    /// The entry at a position in the chunk, and where it begins in the chunk's buffer. `sure` is
+    /// false if the position comes from the length field of a damaged entry. There may be no entry
+    /// then, so the checksum is checked again.
     pub fn entry(&self, position: Position, sure: bool) -> Option<(Entry<'_>, usize)> {
         let at = (position.0 - self.start.0) as usize;
         let bytes = &self.page.bytes()[at..];

@@ -40,7 +40,7 @@ pub(crate) struct ReadContext<'a> {
 impl FetchContext<'_> {
     /// How many bytes of records a response may have, for a client that has `asked` for this many.
     pub(crate) fn response_bytes(&self, connection: ConnectionId, asked: i32) -> usize {
-        // Clients that don't read their responses still take up memory. So when the unread
+        // Responses that clients haven't read yet still take up memory. So when the unsent
         // responses of all clients are large, new responses become smaller. That limits the memory,
         // however many clients there are.
         let crowded = self.connections.unsent_bytes() > self.memory.unsent;
@@ -60,12 +60,13 @@ impl FetchContext<'_> {
     }
 }
 
-/// The group and key of a topic's partition.
+/// The Raft group and the partition key of a topic's partition, if it exists.
 pub fn place(topic: &Topic, partition: i32) -> Option<PartitionPlacement> {
     topic.partitions.get(usize::try_from(partition).ok()?).copied()
 }
 
-/// The new place of a partition, if it has moved since a request found it under the key `asked`.
+/// The new Raft group and key of a partition, if it has moved since a request found it under the
+/// key `asked`.
 pub(super) fn moved_place(
     topic: &Topic,
     partition: i32,

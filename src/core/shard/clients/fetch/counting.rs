@@ -8,7 +8,8 @@ use hutong_protocol::kafka::fetch::NO_SESSION;
 use hutong_protocol::model::ids::{ConnectionId, TopicId};
 
 impl FetchContext<'_> {
-    /// Counts the bytes that a client gets of a topic. With none, it is still the topic's reader.
+    /// Counts the bytes that a client gets of a topic. Even with 0 bytes, the client is listed as a
+    /// reader of the topic.
     pub(crate) fn count_read(&mut self, connection: ConnectionId, topic: TopicId, bytes: usize) {
         if !self.connections.count_records(connection, Direction::Read, &topic, bytes)
             && let Some(client) = self.sessions.client(connection)
@@ -17,10 +18,11 @@ impl FetchContext<'_> {
         }
     }
 
-    /// Counts the response to a fetch, which has these parts.
+    /// Counts the bytes of each topic in the response to a fetch. `parts` are its partitions.
     pub(super) fn count_fetch(&mut self, fetch: &Fetch, mut parts: &[FetchPartition]) {
         let connection = fetch.ticket.connection();
-        // The response in a session only has what is new, so a topic may be in just one.
+        // Topics without records are counted only now and then, but always in a fetch session. Its
+        // responses leave out unchanged partitions, so an idle topic may appear only once.
         let notes_idle = fetch.session_id != NO_SESSION
             || self.connections.are_idle_topics_due(connection, fetch.topics.len());
         for (named, count) in &fetch.topics {

@@ -1,15 +1,17 @@
-//! Counts who takes records from the disk or the bucket, in place of the journal cache.
+//! Counts the bytes that each client reads from the disk or the bucket, rather than from the
+//! journal cache.
 //!
-//! Clients choose their ids, so the table has a bound. The reads that find no room in it are
-//! counted together.
+//! Clients choose their own ids, so the table's size is limited. Once it is full, the reads of
+//! further clients are counted together.
 
 use crate::shard::counters::DiskReader;
 use hutong_protocol::limits::{METRICS_READER_QUIET, METRICS_READERS_MAX};
 use hutong_protocol::model::time::Time;
 
-/// The client id and the topic of the reads that have found no room. No topic can have this name.
+/// The client id and the topic under which reads are counted once the table is full. No topic can
+/// have this name.
 const OTHERS: &str = "(others)";
-/// The client id of the reads that a queue does for itself.
+/// The client id of the reads that the broker makes for itself, such as for dead letters.
 pub(super) const BROKER: &str = "(broker)";
 
 /// The bytes that each client has read of each topic.
@@ -36,7 +38,8 @@ impl DiskReaders {
             return;
         }
         if self.rows.len() == METRICS_READERS_MAX {
-            // The bytes of these rows don't go to the others, who would seem to read them now.
+            // Drop the rows of quiet readers. Their bytes aren't added to `other_bytes`, where the
+            // jump would look like new reads.
             self.rows.retain(|row| now.since(row.last_read) < METRICS_READER_QUIET);
         }
         if self.rows.len() == METRICS_READERS_MAX {
@@ -47,7 +50,7 @@ impl DiskReaders {
         self.rows.push(Row { reader, last_read: now });
     }
 
-    /// All readers. The last one stands for those that have found no room.
+    /// All readers. The last row sums up those that didn't fit into the table.
     pub fn list(&self) -> Vec<DiskReader> {
         let others =
             DiskReader { client_id: OTHERS.into(), topic: OTHERS.into(), bytes: self.other_bytes };

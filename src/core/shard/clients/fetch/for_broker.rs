@@ -28,9 +28,11 @@ pub(crate) enum ReadFor {
     Call(Caller, Worker),
     /// The dead letters of a queue.
     Letters(RaftGroupId, QueueId),
-    /// The records are read to count them and to find their ages, for the metrics.
+    /// The periodic sampling of a queue, which counts its records and finds their ages for the
+    /// metrics.
     Survey,
-    /// The next excerpt for the copy with this key.
+    /// A partition's move, which reads the next batches to send to the target partition with this
+    /// key.
     Move(PartitionKey),
     /// The schema registry's request with this number.
     Schemas(u64),
@@ -65,7 +67,8 @@ impl ReadFor {
 pub(crate) struct Read {
     pub place: PartitionPlacement,
     pub offsets: Range<i64>,
-    /// With this limit on its bytes, the read may end before its last offset once it has one batch.
+    /// With this limit on its bytes, the read may stop before the end of `offsets`, once it has at
+    /// least one batch.
     pub bytes_max: Option<usize>,
     pub committed_only: bool,
     /// If set, no batches are wanted. The read ends at the first record with this timestamp or a
@@ -143,14 +146,15 @@ impl Fetches {
         self.found.drain(before..).next().map(|(_, found)| found)
     }
 
-    /// The results of the reads for queues that had to wait.
+    /// Takes the results of the queues' reads that had to wait for the disk or the bucket.
     pub(crate) fn take_found(&mut self) -> Vec<(ReadFor, Result<Found, ErrorCode>)> {
         let is_of_queues =
             |reader: &ReadFor| !matches!(reader, ReadFor::Move(_) | ReadFor::Schemas(_));
         self.found.extract_if(.., |(reader, _)| is_of_queues(reader)).collect()
     }
 
-    /// The results of the schema registry's reads that had to wait, by their numbers.
+    /// Takes the results of the schema registry's reads that had to wait, with their request
+    /// numbers.
     pub(crate) fn take_found_for_schemas(&mut self) -> Vec<(u64, Result<Found, ErrorCode>)> {
         self.take_found_of(|reader| match reader {
             ReadFor::Schemas(number) => Some(number),
@@ -158,7 +162,8 @@ impl Fetches {
         })
     }
 
-    /// The results of the reads for moves that had to wait, by the keys of their copies.
+    /// Takes the results of the moves' reads that had to wait, each with the key of the move's
+    /// target partition.
     pub(crate) fn take_found_for_moves(&mut self) -> Vec<(PartitionKey, Result<Found, ErrorCode>)> {
         self.take_found_of(|reader| match reader {
             ReadFor::Move(copy) => Some(copy),
@@ -166,7 +171,7 @@ impl Fetches {
         })
     }
 
-    /// Takes the results of the readers for which `key_of` has a key.
+    /// Takes the results of the reads whose purpose `key_of` maps to a key, and leaves the others.
     fn take_found_of<K>(
         &mut self,
         key_of: impl Fn(ReadFor) -> Option<K>,

@@ -1,8 +1,9 @@
 //! Fetch requests that open, continue or close a session (KIP-227), and the jobs of sessions.
 //!
-//! The first request of a session is like any later one: it adds partitions, of which the client
-//! knows nothing yet. A job begins with the partitions that are awake. A partition that wakes
-//! later is added to the job, which then waits for it like any long poll.
+//! The first request of a session is handled like any later one: it adds partitions, about which
+//! the client has been told nothing yet. A partition *sleeps* while the consumer has read it to its
+//! end, and *wakes* when it changes. A job begins with the partitions that are awake. A partition
+//! that wakes later is added to the job, which then waits for it like any long poll.
 
 use kafka_protocol::messages::FetchRequest;
 
@@ -49,7 +50,8 @@ impl Fetches {
             context.sessions.client(ticket.connection()).map_or("", |client| &client.principal);
         let by_id = ticket.version() >= FETCH_TOPIC_IDS_FROM;
         let slots = context.catalog.broker_config().fetch_session_slots();
-        // No topic has a longer name, and a session would have to keep it.
+        // A request with a name that no topic can have gets no session, since the session would
+        // have to keep that long name in memory.
         let has_names =
             request.topics.iter().all(|topic| topic.topic.len() <= TOPIC_NAME_BYTES_MAX);
         let cache = &mut self.session_cache;
@@ -61,7 +63,8 @@ impl Fetches {
             }
             let size: usize = request.topics.iter().map(|topic| topic.partitions.len()).sum();
             if size == 0 && id != NO_SESSION {
-                // Java's consumer waits for this response when it is closed.
+                // The request only closes its session. It is answered at once, because Java's
+                // consumer waits for this response when it shuts down.
                 return Route::Empty(ErrorCode::NONE);
             }
             let opens = epoch == FIRST_SESSION_EPOCH && size > 0 && has_names && !is_throttled;
@@ -99,7 +102,8 @@ impl Fetches {
         Route::Session(id)
     }
 
-    /// Ends the waits of jobs that have lost their sessions. Sleeping partitions can't wake them.
+    /// Ends the long polls that have lost their fetch sessions. They would otherwise miss new
+    /// records, since only a session adds its idle partitions to a waiting fetch.
     pub(super) fn end_detached(&mut self, now: Time) {
         while let Some(id) = self.session_cache.detached.pop() {
             if self.jobs[id].parked {
@@ -110,7 +114,7 @@ impl Fetches {
         }
     }
 
-    /// Gives a new job the partitions of a session that are awake.
+    /// Gives a new job those partitions of its fetch session that aren't idle.
     pub(super) fn attach(
         &mut self,
         id: JobId,
@@ -133,10 +137,12 @@ impl Fetches {
         }
     }
 
-    /// Wakes a partition in all sessions in which it sleeps, and adds it to their jobs.
+    /// Wakes a partition that has changed in all fetch sessions in which it is idle, and adds it to
+    /// the waiting fetches of these sessions.
     #[inline]
     pub(super) fn rouse(&mut self, key: PartitionKey) {
-        // Each commit comes here, so a shard without sleepers must only pay for this comparison.
+        // This runs for every commit, so a shard without idle partitions in fetch sessions must
+        // only pay for this comparison.
         if !self.session_cache.sleepers.is_empty() {
             self.rouse_sleepers(key);
         }
@@ -161,7 +167,7 @@ impl Fetches {
         }
     }
 
-    /// Wakes all partitions of a group.
+    /// Wakes the idle partitions of a Raft group in all fetch sessions.
     pub(super) fn rouse_group(&mut self, group_id: RaftGroupId) {
         let sleepers = self.session_cache.sleepers.iter().filter(|(_, (_, of))| *of == group_id);
         let keys: Vec<PartitionKey> = sleepers.map(|((key, _), _)| *key).collect();

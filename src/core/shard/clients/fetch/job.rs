@@ -31,7 +31,8 @@ pub struct Job {
     pub parked: bool,
     /// Until when the request waits for blocks from the bucket.
     pub cold_until: Option<Time>,
-    /// The checks that must pass before the response may call an offset too high.
+    /// The read index checks that must pass before the response may report an offset beyond the
+    /// log's end as out of range.
     pub(super) lead_checks: Vec<(RaftGroupId, LeadCheck)>,
 }
 
@@ -53,8 +54,8 @@ pub struct Fetch {
     pub session_id: i32,
     /// Whether this is the first request of its fetch session.
     pub opens_session: bool,
-    /// Whether the consumer may be reading from a follower, and is too old to go back to the leader
-    /// after an error.
+    /// Whether the consumer may be reading from a follower, and its version of Fetch is too old to
+    /// make it go back to the leader after an error.
     pub stays_at_follower: bool,
     pub deadline: Time,
     /// How many more bytes must be committed before it is worth checking the request again.
@@ -146,7 +147,7 @@ impl Wanted {
 }
 
 impl FetchPartition {
-    /// A partition of a fetch that has passed its checks before.
+    /// A partition of a fetch session that needs no new check of its leader or the client's rights.
     pub(super) fn of_checked(
         partition: i32,
         (key, group_id): (PartitionKey, RaftGroupId),
@@ -206,7 +207,8 @@ impl Job {
         }
     }
 
-    /// Checks partitions of one topic, and adds them to a fetch.
+    /// Adds partitions of one topic to a fetch. Checks that each exists, may be read by the client,
+    /// and is served by this shard.
     pub(crate) fn add_topic(
         &mut self,
         named: Named,

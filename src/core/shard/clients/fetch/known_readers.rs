@@ -1,9 +1,10 @@
-//! Remembers where each reader of a partition is, so that the journal cache keeps what it still
-//! needs.
+//! Tracks the offset of each reader of a partition, so that the journal cache keeps the records
+//! that it still needs.
 //!
 //! A reader is a connection, a queue or a move. A fetch names no consumer group, so a consumer that
-//! returns on a new connection is a new reader. It *takes over* from the stopped reader just ahead
-//! of it. Only the size of the cache depends on these guesses.
+//! reconnects looks like a new reader. If it begins a little before the offset of a reader that has
+//! stopped, it is taken for that reader's *successor*, and the stopped reader is forgotten. Only
+//! the size of the cache depends on these guesses.
 
 use std::time::Duration;
 
@@ -18,24 +19,28 @@ use hutong_protocol::model::ids::{ConnectionId, PartitionKey};
 use hutong_protocol::model::position::{Offset, Position};
 use hutong_protocol::model::time::Time;
 
-/// A shard knows this many places at most, and a partition this many.
+/// The most pairs of a reader and a partition that a shard tracks, and the most readers that it
+/// tracks for one partition.
 const PLACES_MAX: usize = 1 << 17;
 const PARTITION_PLACES_MAX: usize = 512;
 /// The partitions for which a connection gets no records are noted at most this often, since a
 /// fetch may name thousands of them.
 const IDLE_PARTS_INTERVAL: Duration = Duration::from_secs(1);
-/// A reader that stops is remembered this many times as long as it has read. So a look at a few
-/// records doesn't make the cache grow for minutes.
+/// A reader that stops is remembered this many times as long as it has been reading. So a client
+/// that only reads a few records doesn't make the cache grow for minutes.
 const REMEMBERED_TIMES: u32 = 10;
-/// A reader is remembered at least this long, if its connection is closed and if it is open.
+/// The shortest time for which a stopped reader is remembered. The first constant is for a closed
+/// connection, the second for an open one.
 const CLOSED_REMEMBERED_MIN: Duration = Duration::from_secs(5);
 const OPEN_REMEMBERED_MIN: Duration = Duration::from_secs(60);
-/// A reader has stopped if it hasn't asked for this long.
+/// A reader counts as stopped if it hasn't fetched for this long.
 const STOPPED_AFTER: Duration = Duration::from_secs(2);
-/// A reader's last long poll may end this long after its successor has begun.
+/// When a consumer reconnects, the last long poll of its old connection may end this long after the
+/// new connection has begun to read.
 const OVERLAP_MAX: Duration = Duration::from_secs(1);
-/// A successor begins at the last committed offset. That lies back by at most this much of the
-/// stopped reader's work, if its connection is closed and if it is open.
+/// A consumer that reconnects begins at its last committed offset, so it reads some records again.
+/// These are at most as many as the old connection read in this time. The first constant applies if
+/// the old connection is closed, the second if it is open.
 const CLOSED_REPEAT_MAX: Duration = Duration::from_secs(60);
 const OPEN_REPEAT_MAX: Duration = Duration::from_secs(5);
 
@@ -44,11 +49,11 @@ enum Reader {
     Connection(ConnectionId),
     /// All workers of a share group, by the hash of its name.
     Queue(u64),
-    /// The copy with this key.
+    /// A partition's move, by the key of its target partition.
     Move(PartitionKey),
 }
 
-/// One reader in one partition.
+/// The progress of one reader in one partition.
 #[derive(Clone, Copy, Debug)]
 struct Place {
     reader: Reader,
@@ -57,7 +62,8 @@ struct Place {
     began: Time,
     /// The offset that the reader needs next.
     next: Offset,
-    /// How many records the reader and its predecessors have got, and since when.
+    /// How many records the reader has got, and since when. The earlier connections of the same
+    /// consumer are included.
     records: u64,
     since: Time,
     /// When the reader has last asked for this partition.
@@ -88,7 +94,8 @@ impl Place {
         (u128::from(self.records) * time.as_millis() / took_ms).min(i64::MAX as u128) as i64
     }
 
-    /// Whether this reader seems to be the consumer that had read at `stopped`.
+    /// Whether this reader seems to be the same consumer as `stopped`, on a new connection.
+    /// `is_open` says whether the connection of `stopped` is still open.
     fn succeeds(&self, stopped: &Place, is_open: bool) -> bool {
         let repeat_max = if is_open { OPEN_REPEAT_MAX } else { CLOSED_REPEAT_MAX };
         let repeated = stopped.next.0 - self.first.0;
@@ -99,7 +106,8 @@ impl Place {
             && self.asked > stopped.asked
             && self.next >= stopped.next
             && (0..=stopped.records_in(repeat_max)).contains(&repeated)
-            // Another consumer group may read from the same beginning while this one pauses.
+            // If both began at the same offset and the old connection is open, this may be another
+            // consumer group that reads while the first one pauses.
             && (!is_open || self.first > stopped.first)
     }
 }
@@ -109,7 +117,7 @@ impl Place {
 struct Places {
     /// Sorted by reader.
     list: Vec<Place>,
-    /// The last round of reviews in which the partition still existed.
+    /// The value of `KnownReaders::round` when the partition was last seen to exist.
     round: u64,
 }
 
@@ -117,24 +125,25 @@ struct Places {
 #[derive(Debug)]
 struct Activity {
     fetched: Time,
-    /// When the partitions without records are noted again.
+    /// When to next record the offsets of the partitions for which the connection gets no records.
     idle_parts_due: Time,
 }
 
 /// The readers of a shard's partitions.
 #[derive(Debug, Default)]
 pub(crate) struct KnownReaders {
-    /// For how long a reader is remembered at most. `None` if the cache doesn't go by its readers.
+    /// For how long a stopped reader is remembered at most. `None` if the cache's size doesn't
+    /// depend on its readers, so that none are tracked.
     pub age: Option<Duration>,
     partitions: FxHashMap<PartitionKey, Places>,
     connections: FxHashMap<ConnectionId, Activity>,
-    /// At least the number of places.
+    /// An upper bound on the number of readers in all `partitions`. It is exact after `end_round`.
     count: usize,
     round: u64,
 }
 
 impl KnownReaders {
-    /// Notes how far a finished job has brought its reader.
+    /// Records the offsets that a finished job has reached in its partitions.
     #[inline]
     pub(super) fn note(&mut self, job: &Job, now: Time) {
         if self.age.is_none() {
@@ -162,7 +171,8 @@ impl KnownReaders {
         }
     }
 
-    /// Returns whether the fetch's partitions without records should be noted, too.
+    /// Notes that a connection has fetched. Returns whether it is time to also record its offsets
+    /// in the partitions for which it got no records.
     fn note_fetch(&mut self, id: ConnectionId, now: Time) -> bool {
         let new = Activity { fetched: now, idle_parts_due: now };
         let activity = self.connections.entry(id).or_insert(new);
@@ -182,7 +192,8 @@ impl KnownReaders {
         match list.binary_search_by_key(&reader, |place| place.reader) {
             Ok(at) => {
                 let place = &mut list[at];
-                // A queue goes back for single records that it delivers again.
+                // A queue also reads old records to deliver them again. Such a read doesn't move
+                // its offset back.
                 let is_queue = matches!(reader, Reader::Queue(_));
                 place.next = if is_queue { place.next.max(next) } else { next };
                 place.records = place.records.saturating_add(records);
@@ -190,7 +201,7 @@ impl KnownReaders {
             }
             Err(at) if self.count < PLACES_MAX && list.len() < PARTITION_PLACES_MAX => {
                 self.count += 1;
-                // Most partitions have one reader.
+                // Most partitions have one reader, so the first allocation has room for just one.
                 list.reserve_exact(usize::from(list.is_empty()));
                 let place = Place {
                     reader,
@@ -209,8 +220,9 @@ impl KnownReaders {
         }
     }
 
-    /// Forgets the readers of a partition that won't return. Returns `None` if it has no readers
-    /// left. Otherwise returns the first position in the cache that they need, if there is one.
+    /// Forgets those readers of a partition that aren't expected to return. Returns `None` if the
+    /// partition has no readers left. Otherwise returns the first position in the journal cache
+    /// that they need, if there is one.
     pub fn review(
         &mut self,
         partition: &Partition,
@@ -234,7 +246,8 @@ impl KnownReaders {
         let needs = list.iter().filter(|place| place.next < partition.log_end());
         let needs = needs.filter_map(|place| {
             let next = place.next.max(partition.log_start());
-            // A reader far behind the cache would find today's entries evicted by their age.
+            // Ignore a reader that is too far behind to reach the cached entries within `age`. They
+            // would be evicted before it gets there.
             let arrives = partition.index.is_cached(next, cache_start)
                 || partition.log_end().0 - next.0 <= place.records_in(age);
             arrives.then_some(next)
@@ -248,7 +261,8 @@ impl KnownReaders {
         self.partitions.remove(&key);
     }
 
-    /// All partitions of the shard were reviewed. Forgets the others, and closed connections.
+    /// Ends a scan that has called `review` for all partitions of the shard. Forgets the partitions
+    /// that it hasn't seen or that have no readers, and the closed connections.
     pub fn end_round(&mut self, connections: &Connections) {
         self.partitions.retain(|_, places| places.round == self.round && !places.list.is_empty());
         self.connections.retain(|id, _| connections.is_open(*id));
@@ -257,8 +271,9 @@ impl KnownReaders {
     }
 }
 
-/// Removes the stopped readers that have a successor. A reader takes over from one other at most,
-/// so two consumer groups that restart are both waited for.
+/// Removes each stopped reader whose consumer seems to have continued on a new connection. A new
+/// reader replaces at most one stopped reader. So if two consumer groups restart, the cache keeps
+/// the records for both.
 fn take_over(list: &mut Vec<Place>, end: Offset, connections: &Connections, now: Time) {
     for at in (0..list.len()).rev() {
         let stopped = list[at];

@@ -34,7 +34,7 @@ use hutong_protocol::kafka::records_end;
 use hutong_protocol::model::position::Offset;
 use hutong_protocol::model::time::Time;
 
-/// Kafka's special timestamps, which stand for a place in the log.
+/// Kafka's special timestamps, which ask for a certain offset of the log, such as its start or end.
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const LARGEST_TIMESTAMP: i64 = -3;
@@ -206,12 +206,15 @@ pub(crate) fn on_leader_epoch(
             };
             let epoch = wanted.leader_epoch;
             let found = match topic.and_then(|topic| context.catalog.trash().comeback(&topic.id)) {
-                // Consumers only see committed records, and the trash has cut none of them off.
+                // The topic was restored from the trash, and the consumer's epoch is from before
+                // its deletion. Consumers only see committed records, and the restored topic still
+                // has all of those, so nothing was truncated.
                 Some(back) if (0..back.foreign.start).contains(&epoch) => {
                     Some((epoch, partition.log_end()))
                 }
-                // An offset in another topic means nothing here, and going on there could skip
-                // records.
+                // The epoch belongs to another topic that had this name while this one was in the
+                // trash. The consumer's offset means nothing here and could skip records, so it is
+                // sent to the log start.
                 Some(back) if back.foreign.contains(&epoch) => Some((epoch, partition.log_start())),
                 _ => group.log.epochs_of(partition, placement).end_of(epoch),
             };

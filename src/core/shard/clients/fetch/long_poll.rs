@@ -1,8 +1,9 @@
 //! Long polls. A fetch that found too few records waits until one of its partitions has enough new
 //! ones, is led by another node or is deleted, or until the fetch's deadline.
 //!
-//! A fetch counts down the bytes that are committed. A part that an open transaction holds back
-//! wakes its fetch only if the stable offset has moved as well.
+//! Each commit is subtracted from the bytes that a waiting fetch still lacks. If an open
+//! transaction holds back a partition's records, the fetch only wakes once the stable offset has
+//! moved as well.
 
 use std::time::Duration;
 
@@ -15,15 +16,16 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::{ConnectionId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::time::Time;
 
-/// Adds a part to those that wait for a partition, unless its job is among them.
+/// Adds a job to the sorted list of those that wait for a partition, unless it is listed already.
 fn join(parked: &mut Vec<PartId>, id: PartId) {
     if let Err(at) = parked.binary_search_by_key(&id.job, |waiter| waiter.job) {
         parked.insert(at, id);
     }
 }
 
-/// How many bytes must be committed before a fetch can have `wanted` more. The bytes behind a
-/// stable offset are committed already, and one marker may release them all.
+/// How many bytes must still be committed before a fetch can have `wanted` more. The bytes after a
+/// stable offset count towards this, since they are committed already, and one transaction marker
+/// may make them all readable.
 pub fn missing(wanted: usize, parts: &[FetchPartition], context: &FetchContext<'_>) -> i64 {
     let mut missing = wanted as u64;
     for part in parts {
@@ -39,7 +41,8 @@ pub fn missing(wanted: usize, parts: &[FetchPartition], context: &FetchContext<'
     missing as i64
 }
 
-/// How soon the first batch is due that its topic's delay has kept from one of these partitions.
+/// The time until the first batch in these partitions becomes readable that its topic's delay has
+/// held back. `None` if no batch is held back.
 pub fn due_in(parts: &[FetchPartition]) -> Option<Duration> {
     let readers = parts.iter().filter_map(|part| part.reader.as_ref());
     readers
@@ -82,8 +85,9 @@ impl Fetches {
         }
     }
 
-    /// Ends the long poll with the most partitions, as at its deadline. That way, clients that ask
-    /// for few partitions can always wait as long as they want, however many the others ask for.
+    /// Ends the long poll with the most partitions, as if its deadline had come. That way, clients
+    /// that ask for few partitions can always wait as long as they want, however many the others
+    /// ask for.
     fn end_largest(&mut self, now: Time) {
         let waiting = self.deadlines.iter().filter(|(deadline, _)| *deadline > now);
         let largest = waiting.max_by_key(|(_, id)| self.jobs[*id].progress.parts.len()).copied();
@@ -103,7 +107,7 @@ impl Fetches {
         }
     }
 
-    /// Lets a job begin again from its first part.
+    /// Ends a long poll's wait, and resets it so that it reads all its partitions again.
     fn unpark(&mut self, id: JobId) {
         let job = &mut self.jobs[id];
         job.parked = false;
@@ -146,16 +150,17 @@ impl Fetches {
         }
     }
 
-    /// Notes that a partition's log start has moved. It may have passed a fetch that waits at the
-    /// stable offset.
+    /// Notes that a partition's log start has moved. It may now lie beyond the offset of a fetch
+    /// that waits at the stable offset, and such a fetch must get an error.
     pub(crate) fn on_log_start(&mut self, key: PartitionKey) {
         self.rouse(key);
         self.maybe_moved.extend(self.parked_on.get(&key).into_iter().flatten());
     }
 
-    /// Whether the stable offset of a waiting part has moved, or the log start has passed the part.
+    /// Whether a partition of a long poll is worth reading again: its stable offset has moved, or
+    /// its log start has passed the requested offset.
     fn has_moved(&self, waiter: PartId, context: &FetchContext<'_>) -> bool {
-        // The job may have been answered, and its number may belong to another job now.
+        // The job may have been answered, and its id may have been reused for another job.
         let job = self.jobs.get(waiter.job).filter(|job| job.parked);
         let Some(part) = job.and_then(|job| job.progress.parts.get(waiter.part)) else {
             return false;

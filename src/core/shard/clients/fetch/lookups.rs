@@ -18,7 +18,7 @@ const LEADER_EPOCH_FROM: i16 = 4;
 pub struct Lookups {
     pub(super) ticket: Ticket,
     pub(super) response: ListOffsetsResponse,
-    /// One lookup for each part of the job.
+    /// One lookup for each partition that is searched, in the order of the job's parts.
     pub(super) lookups: Vec<Lookup>,
 }
 

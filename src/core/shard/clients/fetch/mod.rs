@@ -1,34 +1,35 @@
 //! Fetch requests, which read batches for consumers from the cache or from disk.
 //!
-//! A fetch is a *job* with one part for each partition. A ListOffsets request by timestamp is a
-//! job, too, because it must read batches. This file keeps the jobs, continues them and answers
-//! them. `ids` names jobs and parts, and `context` has the state that they borrow.
+//! Each fetch is tracked as a *job*, which has one *part* for each requested partition. A
+//! ListOffsets request by timestamp is a job, too, because it must read batches. This file keeps
+//! the jobs, continues them and answers them. `ids` has the ids of jobs and parts, and `context`
+//! has the shard's state that they borrow.
 //!
-//! Reading knows no request and no response:
+//! These files read records, and know nothing of requests or responses:
 //!
-//! - `progress`: the partitions that a job reads, and how far each has come
-//! - `source`: reads them. Parts that find all their records in the cache run one after another
+//! - `progress`: the partitions that a job reads, and how far each has been read
+//! - `source`: reads these partitions, first those whose records are all in the cache
 //! - `reader`: collects the batches of one partition
-//! - `behind`, `chunks`: parts that lag behind the cache go through chunks of the journal together
+//! - `behind`, `chunks`: partitions that lag behind the cache share their reads of the journal
 //! - `settled`, `blocks`, `sweeps`: read records from dense files
 //! - `packed`, `pack_cache`: read records from the bucket
 //! - `search`: finds a record by its timestamp
 //! - `sieve`: leaves aborted batches out for readers of committed records
 //!
-//! Answering decides which records are read, and when and how they are sent:
+//! These files decide which records are read, and when and how they are sent:
 //!
-//! - `job`: a request, with the partitions and the budget that follow from it
-//! - `long_poll`: a fetch that found too few records waits
+//! - `job`: a request, with its partitions and its limits on bytes
+//! - `long_poll`: a fetch that found too few records waits for more
 //! - `catalog_changes`: checks a fetch again whose topic may have changed while it waited
-//! - `beyond_end`: a fetch from beyond the log's end waits until the leader knows that it leads
-//! - `incremental`, `session`, `session_cache`: the fetches of a session only name what has changed
+//! - `beyond_end`: a fetch from beyond the log's end waits for a read index check
+//! - `incremental`, `session`, `session_cache`: fetch sessions, whose requests only name changes
 //! - `racks`: consumers read from a follower in their own rack
 //! - `response`: the response to a fetch
 //! - `list_offsets`, `lookups`: ListOffsets and OffsetForLeaderEpoch
-//! - `for_broker`: reads for share groups and for moves, which answer by themselves
+//! - `for_broker`: the broker's own reads, such as those for share groups and for moves
 //! - `counting`: counts what each client reads of each topic
 //! - `disk_readers`: counts which clients get records from the disk
-//! - `known_readers`: remembers where each reader is, so that the cache keeps what it still needs
+//! - `known_readers`: tracks each reader's offset, so that the cache keeps the records it needs
 
 use std::collections::BTreeSet;
 
@@ -100,13 +101,14 @@ pub(crate) use reader::Piece;
 pub(crate) use response::Response;
 pub(crate) use search::search_from;
 
-/// All jobs of a shard.
+/// All reads in progress on a shard. Each is a *job*: a fetch, a search by timestamp, or a read
+/// that the broker makes for itself.
 #[derive(Debug)]
 pub(crate) struct Fetches {
     jobs: Slab<Job>,
     source: RecordSource,
-    /// For each partition, the jobs that wait for it, in the order of their numbers. A request may
-    /// name a partition many times, but its job is listed once.
+    /// For each partition, the long polls that wait for its records, sorted by job id. A request
+    /// may name a partition many times, but its job is listed once.
     parked_on: FxHashMap<PartitionKey, Vec<PartId>>,
     deadlines: BTreeSet<(Time, JobId)>,
     /// The long poll of each client that has one.
@@ -116,11 +118,11 @@ pub(crate) struct Fetches {
     parked_parts_max: usize,
     /// Waiting jobs that may have enough records now.
     ready: Vec<JobId>,
-    /// Waiting parts whose stable offset or log start may have moved.
+    /// Partitions of long polls whose stable offset or log start may have moved.
     maybe_moved: Vec<PartId>,
-    /// The finished reads for queues and for moves, until these take them.
+    /// The results of the broker's own reads, until the queue, move or registry collects them.
     found: Vec<(ReadFor, Result<Found, ErrorCode>)>,
-    /// The groups whose consumers were just sent to followers.
+    /// The Raft groups whose consumers were just redirected to a follower in their rack.
     sent_away: Vec<RaftGroupId>,
     pending_checks: Vec<beyond_end::PendingCheck>,
     pub cold: packed::ColdJobs,
@@ -133,7 +135,7 @@ pub(crate) struct Fetches {
 }
 
 impl Fetches {
-    /// Starts without jobs. The ids of fetch sessions follow from `seed`.
+    /// Starts without jobs. `seed` seeds the random ids of fetch sessions.
     pub fn new(memory: &MemorySizes, seed: u64) -> Self {
         Fetches {
             jobs: Slab::new(),
@@ -159,7 +161,7 @@ impl Fetches {
 }
 
 impl Fetches {
-    /// Begins a turn.
+    /// Passes the time of the new turn to the caches, which drop their expired blocks.
     #[inline]
     pub(crate) fn begin_turn(&mut self, now: Now) {
         self.source.wallclock = now.wallclock;
@@ -206,7 +208,8 @@ impl Fetches {
         self.run(id, now, context);
     }
 
-    /// Lets followers hear of each commit at once, if consumers were just sent to them.
+    /// Makes each Raft group whose consumers were just redirected to a follower announce every
+    /// commit at once. Otherwise these consumers would see new records late.
     pub(crate) fn hurry_followers(&mut self, groups: &mut RaftGroups) {
         while let Some(group) = self.sent_away.pop() {
             if let Some(group) = groups.get_mut(group) {
@@ -228,9 +231,9 @@ impl Fetches {
         self.run(id, now, context);
     }
 
-    /// Whether memory is short, and the fetches that wait for the disk could fill it. A fetch holds
-    /// the pages that it has read while it waits for more. So each fetch is then answered after one
-    /// block, or one read of the journal.
+    /// Whether the node runs with reduced memory sizes, and the fetches that wait for the disk
+    /// could use up their share. A fetch holds the buffers that it has read while it waits for
+    /// more. So each fetch is then answered after one block, or one read of the journal.
     fn is_crowded(&self, memory: &MemorySizes) -> bool {
         let reading = self.jobs.len().saturating_sub(self.parked_of.len());
         memory.consumer_reads.is_some() && reading * memory.fetch_response > memory.unsent
@@ -248,7 +251,7 @@ impl Fetches {
         self.read_ahead(context);
     }
 
-    /// Notes that a group's journal was cut off.
+    /// Notes that a group's journal was truncated at `cut`.
     pub(crate) fn on_truncated(&mut self, group_id: RaftGroupId, cut: Position) {
         self.source.on_truncated(group_id, cut);
     }
@@ -271,8 +274,8 @@ impl Fetches {
         }
         let mut woken = Vec::new();
         for id in self.source.on_repair(group_id, at, repaired) {
-            // The job may have been answered without this part, and its number may belong to
-            // another job now.
+            // The job may have been answered without this partition, and its id may have been
+            // reused for another job.
             if let Some(job) = self.jobs.get_mut(id.job)
                 && job.progress.on_repair(id.part, group_id, repaired)
                 && !woken.contains(&id.job)
@@ -304,8 +307,8 @@ impl Fetches {
         let judge = context.groups.get(group_id).map(|group| group.judge());
         let (readers, done) = self.source.chunks.on_read(group_id, read, result, judge);
         let has_failed = done.is_err();
-        // A failed read at a position that was deleted meanwhile is no error. Its readers continue
-        // behind that position.
+        // A failed read is no error if that part of the journal was deleted meanwhile. The fetches
+        // that waited for it continue at the journal's new start.
         if let Err((position, failure)) = done
             && context
                 .groups
@@ -368,7 +371,7 @@ impl Fetches {
         self.source.read_ahead(is_crowded, context.groups, context.outputs);
     }
 
-    /// Answers a job whose parts have all been read, or lets it wait for more records.
+    /// Answers a job whose partitions have all been read, or lets it wait for more records.
     fn finish(&mut self, id: JobId, now: Time, context: &mut FetchContext<'_>) {
         let job = &mut self.jobs[id];
         if let Purpose::Fetch(fetch) = &mut job.purpose {
@@ -446,7 +449,8 @@ impl Fetches {
         }
     }
 
-    /// Counts what a part has taken from the disk or the bucket, for a client or for the broker.
+    /// Counts the bytes that a job has read of one partition from the disk or the bucket, under the
+    /// id of its client. Without a `connection`, they count for the broker itself.
     #[cold]
     fn count_disk_read(
         &mut self,

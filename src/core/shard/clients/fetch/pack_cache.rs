@@ -1,8 +1,9 @@
 //! Caches the blocks that a shard reads from packs in the bucket for its consumers.
 //!
 //! A block's memory is counted before its request is sent. A block is *reserved* while a job is
-//! expected to take it, and only blocks that aren't reserved are evicted. No job waits here, so a
-//! read goes on when its fetch has ended.
+//! expected to take it. Only blocks that aren't reserved are evicted, least recently used first. A
+//! read from the bucket belongs to no job, so it goes on when the fetch that caused it has ended.
+//! The read-ahead doubles with each block that a consumer reads in order.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -45,8 +46,7 @@ const GAP_BYTES_MAX: u64 = 64 << 10;
 
 /// How many requests to the bucket a shard has under way at most.
 const READS_MAX: usize = 32;
-/// For how many offsets the cache of blocks from the bucket remembers how far to read ahead. It
-/// also remembers at most this many clients.
+/// The most entries in each of `PackCache::read_aheads` and `PackCache::readers`.
 const REMEMBERED_MAX: usize = 16_384;
 
 /// The state of a block in the cache.
@@ -78,8 +78,8 @@ pub(super) struct Prefetch {
     pub is_awaited: bool,
 }
 
-/// The urgency of a block. Lower ranks are read first. So a client's partitions advance together,
-/// as they lie in the packs, in whatever order it names them.
+/// The urgency of a block. Lower ranks are read first. So all partitions of a client advance
+/// together, which matches their order in the packs, however its request orders them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rank {
     /// How many blocks of the partition the fetch needs before this one.
@@ -93,7 +93,7 @@ pub(super) struct Rank {
 pub(super) struct ReadAhead {
     /// The number of blocks to read, including the one that has the offset.
     pub depth: usize,
-    /// When the consumer finished the block before that offset.
+    /// When the consumer finished the block before this offset.
     pub served_at: Time,
 }
 
@@ -128,7 +128,8 @@ pub(crate) enum PackReadFailure {
     Damage,
 }
 
-/// A read with damaged blocks is repeated once, since they may have been damaged on their way.
+/// Which attempt a read from the bucket is. A read with damaged blocks is repeated once, since the
+/// damage may have happened in transit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Attempt {
     First,
@@ -138,7 +139,7 @@ enum Attempt {
 /// A request to the bucket that is under way.
 #[derive(Debug)]
 struct PackRead {
-    /// Neighbouring blocks of one pack, in its order.
+    /// Neighbouring blocks of one pack, sorted by their position in it.
     blocks: Vec<Prefetch>,
     attempt: Attempt,
 }
@@ -266,7 +267,8 @@ impl PackCache {
         self.bytes_max / 4
     }
 
-    /// Counts a client among the cache's users. They divide three quarters of its memory equally.
+    /// Counts a client among the cache's users, and returns its share of the memory. The users
+    /// divide three quarters of the cache equally.
     fn share_of(&mut self, client: u64) -> Share {
         self.readers.retain(|_, until| self.now < *until);
         if self.readers.len() < REMEMBERED_MAX {
@@ -296,8 +298,9 @@ impl PackCache {
         self.bytes_max.saturating_sub(reserved.map(|entry| entry.bytes).sum())
     }
 
-    /// Reads just the block that a fetch waits for, even beyond its client's share. Among many
-    /// clients, a share may be less than one block. The cache has `free` unreserved bytes.
+    /// Reads just the block that a fetch waits for, even if that exceeds its client's share of the
+    /// cache. With many clients, a share may be less than one block. `free` is how many bytes of
+    /// the cache aren't reserved.
     fn read_awaited(
         &mut self,
         awaited: Prefetch,
@@ -419,7 +422,7 @@ impl PackCache {
 /// Groups in which no block has a rank are left out.
 ///
 /// No request crosses a multiple of `cell_bytes` in its pack. With these fixed borders, the
-/// partitions of a job go on sharing their requests.
+/// partitions of a fetch reach the end of a request together, so they also share the next one.
 fn group_into_requests(sorted: &[Prefetch], cell_bytes: u64) -> impl Iterator<Item = &[Prefetch]> {
     let groups = sorted.chunk_by(|prefetch, next| {
         let (block, next_block) = (prefetch.of.block, next.of.block);

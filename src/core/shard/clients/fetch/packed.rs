@@ -1,5 +1,5 @@
-//! Jobs with parts whose next records are only in the bucket. Such a part is *cold* until its block
-//! is in the cache, and holds no other part up.
+//! Jobs with partitions whose next records are only in the bucket. Such a partition is *cold* until
+//! its block is in the cache. It doesn't delay the job's other partitions.
 //!
 //! A fetch without any records waits as a long poll. Other jobs wait here, up to a deadline. All of
 //! them are checked again whenever a read from the bucket ends.
@@ -66,8 +66,8 @@ impl Fetches {
         let (client, timeout) = match &job.purpose {
             Purpose::Fetch(fetch) => (fetch.ticket.connection().0, wait),
             Purpose::ListOffsets(lookups) => (lookups.ticket.connection().0, SEARCH_TIMEOUT),
-            // A queue waits only briefly for a failing bucket, because other queues wait for their
-            // turns meanwhile.
+            // The broker's own reads wait only briefly for a failing bucket, because the work for
+            // other queues is held up meanwhile.
             Purpose::Broker(_) => (
                 !u64::from(job.progress.parts[0].asked.key.0),
                 if cache.is_failing { CHECK_PAUSE } else { wait },

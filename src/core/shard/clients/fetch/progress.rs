@@ -1,4 +1,5 @@
-//! A list of partitions to read, and how far each has come. `source` moves it on.
+//! The partitions that a job reads (its *parts*), and how far each has been read. `source` does the
+//! reading.
 
 use std::ops::Range;
 
@@ -15,37 +16,38 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::{Offset, Position};
 
-/// Cursors by partition and the offset that is read next.
+/// The journal positions at which earlier fetches have stopped, by partition and next offset.
 pub(crate) type Cursors = FxHashMap<(PartitionKey, Offset), Cursor>;
 
 /// The partitions that a job reads, with the records that they have so far.
 #[derive(Debug)]
 pub struct Progress {
-    /// With a budget, reading may end early once there are some records. Without one, it goes on
-    /// until each part has reached its goal.
+    /// The limits on the job's bytes. With limits, reading may end early once there are some
+    /// records. Without, it goes on until each partition has been read as far as was asked.
     pub budget: Option<Budget>,
     pub parts: Vec<FetchPartition>,
-    /// The first part that hasn't begun yet.
+    /// The index of the first partition that the job hasn't begun to read.
     pub at: usize,
-    /// How many bytes all parts have. It is kept up to date, because a fetch may name 10,000
-    /// partitions.
+    /// How many bytes were read of all partitions together. It is a running total, because a fetch
+    /// may name 10,000 partitions.
     pub taken: usize,
     /// The index of the first partition that has something to read. As in Kafka, it gets a batch of
     /// any size.
     pub first: usize,
-    /// The parts whose records aren't in the cache, and how far they are.
+    /// The partitions whose records must be read from the journal's files, with their positions.
     pub behind: Behind,
     /// The fetch's reads of blocks from dense files and from the bucket.
     pub reads: Reads,
-    /// How many parts wait for a damaged entry to be repaired.
+    /// How many partitions wait for a damaged journal entry to be repaired.
     pub lacking: usize,
-    /// The parts that have failed at a damaged entry of the journal, with that entry's position.
+    /// The indexes of the partitions that have failed at a damaged entry of the journal, with that
+    /// entry's position.
     damaged: Vec<(usize, Position)>,
-    /// The search of each part, if the job looks for records by their timestamps.
+    /// The search in each partition, if the job looks for records by their timestamps.
     searches: Option<Box<Searches>>,
 }
 
-/// How many bytes all parts together should have.
+/// The most and the fewest bytes that a job should read of all its partitions together.
 #[derive(Clone, Copy, Debug)]
 pub struct Budget {
     pub bytes_max: usize,
@@ -55,7 +57,7 @@ pub struct Budget {
 /// The state of one fetch's reads of blocks.
 #[derive(Debug, Default)]
 pub(crate) struct Reads {
-    /// How many parts wait for a block.
+    /// How many partitions of the fetch wait for a block from the disk.
     pub waiting: usize,
     /// Whether a partition of the fetch has come to records that are only in the bucket.
     pub has_packed: bool,
@@ -87,7 +89,8 @@ impl Progress {
         Progress { searches: Some(Searches::new(searches)), ..Progress::new(parts, None) }
     }
 
-    /// Begins again from the first part. The parts must have dropped their readers.
+    /// Resets the progress, so that reading begins again at the first partition. The caller must
+    /// have dropped the partitions' readers.
     pub fn rewind(&mut self) {
         self.at = 0;
         self.taken = 0;
@@ -98,7 +101,7 @@ impl Progress {
         self.reads = Reads::default();
     }
 
-    /// How many more bytes the budget wants at least.
+    /// How many bytes the job still lacks to reach its minimum size.
     pub fn bytes_short(&self) -> usize {
         self.budget.map_or(0, |budget| budget.bytes_min.saturating_sub(self.taken))
     }
@@ -122,8 +125,8 @@ impl Progress {
         }
     }
 
-    /// Hands the batches that a part has just read to its search, if it has one. Returns whether
-    /// the part must read on now.
+    /// Hands the batches that were just read of the partition `at` to its search by timestamp, if
+    /// the job has one. Returns whether the search needs further batches now.
     #[inline]
     pub(super) fn searches_on(&mut self, at: usize, log: &Log, partition: &Partition) -> bool {
         let Some(searches) = &mut self.searches else { return false };
@@ -133,12 +136,13 @@ impl Progress {
         searches.examine(at, reader, log, partition)
     }
 
-    /// The record that a part has searched for and found.
+    /// The record that the search by timestamp has found in the partition with the index `at`.
     pub(super) fn found(&self, at: usize) -> Option<FoundRecord> {
         self.searches.as_ref()?.found(at)
     }
 
-    /// Notes that the repair for a part is over. Returns whether reading must be continued now.
+    /// Notes that the repair for which the partition `at` has waited is over. Returns whether the
+    /// job must be continued now, which it must unless it waits for a disk read anyway.
     pub fn on_repair(&mut self, at: usize, group_id: RaftGroupId, repaired: bool) -> bool {
         let Some(part) = self.parts.get_mut(at) else { return false };
         let Some(position) = part.lacks.take_if(|_| part.group_id == Some(group_id)) else {
@@ -153,14 +157,16 @@ impl Progress {
         !reads
     }
 
-    /// Notes that a part can't get past the damaged entry at this position.
+    /// Fails the partition with the index `at`, which can't be read past the damaged entry at this
+    /// position.
     pub(super) fn fail_at(&mut self, at: usize, position: Position) {
         self.parts[at].error = ErrorCode::KAFKA_STORAGE_ERROR;
         self.damaged.push((at, position));
     }
 
-    /// Lets the failed parts read on whose partitions no longer need the damaged entry. Other nodes
-    /// may send its records while the other parts are still being read.
+    /// Resumes the partitions that have failed at a damaged journal entry, but no longer need that
+    /// entry. Other nodes may have sent a copy of its records while the job's other partitions were
+    /// being read.
     #[inline]
     pub(super) fn resume_behind_damage(&mut self, groups: &RaftGroups) {
         self.damaged.retain(|&(at, position)| {
@@ -199,8 +205,8 @@ pub struct FetchPartition {
     pub lacks: Option<Position>,
     /// The position of the last damaged journal entry for whose repair the partition has waited.
     pub lacked: Option<Position>,
-    /// The last damaged entry behind which the part has read on. It only does so again for a later
-    /// one, so that the job ends.
+    /// The position of the last damaged journal entry after which reading was resumed. It is only
+    /// resumed again for a later entry, so that the job can't loop forever.
     pub resumed_behind: Option<Position>,
     /// Whether a block is being read from the disk for this partition.
     pub needs_block: bool,
@@ -264,8 +270,8 @@ impl FetchPartition {
         (partition.log_start()..=partition.log_end()).contains(&self.from())
     }
 
-    /// Creates the reader if there is none and there is something to read. Returns the offset
-    /// before which the reader must stop, if there is a reader.
+    /// Creates the partition's reader if there is none and there is something to read. Returns the
+    /// offset before which the reader must stop, or `None` if there is no reader.
     pub(super) fn begin(&mut self, partition: &Partition, cursors: &mut Cursors) -> Option<Offset> {
         let Asked { key, offset, committed_only, until, .. } = self.asked;
         let end = readable_end(partition, committed_only);
@@ -288,8 +294,8 @@ impl FetchPartition {
         Some(end)
     }
 
-    /// Lets the part look its next records up again, if its partition no longer needs the damaged
-    /// entry at this position. Returns whether it reads on.
+    /// Clears the error and makes the reader look up its next records again, if the partition no
+    /// longer needs the damaged journal entry at `damage`. Returns whether reading goes on.
     pub(super) fn resume_behind(&mut self, damage: Position, partition: &Partition) -> bool {
         let is_needed = partition.oldest_position().is_some_and(|oldest| oldest <= damage);
         let resumes = !is_needed && self.resumed_behind < Some(damage);
@@ -301,7 +307,7 @@ impl FetchPartition {
     }
 }
 
-/// The offset behind the last record that a client of this isolation level may see.
+/// The offset after the last record that a client of this isolation level may see.
 pub(crate) fn readable_end(partition: &Partition, committed_only: bool) -> Offset {
     if committed_only { partition.stable_offset() } else { partition.high_watermark() }
 }

@@ -1,9 +1,9 @@
 //! Collects the batches of one partition, from the journal cache, or from chunks and blocks that
 //! were read from disk.
 //!
-//! The result is a list of pieces of pages, which aren't copied. They hold complete batches, from
-//! the one with the requested offset up to the size limit or the end. That is the high
-//! watermark, or the stable offset for a reader of committed records.
+//! The result is a list of slices of shared buffers, so no bytes are copied. The slices hold
+//! complete batches, from the one with the requested offset up to the size limit or the readable
+//! end. That end is the high watermark, or the stable offset for a reader of committed records.
 
 use crate::dense::Block;
 use crate::journal::cache::CacheCursor;
@@ -20,7 +20,7 @@ use hutong_protocol::kafka::record_batch;
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::{Offset, Position};
 
-/// The records that a reader is after.
+/// The records that a reader looks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Goal {
     /// All batches up to the size limit.
@@ -47,15 +47,15 @@ pub struct PartitionReader {
     scan: Option<Position>,
     /// The checksum of the entry before `scan`, if that entry was read.
     previous_crc: Option<u32>,
-    /// The checksum before a damaged entry that ends at `scan`. The damaged bytes may be no real
-    /// entry, but the remains of something that recovery has cut off. Then the next entry follows
-    /// this checksum.
+    /// The checksum of the entry before a damaged entry that ends at `scan`. The damaged bytes may
+    /// be no real entry, but leftovers of one that recovery has truncated. In that case the entry
+    /// at `scan` names this checksum as its predecessor's.
     crc_before_damage: Option<u32>,
-    /// The first place since the partition's last records where no valid entry was found. That may
-    /// just be the end of a segment. Whether records of this partition are missing there is only
-    /// known when its next ones are found.
+    /// The first position since the partition's last records at which the reader found no valid
+    /// entry and skipped ahead. That may just be the end of a segment. Whether records of this
+    /// partition are missing there is only known when its next records are found.
     passed: Option<Cursor>,
-    /// Whether some of the records, or of the entries it went through, came from a chunk.
+    /// Whether the reader has used any bytes that were read from the disk or the bucket.
     used_chunks: bool,
     /// How many of `bytes` came from the disk or the bucket.
     pub disk_bytes: usize,
@@ -75,14 +75,14 @@ pub struct PartitionReader {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cursor {
     pub position: Position,
-    /// The checksum of the entry before that position. Without it, remains of entries that recovery
-    /// has cut off could be taken for real ones. They may lie after the last entry of a segment,
-    /// and be complete and at the right position. Only the chain of checksums shows that they don't
-    /// belong there.
+    /// The checksum of the entry before `position`. Without it, entries that recovery has truncated
+    /// could be taken for valid ones. They may still lie after the last entry of a segment,
+    /// complete and at the right position. Only the checksum chain shows that they don't belong
+    /// there.
     pub previous_crc: Option<u32>,
 }
 
-/// Complete batches that follow each other in a page.
+/// A slice of a buffer, which holds one or more complete batches.
 #[derive(Clone, Debug)]
 pub struct Piece {
     pub page: Page,
@@ -198,7 +198,7 @@ impl PartitionReader {
         self.scan.is_some() || self.used_chunks
     }
 
-    /// Where the next reader of this partition can continue: the offset, and its place on disk.
+    /// The offset and the journal position at which the next fetch of this partition can continue.
     pub fn cursor(&self) -> Option<(Offset, Cursor)> {
         // After a damaged entry, the next reader must search again, so that it finds out where the
         // damage is.
@@ -207,15 +207,16 @@ impl PartitionReader {
         scan.map(|position| (self.next, Cursor { position, previous_crc }))
     }
 
-    /// Whether an entry follows the one that was read before it.
+    /// Whether an entry that names `previous_crc` as its predecessor's checksum follows the entry
+    /// that the reader has read last.
     fn continues(&self, previous_crc: u32) -> bool {
         self.previous_crc.is_none_or(|crc| crc == previous_crc)
             || self.crc_before_damage == Some(previous_crc)
     }
 
-    /// Handles a journal entry whose chain of checksums doesn't fit the entry before it. Returns
-    /// whether the reader takes it anyway, because the earlier entry is the stale one. The offsets
-    /// will show whether that entry hides records.
+    /// Handles a journal entry that breaks the checksum chain: it doesn't name the checksum of the
+    /// entry before it. Returns whether the reader takes it anyway, because it is verified and the
+    /// earlier entry must be the stale one. A gap in the offsets will show if records are missing.
     #[cold]
     fn crosses_break(&mut self, group: &RaftGroup, entry: &Entry<'_>) -> bool {
         if self.passed.is_some() {
@@ -227,8 +228,8 @@ impl PartitionReader {
         group.judge().proven(&[head], entry.data(0..entry.used_bytes())) == 1
     }
 
-    /// Skips the place `scan`, where no entry can be read. If the partition's index says that its
-    /// next records come later, the reader continues there. Otherwise it continues after the
+    /// Skips the position `scan`, where no entry can be read. If the partition's index says that
+    /// its next records come later, the reader continues there. Otherwise it continues after the
     /// damaged entry, or in the next segment.
     fn pass(&mut self, group: &RaftGroup, partition: &Partition, scan: Position, then: Then) {
         let mut next = group.log.journal.next_segment_start(scan);
@@ -250,8 +251,8 @@ impl PartitionReader {
         self.scan = Some(next);
     }
 
-    /// Goes back to the damaged place in the journal that the reader has skipped, if any, because
-    /// it may be repaired now.
+    /// Goes back to the damaged position in the journal that the reader has skipped, if any,
+    /// because it may be repaired now.
     pub(super) fn retry_skipped(&mut self) {
         if let Some(passed) = self.passed.take() {
             self.scan = Some(passed.position);
@@ -260,8 +261,9 @@ impl PartitionReader {
         }
     }
 
-    /// Handles records that aren't where they should be. Records that were found before them are
-    /// returned first. The next reader then begins at the missing ones.
+    /// Handles the case that the partition's next records aren't found in the journal. If the
+    /// reader has earlier records, it ends with those, and the next fetch meets the gap again.
+    /// Otherwise it reports the damage.
     fn missing(&mut self, scan: Position) -> Step {
         let here = Cursor { position: scan, previous_crc: self.previous_crc };
         self.scan = None;
@@ -291,7 +293,8 @@ impl PartitionReader {
             if self.is_satisfied() || self.next >= self.end {
                 return Step::Done;
             }
-            // Committed entries may not be on this disk yet. All of those are recent.
+            // Committed entries may not be on this node's disk yet. All such entries are among the
+            // recent entries of the cache, so they are read from there.
             let recent_start = group.log.journal.recent_start();
             let cached = recent_start.min(group.log.journal.flush_position());
             if self.scan.is_none_or(|scan| scan >= cached) {
@@ -349,17 +352,17 @@ impl PartitionReader {
     /// Continues after an entry that was read. `previous_crc` is the checksum of the entry before
     /// it, and `crc` its own.
     fn go_behind(&mut self, previous_crc: u32, crc: u32, next: Position) {
-        // If this entry directly follows the last one before the skipped place, nothing is missing
-        // there. If that can't be seen from the checksums, the place is remembered.
+        // If this entry directly follows the last one before the skipped position, nothing is
+        // missing there. Otherwise the skipped position stays in `passed`.
         self.passed.take_if(|passed| passed.previous_crc == Some(previous_crc));
         self.scan = Some(next);
         self.previous_crc = Some(crc);
         self.crc_before_damage = None;
     }
 
-    /// Moves the reader to the journal's start if its place has been deleted. That happens when an
-    /// index entry or a cursor is from before the log start. The wanted records all come later.
-    /// Returns whether the place had been deleted.
+    /// Moves the reader to the journal's start if the position `scan` has been deleted. That
+    /// happens when an index entry or a cursor is from before the log start. The wanted records all
+    /// come later. Returns whether the position had been deleted.
     fn leave_what_is_gone(&mut self, group: &RaftGroup, scan: Position) -> bool {
         let start = group.log.journal.start();
         if scan < start {
@@ -384,8 +387,8 @@ impl PartitionReader {
         self.next > before
     }
 
-    /// Moves behind a block that is empty, or older than the timestamp that is searched for.
-    /// Returns whether the reader is behind the block.
+    /// Skips a block that is empty, or older than the timestamp that is searched for. Returns
+    /// whether the reader is now past the block.
     pub fn skips(&mut self, block: &Block) -> bool {
         let is_older = matches!(self.goal, Goal::Timestamp(wanted) if block.max_timestamp < wanted);
         self.forget_place();
@@ -395,11 +398,12 @@ impl PartitionReader {
         self.next == block.next
     }
 
-    /// Takes the wanted batches from a block that was read. Returns whether the reader goes on
-    /// behind the block.
+    /// Takes the wanted batches from a block that was read. Returns whether the reader goes on with
+    /// the next block.
     pub(crate) fn take_block(&mut self, page: &Page, block: &Block) -> bool {
         self.used_chunks = true;
-        // The batch in which the end lies is wanted as a whole.
+        // A search only takes the batches up to its end offset. Other readers look at the rest of
+        // the block, so that they get the whole batch in which their end offset lies.
         let end = if self.is_search() { self.end } else { block.next };
         let block = block.within(self.next..end);
         let place = block.batches(page.bytes());
@@ -536,7 +540,7 @@ impl PartitionReader {
 
     /// Where in a run the batch with the next offset begins.
     fn first_wanted(&self, records: &[u8]) -> usize {
-        // Mostly all batches of a run are wanted. Then the first header already shows that.
+        // Usually all batches of a run are wanted, so this stops at the first header.
         record_batch::batches(records)
             .find(|(_, batch)| batch.last_offset() >= self.next.0)
             .map_or(records.len(), |(range, _)| range.start)
@@ -549,7 +553,8 @@ impl PartitionReader {
         for (range, batch) in record_batch::batches(records) {
             let first = self.bytes == 0 && end == 0 && self.first_at_any_size;
             if batch.base_offset >= self.end.0 {
-                // Compaction may have left no batch up to there.
+                // Compaction may have removed the batches just before `end`, so move the offset up
+                // to `end` anyway.
                 return (end, next.max(self.end));
             }
             self.young = (batch.max_timestamp > self.latest).then_some(batch.max_timestamp);

@@ -1,4 +1,5 @@
-//! The response to a fetch. It adds the protocol's fields to the pieces of pages that were found.
+//! Builds the response to a fetch, by adding the protocol's fields around the batches that were
+//! read.
 
 use bytes::Bytes;
 
@@ -84,7 +85,8 @@ pub fn fetch_response(job: &Job, fetch: &Fetch, context: &FetchContext<'_>) -> V
     response.finish()
 }
 
-/// The time by which the late records that a reader has found have arrived.
+/// The time by which the records that a reader has found had arrived at the broker. It is only
+/// recorded for late records, whose timestamps were already old when they arrived.
 #[cold]
 fn arrival(
     part: &FetchPartition,
@@ -114,7 +116,7 @@ fn follow_move(
     }
 }
 
-/// The fields of a part in the response.
+/// The fields of one partition in the response, except for its records.
 pub(crate) fn partition_header(
     part: &FetchPartition,
     context: &FetchContext<'_>,
@@ -138,7 +140,8 @@ pub(crate) fn partition_header(
     let is_in_range = || partition.is_some_and(|partition| part.is_in_range_of(partition));
     let placement = || context.catalog.placement(part.asked.key);
     let error = match part.error {
-        // This node has given up its replica while the fetch waited, so it can't tell the ends.
+        // This node has discarded its replica while the fetch waited, so it no longer knows the
+        // partition's offsets.
         ErrorCode::NONE if partition.is_none() => ErrorCode::NOT_LEADER_OR_FOLLOWER,
         error => error,
     };
@@ -156,8 +159,8 @@ pub(crate) fn partition_header(
             header.error = ErrorCode::NONE;
         }
         ErrorCode::OFFSET_OUT_OF_RANGE if is_led_here() => {}
-        // A follower never says that an offset is out of range. It may lack offsets that exist, and
-        // the consumer would give up its position.
+        // A follower never says that an offset is out of range. It may lack offsets that exist at
+        // the leader, and the consumer would reset its position.
         ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::OFFSET_OUT_OF_RANGE => {
             header.error = ErrorCode::NOT_LEADER_OR_FOLLOWER;
             header.current_leader = placement().and_then(|at| context.cluster.other_leader_of(at));
@@ -170,14 +173,14 @@ pub(crate) fn partition_header(
     header
 }
 
-/// A response that is being built. Large pieces of pages are sent without a copy. Small ones are
-/// copied, because that is cheaper than to send them one by one.
+/// A response that is being built. Large slices of records are sent straight from their buffers.
+/// Small ones are copied, because that is cheaper than to send them one by one.
 pub(crate) struct Response {
     parts: Vec<ResponseSlice>,
     tail: Vec<u8>,
 }
 
-/// Pieces smaller than this are copied.
+/// Slices of records that are smaller than this are copied into the response.
 const COPY_BELOW_BYTES: usize = 4096;
 
 impl Response {

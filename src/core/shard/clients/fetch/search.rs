@@ -2,11 +2,11 @@
 //!
 //! Runs, blocks and batches know their largest timestamp, so a reader skips those that are too old.
 //! But that timestamp may belong to a record that was deleted since. So the batches that a reader
-//! brings are only candidates, and a search reads on until it has seen its record.
+//! returns are only candidates, and a search reads on until it has seen the record itself.
 //!
 //! The search for the largest timestamp begins with a *guess*: the largest one that the indexes
-//! know. It reads only what reaches the guess, and exceeds the best record so far. If no record
-//! reaches the guess, it begins again with a lower one.
+//! know. It only reads batches whose timestamp reaches the guess and exceeds that of the best
+//! record so far. If no record reaches the guess, it begins again with a lower one.
 
 use crate::partition::Partition;
 use crate::shard::clients::fetch::reader::{PartitionReader, Piece};
@@ -16,7 +16,8 @@ use hutong_protocol::kafka::record_batch;
 use hutong_protocol::limits::LOOKUP_BYTES_MAX;
 use hutong_protocol::model::position::Offset;
 
-/// How many guesses a search for the largest timestamp makes. Its next pass is sure to be the last.
+/// How many guesses a search for the largest timestamp takes from the indexes. After those, it goes
+/// through the partition one last time, and reads every batch that could beat its best record.
 const GUESSES_MAX: u8 = 3;
 
 /// The searches of one job, in the order of its parts.
@@ -56,14 +57,14 @@ impl Searches {
         Box::new(Searches { all, bytes_left: LOOKUP_BYTES_MAX })
     }
 
-    /// The record that the search of a part has found.
+    /// The record that the search has found in the job's partition with the index `part`.
     pub(super) fn found(&self, part: usize) -> Option<FoundRecord> {
         self.all[part].found
     }
 
-    /// Examines the batches that a part's reader has brought, and drops them. A request may name
-    /// thousands of partitions, whose batches wouldn't fit into memory together. Returns whether
-    /// the reader must go on now.
+    /// Searches the batches that the reader of one partition has returned, and drops them. A
+    /// request may name thousands of partitions, whose batches wouldn't fit into memory together.
+    /// Returns whether the reader must go on now.
     #[cold]
     pub(super) fn examine(
         &mut self,
@@ -127,8 +128,9 @@ impl Search {
             let candidates = self.found.into_iter().chain(largest(bytes, from.0, bytes_left));
             self.found = candidates.max_by_key(|record| (record.timestamp, -record.offset));
         }
-        // The indexes date a record without a timestamp by its append. So each lower guess could
-        // lead to another such record, and the search would read the whole partition.
+        // The indexes list a record without a timestamp under the time of its append. Each lower
+        // guess could lead to another such record, and the search would read the whole partition.
+        // So it stops guessing.
         let mut batches = pieces.iter().flat_map(|piece| record_batch::batches(piece.bytes()));
         if batches.any(|(_, batch)| batch.max_timestamp < 0) {
             self.guesses_left = 0;
@@ -146,8 +148,8 @@ impl Search {
         }
     }
 
-    /// Prepares another pass, if the last one has found no record that reaches its guess. Returns
-    /// whether there is another one.
+    /// Lowers the guess of the largest timestamp, if no record has reached the last guess. Returns
+    /// whether the partition must be searched again.
     fn lower_guess(&mut self, log: &Log, partition: &Partition) -> bool {
         let reached = self.found.map_or(0, |best| best.timestamp);
         if self.guesses_left == 0 || reached >= self.timestamp {
@@ -186,7 +188,8 @@ pub(crate) fn search_from(
 /// The largest timestamp up to `most` that an index states for committed records of a partition.
 fn guess(log: &Log, partition: &Partition, most: i64) -> Option<i64> {
     let (key, start, end) = (partition.key, partition.log_start(), partition.high_watermark());
-    // Only the blocks know what compaction has left of the settled records.
+    // The journal's timestamps only count for records that aren't settled yet. Compaction may have
+    // removed settled records, and only the blocks reflect that.
     let in_journal = partition.journal_from()..end;
     let appended = partition.largest_timestamp().filter(|(_, offset)| in_journal.contains(offset));
     let recent = partition.index.largest_recent_timestamp(start, end);
@@ -223,8 +226,8 @@ fn first_from(
             leader_epoch: batch.leader_epoch,
         })
     });
-    // A record without a timestamp is taken to be as old as the records around it. The search by
-    // time has led to these batches, so such a record in them counts as late enough.
+    // A record without a timestamp is taken to be as old as the records around it. The index has
+    // chosen these batches for the wanted time, so such a record in them counts as a match.
     found.or_else(|| {
         let mut undated =
             record_batch::batches(records).filter(|(_, batch)| batch.max_timestamp < 0);

@@ -22,10 +22,12 @@ use hutong_protocol::model::time::Time;
 /// A partition as a fetch names it.
 pub type Name = (Named, i32);
 
-/// The sleeping partitions of all sessions with their groups, by partition and session id.
+/// The sleeping partitions of all fetch sessions, which their consumers have read to the end. The
+/// key is the partition and the session id. The value is its name in requests and its Raft group.
 pub(crate) type Sleepers = BTreeMap<(PartitionKey, i32), (Name, RaftGroupId)>;
 
-/// A session. Its maps are trees, because a client chooses their keys.
+/// A fetch session. Its maps are B-trees, because a client chooses their keys and could cause
+/// collisions in a hash map.
 #[derive(Debug)]
 pub struct FetchSession {
     pub id: i32,
@@ -57,7 +59,7 @@ struct ToldOffsets {
 #[derive(Debug)]
 struct Cached {
     wanted: Wanted,
-    /// Partitions are read in the order of their turns.
+    /// The partition's rank in the session's round-robin order. Lower values are read first.
     turn: u64,
     told: Option<ToldOffsets>,
     /// The partition's key in [`Sleepers`], if its consumer has read it to the end.
@@ -70,7 +72,7 @@ struct Cached {
 struct Checked {
     catalog_version: u64,
     led: Vec<(RaftGroupId, Term)>,
-    /// Another connection may come from a host with other rights.
+    /// The client's connection, since a different one may come from a host with other rights.
     connection: ConnectionId,
     is_follower: bool,
     committed_only: bool,
@@ -130,7 +132,8 @@ impl FetchSession {
         }
     }
 
-    /// Wakes all partitions if their checks could have another result for this request.
+    /// Wakes all idle partitions, so that they are checked again, if anything in `Checked` has
+    /// changed since the session's last request.
     pub fn check_again(
         &mut self,
         connection: ConnectionId,
@@ -160,7 +163,8 @@ impl FetchSession {
         self.awake.values().map(|name| (name, self.partitions[name].wanted))
     }
 
-    /// Wakes a partition that has changed. Returns its part, for a job that began without it.
+    /// Wakes an idle partition that has changed. Returns it in the form in which it is added to a
+    /// fetch that is already waiting.
     pub(crate) fn rouse(
         &mut self,
         name: &Name,
@@ -173,7 +177,7 @@ impl FetchSession {
         FetchPartition::of_checked(partition, place, wanted, committed_only)
     }
 
-    /// Wakes all partitions, so that `sleepers` has nothing of this session.
+    /// Wakes all idle partitions, which removes this session's entries from `sleepers`.
     pub(crate) fn wake_all(&mut self, sleepers: &mut Sleepers) {
         for (name, cached) in &mut self.partitions {
             if let Some(key) = cached.asleep.take() {
@@ -192,7 +196,8 @@ impl FetchSession {
         Some(cached)
     }
 
-    /// Takes the partitions without news out of a finished job, and notes what the client is told.
+    /// Removes the partitions that have no records, no error and no changed offsets from a finished
+    /// fetch, and remembers the offsets that the client is told.
     pub(crate) fn keep_news(
         &mut self,
         topics: &mut Vec<(Named, usize)>,
@@ -212,7 +217,8 @@ impl FetchSession {
         });
     }
 
-    /// Returns whether the response must have this partition.
+    /// Remembers the offsets that the client is told about a partition, and lets the partition
+    /// sleep if it was read to its end. Returns whether the response must have this partition.
     fn tell(
         &mut self,
         name: Name,

@@ -21,20 +21,21 @@ pub(crate) struct SessionCache {
     sessions: FxHashMap<i32, FetchSession>,
     pub sleepers: Sleepers,
     by_use: BTreeSet<(Time, i32)>,
-    /// The sessions that were old enough at their last use to give way to a larger one.
+    /// The sessions that may be evicted for a larger one, by size and id. Only those are listed
+    /// that were older than `FETCH_SESSION_EVICTION_AGE` at their last use.
     by_size: BTreeSet<(usize, i32)>,
     /// How many partitions all sessions have together.
     partitions: usize,
     partitions_max: usize,
-    /// Jobs whose session has ended, or has gone on without them. They must not wait any longer.
+    /// Fetches whose session has ended, or has got a newer request. They must not wait any longer.
     pub detached: Vec<JobId>,
-    /// How many sessions have lost their place.
+    /// How many sessions were evicted.
     pub evictions: u64,
     random: Random,
 }
 
 impl SessionCache {
-    /// Starts without sessions. Their ids follow from `seed`.
+    /// Starts without sessions. `seed` seeds their random ids.
     pub fn new(partitions_max: usize, seed: u64) -> SessionCache {
         SessionCache {
             sessions: FxHashMap::default(),
@@ -54,7 +55,8 @@ impl SessionCache {
         (self.sessions.len(), self.partitions)
     }
 
-    /// An id for a new session. It is random, so that an id from before a restart finds nothing.
+    /// An id for a new session. It is random, so that a client's id from before a restart matches
+    /// no other session.
     pub(crate) fn new_id(&mut self) -> i32 {
         loop {
             let id = (self.random.next_u64() >> 33) as i32;
@@ -64,12 +66,14 @@ impl SessionCache {
         }
     }
 
-    /// A session, with the sleepers that its changes need. The caller must not change its size.
+    /// A session, and the table of idle partitions that must be updated with it. The caller must
+    /// not change the session's number of partitions.
     pub fn get_mut(&mut self, id: i32) -> Option<(&mut FetchSession, &mut Sleepers)> {
         Some((self.sessions.get_mut(&id)?, &mut self.sleepers))
     }
 
-    /// Takes a session out, and detaches its job. It must be given to `put` or to `end`.
+    /// Removes a session from the cache, and marks its waiting fetch as `detached`. The caller must
+    /// pass the session to `put` or to `end`.
     pub fn take(&mut self, id: i32) -> FetchSession {
         let mut session = self.sessions.remove(&id).expect("the session was just found");
         self.by_use.remove(&(session.used, id));

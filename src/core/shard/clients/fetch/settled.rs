@@ -1,5 +1,5 @@
-//! The parts of a job whose next records are in dense files. Their blocks are read side by side,
-//! before the job turns to the journal.
+//! Reads the partitions of a job whose next records are in dense files. Their blocks are read
+//! concurrently, before the job reads anything from the journal's files.
 
 use crate::dense::Block;
 use crate::dense::manifest::Flaw;
@@ -30,9 +30,9 @@ impl RecordSource {
         let Progress { budget, parts, taken, reads, .. } = progress;
         let (is_only_part, bytes_max) = (parts.len() == 1, context.memory.fetch_response);
         let (part, key) = (&mut parts[id.part], partition.key);
-        // A compacted partition isn't read before a gap that a lost dense file has left, while
-        // another replica can fill the gap. The lost file may have replaced older blocks, whose
-        // values were deleted long ago.
+        // If a lost dense file has left a gap in a compacted partition, the records before the gap
+        // aren't served while another replica can fill it. The lost file may have replaced these
+        // older blocks, which then hold values that were deleted long ago.
         if group.log.settled.has_gap_behind(partition, part.from())
             && !group.log.replica.is_alone()
             && context
@@ -43,8 +43,9 @@ impl RecordSource {
             part.lacks_block();
             return false;
         }
-        // Values that a move has brought back aren't served. Until they are compacted, a consumer
-        // finds no records. The broker's own reads are no long polls, and wait as for the bucket.
+        // A move can bring back values that compaction had already removed at its source. They
+        // aren't served, so a consumer finds no records until they are compacted again. The
+        // broker's own reads can't wait as long polls, so they wait like reads from the bucket.
         if let Some(until) = group.log.owed_compaction(partition, context.catalog)
             && let Some(reader) = &part.reader
             && reader.next_offset() < until
@@ -111,8 +112,9 @@ impl RecordSource {
         }
     }
 
-    /// Reads the blocks behind the one that was `taken`. In a fetch of several partitions it stops
-    /// at a scattered block, which is cheaper to read together with those of the other partitions.
+    /// Reads ahead the blocks that follow the one that was `taken`. In a fetch of several
+    /// partitions it stops at a scattered block, which is cheaper to read together with those of
+    /// the other partitions.
     fn read_blocks_ahead(
         &mut self,
         taken: BlockOf,
@@ -203,7 +205,8 @@ impl RecordSource {
         let manifest = context.groups.get(of.group).map(|group| &group.log.settled.manifest);
         let next = part.reader.as_ref().map(|reader| reader.next_offset());
         let live = manifest.zip(next).and_then(|(manifest, next)| manifest.find(of.key, next));
-        // If a merge has replaced the block meanwhile, the part reads the new one.
+        // A failed read only counts if the block is still in use. If a merge has replaced it
+        // meanwhile, the fetch reads the new block.
         match has_failed && live.is_some_and(|block| block.place() == of.block.place()) {
             true => part.lacks_block(),
             false => self.step_part(id, progress, false, context),

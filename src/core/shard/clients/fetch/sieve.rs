@@ -1,10 +1,11 @@
-//! Takes the batches of aborted transactions out of what a reader of committed records gets.
+//! Filters the batches of aborted transactions out of the records for a `read_committed` consumer.
 //!
-//! Kafka sends them, and lists their transactions for the client to filter. Some clients get that
-//! wrong: kafkajs takes one item of the list for each record, and platformatic keeps one item for
-//! each producer. Here no client has anything left to filter.
+//! Kafka sends these batches, and lists their transactions for the client to filter. Some clients
+//! get that wrong: kafkajs takes one item of the list for each record, and platformatic keeps one
+//! item for each producer. Here no client has anything left to filter.
 //!
-//! Markers stay, and the list has an item for each abort marker in the answer.
+//! Transaction markers are still sent, and the list has an item for each abort marker in the
+//! response.
 
 use std::ops::Range;
 
@@ -26,7 +27,7 @@ pub struct Sieve {
 }
 
 impl Sieve {
-    /// Adds the next pieces, and leaves out the batches that were aborted among these `offsets`.
+    /// Adds the batches in `pieces`, which cover these `offsets`, except for the aborted ones.
     pub fn add(&mut self, pieces: &[Piece], offsets: Range<Offset>, partition: &Partition) {
         let mut aborted = aborted_batches(pieces, offsets, partition).into_iter().peekable();
         for piece in pieces {
@@ -60,10 +61,11 @@ impl Sieve {
         }
     }
 
-    /// The abort marker that follows the pieces in place of an omitted last batch.
+    /// A made-up abort marker that is sent in place of the last batch, if that batch is left out.
     ///
-    /// A client goes on behind the last batch that it gets. The true marker may be gigabytes away,
-    /// or behind the stable offset. An empty batch wouldn't do, since kafkajs stays in front of it.
+    /// A client continues after the last batch that it gets, so without a replacement it would
+    /// fetch the aborted batches again. The real marker may be gigabytes away, or after the stable
+    /// offset. An empty batch wouldn't do, since kafkajs doesn't advance past one.
     pub(crate) fn stand_in(&self) -> Option<[u8; MARKER_BYTES]> {
         let (batch, _) = self.omitted_end?;
         let (producer_id, epoch) = (batch.producer_id, batch.producer_epoch);
@@ -96,9 +98,9 @@ impl Sieve {
     }
 }
 
-/// The base offset of each aborted batch and abort marker, in ascending order, with the first
-/// offset of its transaction. The memory for this grows with the batches. The transactions may be
-/// far more, where compaction has left few batches.
+/// The base offset of each aborted batch and abort marker in `pieces`, in ascending order, with the
+/// first offset of its transaction. The memory for this depends on the number of batches and not on
+/// that of the transactions, which can be far larger after compaction.
 fn aborted_batches(
     pieces: &[Piece],
     offsets: Range<Offset>,

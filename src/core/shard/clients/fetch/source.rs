@@ -36,7 +36,8 @@ pub(crate) struct RecordSource {
     pub(super) packs: PackCache,
     /// Where readers that lag behind continue, so that the next fetch needn't search the journal.
     cursors: Cursors,
-    /// The parts of jobs that wait until a damaged entry is repaired, by the entry's place.
+    /// The partitions of jobs that wait until a damaged journal entry is repaired, by the entry's
+    /// Raft group and position.
     lacking: BTreeMap<(RaftGroupId, Position), Vec<PartId>>,
 }
 
@@ -81,8 +82,9 @@ impl RecordSource {
         self.catch_up(job, progress, is_crowded, context)
     }
 
-    /// Takes the parts that lag behind through the chunks in memory, always the one that is
-    /// furthest behind. Then requests the next chunk. Returns false if the job must wait for it.
+    /// Reads the partitions that lag behind the cache from the journal chunks in memory, always the
+    /// one that is furthest behind first. Then requests the next chunk from the disk. Returns false
+    /// if the job must wait for it.
     fn catch_up(
         &mut self,
         job: JobId,
@@ -107,8 +109,8 @@ impl RecordSource {
             return true;
         }
         let Some((group_id, position)) = progress.behind.next_read() else {
-            // A part that waits for another node's repair doesn't hold up the records of the
-            // others.
+            // A partition that waits for a repair from another node doesn't delay the records of
+            // the other partitions.
             return progress.lacking == 0 || progress.may_end_early();
         };
         let bytes = self.chunks.bytes_needed(group_id, position);
@@ -120,8 +122,8 @@ impl RecordSource {
         false
     }
 
-    /// Lets a part take the records that it can have now. They come from one chunk if chunks are
-    /// `allowed`, and otherwise only from the cache.
+    /// Reads as much of one partition of a job as is possible without waiting. It may use one chunk
+    /// of the journal's files if that is `allowed`.
     pub(super) fn step_part(
         &mut self,
         id: PartId,
@@ -132,7 +134,8 @@ impl RecordSource {
         while self.step_once(id, progress, allowed, context) {}
     }
 
-    /// Lets a part's reader go as far as it can. Returns whether a search sends it further.
+    /// Lets the reader of one partition go as far as it can. Returns whether a search by timestamp
+    /// has moved the reader on, so that this must be called again.
     #[inline]
     fn step_once(
         &mut self,
@@ -176,8 +179,8 @@ impl RecordSource {
                 && !part.needs_block
                 && (!progress.behind.is_empty() || progress.reads.waiting > 0)
             {
-                // Parts that lag behind come later. Half of the budget is kept for them, because
-                // they may come before this part in the request.
+                // Partitions that need the disk are read later. Half of the response's bytes are
+                // kept for them, because they may come before this one in the request.
                 room = room.saturating_sub(budget.bytes_max / 2);
             }
             reader.bound(part.asked.bytes_max.min(room), others == 0 || is_overtaken);
@@ -229,8 +232,8 @@ impl RecordSource {
             }
             Step::Damaged(Cursor { position, previous_crc }) => {
                 let offset = reader.next_offset();
-                // The reader may have passed the damage long ago, before the journal was settled
-                // beyond it.
+                // The reader may have skipped this damaged entry long ago. If the partition's
+                // records there have been settled since, they need no repair.
                 if part.resume_behind(position, partition) {
                     return progress.behind.put(id.part, group.log.id, position, true);
                 }
@@ -252,7 +255,8 @@ impl RecordSource {
         }
     }
 
-    /// Keeps the place where this part ended, so that the next fetch can continue there.
+    /// Remembers the journal position at which this partition's read has ended, so that the next
+    /// fetch can continue there.
     fn keep_cursor(&mut self, part: &FetchPartition) {
         if let Some((offset, cursor)) = part.reader.as_deref().and_then(PartitionReader::cursor) {
             if self.cursors.len() >= CURSORS_MAX {
@@ -288,14 +292,16 @@ impl RecordSource {
         }
     }
 
-    /// Notes that a group's journal was cut off.
+    /// Notes that a group's journal was truncated at `cut`, and drops cached data that may be
+    /// stale.
     pub fn on_truncated(&mut self, group_id: RaftGroupId, cut: Position) {
         self.chunks.truncate(group_id, cut);
         self.blocks.forget();
         self.cursors.clear();
     }
 
-    /// Notes that the repair of an entry is over. Returns the parts that have waited for it.
+    /// Notes that the repair of an entry is over. Returns the partitions of jobs that have waited
+    /// for it.
     pub fn on_repair(
         &mut self,
         group_id: RaftGroupId,

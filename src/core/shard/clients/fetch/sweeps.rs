@@ -1,4 +1,5 @@
-//! Gathers the scattered blocks that consumers wait for.
+//! Reads the scattered blocks that consumers wait for. The runs of such a block lie apart in a kept
+//! segment, and a list says where.
 //!
 //! A fetch of many partitions asks for many blocks of one kept segment. Their runs are interleaved,
 //! so they are read together, in one *sweep*. A sweep begins when the lists of runs of all its
@@ -23,7 +24,7 @@ pub(super) struct SweepRead {
     pub read: Read,
 }
 
-/// The sweeps of a shard, and the blocks that wait for one.
+/// A shard's joint reads of scattered blocks (*sweeps*), and the blocks that wait to join one.
 #[derive(Debug)]
 pub(crate) struct Sweeps {
     /// For each file, how many blocks' lists of runs are still being read.
@@ -55,7 +56,7 @@ fn name(of: &BlockOf) -> Name {
 }
 
 impl Sweeps {
-    /// Sweeps that gather this many bytes at the same time.
+    /// Starts without reads. At most `bytes_max` bytes of blocks will be read at the same time.
     pub fn new(bytes_max: usize) -> Sweeps {
         Sweeps {
             expected: BTreeMap::new(),
