@@ -19,15 +19,16 @@ use hutong_protocol::kafka::share::{FETCH_KEY, SharePartition, ShareResponse, To
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::time::Time;
 
-/// How long a call waits for the commit of its acknowledgements. Clients give up after 30 s.
+/// How long a share request waits for the commit of its acknowledgements. It is less than the 30
+/// seconds after which clients time out.
 const COMMIT_MS_MAX: u32 = 20_000;
 
 /// The event for which a share request waits.
 #[derive(Debug)]
 pub(super) enum Phase {
-    /// The request waits for its next turn at the CPU.
+    /// The request has used up its work budget, and goes on in the shard's next turn.
     Running,
-    /// The request waits for records, in line at each of its partitions.
+    /// The request waits for records, and is on the wait list of each of its queues.
     Parked,
     /// The request waits for a read from the disk.
     Reading(Reading),
@@ -163,8 +164,8 @@ impl Sharing<'_> {
         self.put(caller, call, if waits { Phase::Parked } else { Phase::Confirming });
     }
 
-    /// Makes a request's response wait until all queue changes of a Raft group so far are
-    /// committed.
+    /// Makes a request's response wait until all queue changes that a Raft group has made so far
+    /// are committed.
     pub(super) fn confirm(&mut self, caller: Caller, call: &mut Call, raft_group: RaftGroupId) {
         if let Some(leader) = self.leader(raft_group) {
             leader.confirm(caller);
@@ -221,7 +222,7 @@ impl Sharing<'_> {
         self.state.calls.insert(caller, call);
     }
 
-    /// Removes a request from its timer and from the lines in which it waits, and returns it.
+    /// Removes a request from its timer and from the wait lists of its queues, and returns it.
     fn take(&mut self, caller: Caller) -> Option<Box<Call>> {
         let mut call = self.state.calls.remove(&caller)?;
         if let Some(at) = call.timer.take() {
@@ -235,7 +236,7 @@ impl Sharing<'_> {
                     }
                 }
                 // The request may have been woken for records that it hasn't reached or won't all
-                // take, so the next request in line is woken.
+                // take, so the next request that waits at this queue is woken.
                 Phase::Running | Phase::Reading(_) => {
                     self.state.lines.wake(part.named, &call.group)
                 }
@@ -249,7 +250,7 @@ impl Sharing<'_> {
         self.state.calls.get(&caller).map(|call| &call.phase)
     }
 
-    /// Resumes a request that waits for records or for its turn at the CPU.
+    /// Resumes a request that waits for records, or that has paused until the shard's next turn.
     pub(super) fn run(&mut self, caller: Caller) {
         if matches!(self.phase(caller), Some(Phase::Running | Phase::Parked))
             && let Some(call) = self.take(caller)
@@ -305,7 +306,8 @@ impl Sharing<'_> {
         }
     }
 
-    /// Notes that a batch of a leader's records has been applied.
+    /// Notes that the numbered `batch` of a Raft group's queue changes has been applied, and
+    /// answers the requests that waited only for it.
     pub(crate) fn applied(&mut self, raft_group: RaftGroupId, batch: u64) {
         let Some(leader) = self.leader(raft_group) else { return };
         for caller in leader.applied(batch) {

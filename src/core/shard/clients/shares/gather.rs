@@ -21,13 +21,14 @@ use hutong_protocol::limits::TURN_DECOMPRESSED_BYTES;
 /// How often a share request that already has records waits for the disk to get more.
 const DISK_WAITS_MAX: u32 = 8;
 
-/// Each read for a queue is charged to the shard's turn with at least this many examined bytes.
+/// The fixed cost of each read for a queue, in bytes. It is added to the examined bytes, which
+/// limit how much a request may do in one turn.
 const STEP_BYTES: u64 = 4096;
 
 /// The purpose of a share request's read.
 #[derive(Clone, Debug)]
 pub(super) enum Reading {
-    /// To find the first record that is young enough for the queue to begin at.
+    /// A search by timestamp for the first record that is recent enough for the queue to begin at.
     Start,
     Step(Step),
 }
@@ -103,7 +104,8 @@ impl Sharing<'_> {
             return None;
         }
         if part.raft_group != Some(spot.place.group) {
-            // The partition has moved while the request waited. Records that it has are delivered.
+            // The partition has moved while the request waited. If the request has already acquired
+            // records from it, they are delivered without an error.
             if part.taken.acquired.is_empty() {
                 part.error = ErrorCode::NOT_LEADER_OR_FOLLOWER;
             }
@@ -127,8 +129,9 @@ impl Sharing<'_> {
                 return Some((Reading::Start, read));
             }
         }
-        // The response waits until the queue's beginning is committed. Otherwise a client could see
-        // where `latest` began, and a new leader could begin the queue later.
+        // The response waits until the new queue's start offset is committed. Otherwise a client
+        // could rely on a start at `latest`, while a new leader would choose a later offset and
+        // skip records.
         if call.want.is_none() && self.leader(place.group)?.is_beginning(spot.id) {
             self.confirm(caller, call, place.group);
         }
@@ -147,7 +150,7 @@ impl Sharing<'_> {
         Some((Reading::Step(step), read))
     }
 
-    /// Where a queue begins. `None` unless this shard leads it, and has room to record more
+    /// Where a queue begins. `None` unless this shard leads the queue, and has room to record more
     /// changes.
     fn start_of(&self, spot: &Spot<'_>) -> Option<Start> {
         let log = &self.groups.get(spot.place.group)?.log;
@@ -168,8 +171,8 @@ impl Sharing<'_> {
         share.min((ready.unwrap_or(0) as usize).div_ceil(waiting + 1).max(1))
     }
 
-    /// A queue's next read. If there is none, the requests that wait at the queue are woken when
-    /// its next record is due.
+    /// The next range of offsets to read for a queue. If there is none, the requests that wait at
+    /// the queue are woken when its next delayed record is due.
     fn step_of(&mut self, spot: &Spot<'_>, group: &Rc<str>, want: &Want) -> Option<Step> {
         if spot.config.is_paused {
             return None;
@@ -273,7 +276,9 @@ impl Sharing<'_> {
         }
     }
 
-    /// Sorts or delivers the records of `batches`, which are all batches of the `covered` offsets.
+    /// Delivers the records of `batches` to a request, or classifies them for the queue, as `step`
+    /// says. They are all batches of the `covered` offsets. Returns how many bytes were examined,
+    /// or `None` if the request should leave this queue.
     fn take_batches<'b>(
         &mut self,
         call: &mut Call,
@@ -325,9 +330,10 @@ impl Sharing<'_> {
     }
 }
 
-/// Looks for due times in records that are about to be delivered unsorted, since any topic may have
-/// some. Each batch is examined once. Returns the offset before which the records may be delivered,
-/// and how many bytes were decompressed.
+/// Checks new records that are about to be delivered without being classified. Any topic may have
+/// records with a due time, which must not be delivered before it. Each batch is examined once.
+/// Returns the offset before which the records may be delivered, and how many bytes were
+/// decompressed.
 fn screen<'b>(
     live: &mut Live,
     env: &Env<'_>,

@@ -1,5 +1,5 @@
-//! Exports the state of queues to a mirror, and imports it from one. Such a state is an *image*.
-//! The mirror sends its requests to the leaders of the partitions.
+//! Exports snapshots of the state of queues to a mirror, and imports them from one. The mirror
+//! sends its requests to the leaders of the partitions.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,8 @@ const NOT_YET: Refusal = (ErrorCode::LEADER_NOT_AVAILABLE, "The queue isn't read
 const INVALID: Refusal = (ErrorCode::INVALID_REQUEST, "The queue doesn't fit its partition.");
 
 impl Sharing<'_> {
-    /// Answers a mirror's DescribeShareGroupOffsets request. A malformed one gets no image.
+    /// Answers a mirror's DescribeShareGroupOffsets request with snapshots of the queues that it
+    /// names. A malformed request gets none.
     pub(super) fn tell_images(&mut self, ticket: Ticket, field: &[u8]) {
         let (mut images, mut bytes) = (Images::default(), 0);
         if let Ok(Wanted { group, partitions }) = Wanted::decode(field) {
@@ -68,7 +69,7 @@ impl Sharing<'_> {
         }))
     }
 
-    /// Handles a mirror's ShareAcknowledge request.
+    /// Handles a mirror's ShareAcknowledge request, which carries snapshots of queues to import.
     pub(super) fn import_all(&mut self, caller: Caller, mut call: Box<Call>, field: &[u8]) {
         let allowed = self.rights().group(&call.group);
         let allowed = allowed.map_err(|code| (code, "This needs Read on the group."));

@@ -1,5 +1,6 @@
-//! Tells operators what happens to the jobs of queues and where their dead letters are, and notes
-//! the letters that were sent back. `job_fields` has the requests.
+//! Lists the unfinished records (*jobs*) of queues and their dead-letter topics for operators. It
+//! also records which dead letters were sent back to their source topic. The requests are defined
+//! in `job_fields`.
 
 use std::collections::BTreeMap;
 
@@ -20,25 +21,30 @@ use hutong_protocol::kafka::job_fields::{
 use hutong_protocol::model::ids::{RaftGroupId, TopicId};
 use hutong_protocol::security::acl::ResourceKind;
 
-/// A response names no further queue once so many spans were examined for it.
+/// Limits the work for one response. No further queue is added once this many offset ranges were
+/// examined.
 const SPANS_PER_RESPONSE: usize = 10_000;
-/// Finding a topic for dead letters that doesn't exist yet can cost as much as so many spans.
+/// The work of finding a queue's dead-letter topic, counted in examined offset ranges. It can be
+/// this high if the topic doesn't exist yet.
 const SPANS_PER_OUTLOOK: usize = 1_000;
 
 const NOT_YET: Refusal = (ErrorCode::LEADER_NOT_AVAILABLE, "The bookmark isn't ready: try again.");
 const INVALID: Refusal = (ErrorCode::INVALID_REQUEST, "Only a bookmark takes sent letters.");
 
-/// What becomes of the jobs that a queue gives up, and why their letters can't be written now.
+/// The fate of the records that a queue gives up on, and the reason, if any, why their dead letters
+/// can't be written now.
 type Outlook = (Fate, Option<String>);
 
-/// The outlooks that one request has found. The queues of a topic in a Raft group share theirs.
+/// Caches each `Outlook` that one request has computed. It is the same for all queues of a topic in
+/// one Raft group.
 type Outlooks = BTreeMap<(TopicId, RaftGroupId), Outlook>;
 
 /// How many share groups name each topic for their dead letters.
 pub(super) type Namers<'a> = BTreeMap<&'a str, usize>;
 
 impl<'a> Sharing<'a> {
-    /// Answers a DescribeShareGroupOffsets request for jobs. A malformed one gets no list.
+    /// Answers a DescribeShareGroupOffsets request that asks for the unfinished records of queues.
+    /// A malformed request gets no list.
     pub(super) fn tell_jobs(&mut self, ticket: Ticket, field: &[u8]) {
         let (mut lists, mut outlooks, mut work) = (JobLists::default(), Outlooks::new(), 0);
         if let Ok(JobsWanted { queues, from, spans }) = JobsWanted::decode(field) {
@@ -150,8 +156,8 @@ impl<'a> Sharing<'a> {
         self.rights().for_api(ApiKey::Fetch).has(ResourceKind::Topic, topic)
     }
 
-    /// The topics with a share group's dead letters that the client may know of. `namers` is only
-    /// counted once for all groups of a request.
+    /// The dead-letter topics of the share group `id` that the client may see. `namers` is filled
+    /// on first use, and is reused for the other share groups of the same request.
     pub(super) fn letter_topics(&self, id: &str, namers: &mut Option<Namers<'a>>) -> LetterTopics {
         let (catalog, rights, bookmark) = (self.catalog, self.rights(), bookmark_of(id));
         let named = catalog.group_configs().of_share(id).letter_topic.as_deref();
@@ -175,7 +181,8 @@ impl<'a> Sharing<'a> {
         }
     }
 
-    /// Handles a ShareAcknowledge request that names dead letters which were sent back.
+    /// Handles a ShareAcknowledge request that marks dead letters as sent back to their source
+    /// topic. They are marked in a *bookmark*, a share group that exists for this purpose.
     pub(super) fn note_sent(&mut self, caller: Caller, mut call: Box<Call>, field: &[u8]) {
         let allowed = self.rights().group(&call.group);
         let allowed = allowed.map_err(|code| (code, "This needs Read on the group."));

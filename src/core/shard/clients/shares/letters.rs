@@ -1,4 +1,5 @@
-//! Reads the records that wait for a dead letter, the *dying* ones, and has their letters written.
+//! Writes dead letters. A record that a queue has given up on is *dying* until its dead letter is
+//! written. This file reads such records, and finds or creates the partition for their letters.
 
 use super::Sharing;
 use super::spot::Spot;
@@ -11,20 +12,21 @@ use hutong_protocol::limits::{ENTRY_BYTES_TARGET, RECORD_BATCH_BYTES_MAX, STORED
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId, TopicId};
 use hutong_protocol::model::release::FeatureLevel;
 
-/// How many batches of letters a Raft group makes in one turn.
+/// How many batches of dead letters a Raft group writes in one turn.
 const LETTER_BATCHES_PER_TURN: usize = 4;
 
 /// How soon a change of the catalog for a subscription's dead letters is proposed again.
 const PROPOSAL_PAUSE_MS: u32 = 1_000;
 
-/// Why a queue's letters can't be written now: the step that an operator must take, or `None` if
-/// none is needed.
+/// Why a queue's dead letters can't be written now: the step that an operator must take, or `None`
+/// if the obstacle goes away by itself.
 type Obstacle = Option<String>;
 
 impl Spot<'_> {
-    /// Whether the records that the queue gives up get dead letters.
+    /// Whether the records that the queue gives up on get dead letters.
     ///
-    /// A dead letter needs none, since it stays in its topic, unless that deletes finished records.
+    /// By default, a record in a dead-letter topic gets no second dead letter, since it stays in
+    /// that topic. It does get one if the topic deletes finished records.
     pub(super) fn has_letters(&self) -> bool {
         let config = &self.topic.config;
         self.letter_topic().is_some()
@@ -32,8 +34,9 @@ impl Spot<'_> {
                 && (!config.takes_letters || config.drops_finished)
     }
 
-    /// Whether the queue's letters in `topic` have copies of their records. Only an automatic topic
-    /// keeps the deadline by which the values of the queue's topic must be erased.
+    /// Whether the queue's dead letters in `topic` contain copies of their records. If the source
+    /// topic has a deadline for erasing compacted values, they do so by default only in an
+    /// automatically created dead-letter topic, since only that one keeps the same deadline.
     fn copies_into(&self, topic: &Topic) -> bool {
         self.config.letters_copy.unwrap_or_else(|| {
             self.level >= FeatureLevel::SAFE_DEFAULTS
@@ -43,8 +46,9 @@ impl Spot<'_> {
 }
 
 impl<'a> Sharing<'a> {
-    /// Asks for a partition for a queue's dead letters if its group names their topic. That way
-    /// their consumers know the partition long before the first letter.
+    /// If the share group's settings name a dead-letter topic, makes sure that this topic gets a
+    /// partition in the queue's Raft group. Its consumers then know the partition long before the
+    /// first dead letter.
     pub(super) fn expect_letters(&mut self, spot: &Spot<'_>) {
         let named = spot.letter_topic().and_then(|name| self.catalog.topic(name.as_bytes()));
         if let Some(topic) = named.filter(|topic| topic.refuses_letters().is_none()) {
@@ -52,7 +56,8 @@ impl<'a> Sharing<'a> {
         }
     }
 
-    /// The topic and the partition for a queue's dead letters. Whatever they lack is proposed.
+    /// The topic and the partition for a queue's dead letters. If either is missing, this proposes
+    /// the necessary change to the catalog and returns an error.
     fn letter_partition(&mut self, spot: &Spot<'_>) -> Result<(&'a Topic, PartitionKey), Obstacle> {
         let subscription = (spot.topic.id, spot.id.subscription);
         let command =
@@ -91,8 +96,9 @@ impl<'a> Sharing<'a> {
         Err(None)
     }
 
-    /// The partition of `topic` in the queue's own Raft group, where a letter and the end of its
-    /// record are one entry. A topic that has none there gets one.
+    /// The partition of `topic` in the queue's own Raft group. There, one journal entry can both
+    /// write a dead letter and finish its record. If the topic has no such partition, one is
+    /// proposed.
     fn partition_beside(
         &mut self,
         spot: &Spot<'_>,
@@ -149,8 +155,8 @@ impl<'a> Sharing<'a> {
         true
     }
 
-    /// Reads a queue's next dying records. `None` if no letters can be written for it now, and
-    /// `Some(None)` if the result comes later.
+    /// Reads a queue's next records that wait for a dead letter. `None` if no letters can be
+    /// written for the queue now, and `Some(None)` if the result comes later.
     fn read_dying(&mut self, id: QueueId) -> Option<Option<Result<Found, ErrorCode>>> {
         let spot = Spot::of_queue(self.catalog, id)?;
         let (offsets, log_start) = spot.with(self.groups, self.now, |live, env| {
@@ -186,20 +192,23 @@ impl<'a> Sharing<'a> {
         found: Result<Found, ErrorCode>,
     ) {
         self.state.upkeep.reading.remove(&raft_group);
-        // The bucket is slow, and its read goes on. A blocked queue would come back when the block
-        // has left the cache again, so it only lets the other queues go first.
+        // The bucket is slow, but its read goes on. The queue is retried right after the other
+        // queues. If it were blocked until a later retry, the data would have left the cache again
+        // by then.
         if matches!(found, Err(ErrorCode::REQUEST_TIMED_OUT)) {
             return self.leader(raft_group).into_iter().for_each(|leader| leader.try_again(id));
         }
         let written = Spot::of_queue(self.catalog, id).zip(found.ok()).and_then(|(spot, found)| {
             let (_, partition) = self.letter_partition(&spot).ok()?;
-            // No letter is larger than what was read for it, unless that was compressed.
+            // The bytes read serve as an estimate of the disk space needed. A dead letter is no
+            // larger than its batch, unless that batch was compressed.
             let bytes = found.pieces.iter().map(|piece| piece.end - piece.start).sum();
             self.groups.get(raft_group).filter(|group| !group.log.refuses_records(bytes))?;
             let (topic, group) = (&spot.topic.name, spot.group);
             let source = &format!("{}/{}", self.cluster.id(), spot.topic.id);
             let origin = Origin { topic, partition: spot.partition, group, source };
-            // Release 0.5.0 can't move a batch that is larger than those of producers.
+            // Below this feature level, nodes of release 0.5.0 may be present. They can't move a
+            // partition with a batch that is larger than producers may send.
             let bytes_max = match spot.level >= FeatureLevel::SAFE_DEFAULTS {
                 true => STORED_BATCH_BYTES_MAX,
                 false => RECORD_BATCH_BYTES_MAX,

@@ -1,8 +1,7 @@
-//! The ShareFetch requests that wait for the records of a queue form its *line*. The oldest is
-//! served first.
+//! The ShareFetch requests that wait for the records of a queue form its *line*, a FIFO wait list.
 //!
-//! A line is *woken* when its queue may have something to give: new records, a free lock, or a
-//! record whose time has come.
+//! A line is *woken* when its queue may have records to deliver: new ones have arrived, a lock was
+//! released, or a delayed record is due.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -16,14 +15,14 @@ pub(super) type LineId = (Named, Rc<str>);
 
 #[derive(Debug, Default)]
 pub(super) struct Line {
-    /// How many sessions have the partition. The line exists as long as one does.
+    /// How many share sessions read this queue. The wait list exists as long as one does.
     pub sessions: usize,
     pub waiting: BTreeSet<Caller>,
     /// When the waiting requests are woken next.
     timer: Option<Time>,
 }
 
-/// All lines of a shard.
+/// The wait lists of ShareFetch requests on a shard, one for each queue that a session reads.
 #[derive(Debug, Default)]
 pub(super) struct Lines {
     all: BTreeMap<Named, BTreeMap<Rc<str>, Line>>,

@@ -31,10 +31,10 @@ use hutong_protocol::limits::CONSUMER_GROUP_NAME_BYTES_MAX;
 use hutong_protocol::model::time::Time;
 use hutong_protocol::security::acl::ResourceKind;
 
-/// The longest id of a member, which is that of a UUID.
+/// The maximum length of a member's id, which is the length of a UUID.
 const MEMBER_ID_CHARS_MAX: usize = 36;
 
-/// How much of a member's client id and rack is kept.
+/// How many bytes of a member's client id and of its rack are kept.
 const LABEL_BYTES_MAX: usize = 255;
 
 /// The heartbeat intervals of a share group's member while it waits for the catalog to store its
@@ -42,7 +42,7 @@ const LABEL_BYTES_MAX: usize = 255;
 const SUBSCRIBING_MS: u32 = 100;
 const MISSING_TOPIC_MS: u32 = 1_000;
 
-/// When a subscription is proposed again if it hasn't come.
+/// How soon a subscription is proposed again if the catalog hasn't applied it.
 const PROPOSAL_MS: u32 = 1_000;
 
 const NOT_FOUND: Refusal = (ErrorCode::GROUP_ID_NOT_FOUND, "There is no such share group.");
@@ -58,7 +58,8 @@ pub(super) fn check_ids(group: &str, member: &str) -> Result<(), Refusal> {
     }
 }
 
-/// Whether an id belongs to a share group. `log` is that of its coordinator.
+/// Whether an id belongs to a share group. `log` is the log of the Raft group that coordinates this
+/// id.
 pub(crate) fn is_share_group(catalog: &Catalog, log: &Log, id: &str) -> bool {
     catalog.share_groups().get(id).is_some()
         || log
@@ -142,7 +143,8 @@ impl Sharing<'_> {
         self.connections.respond(ticket, &response);
     }
 
-    /// Returns the topics that the request names.
+    /// Validates a heartbeat, and checks the client's rights. Returns the topics that it subscribes
+    /// to, if it names any.
     fn check_heartbeat(
         &self,
         request: &ShareGroupHeartbeatRequest,
@@ -221,7 +223,8 @@ impl Sharing<'_> {
         Ok(response.with_heartbeat_interval_ms(interval_ms as i32))
     }
 
-    /// Proposes a group's subscription. If the catalog would refuse it, the member must go.
+    /// Proposes a change of a share group's subscriptions to the catalog. If the catalog would
+    /// refuse it, the member is removed from the group and gets the error.
     fn subscribe(
         &mut self,
         id: &str,

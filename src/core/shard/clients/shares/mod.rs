@@ -1,20 +1,21 @@
 //! Share groups. This module translates between Kafka's protocol and `queues`.
 //!
-//! A ShareFetch or ShareAcknowledge request is a *call*. Its acknowledgements are carried out at
-//! once. A ShareFetch then gathers records, or waits for some in the *line* of each of its queues.
-//! The response is sent when that is over and the acknowledgements are committed.
+//! A ShareFetch or ShareAcknowledge request in progress is a *call*. Its acknowledgements are
+//! carried out at once. A ShareFetch then acquires records. If there are none, it waits as a long
+//! poll in the *line* (the FIFO wait list) of each of its queues. The response is sent when the
+//! wait is over and the acknowledgements are committed.
 //!
-//! - `spot`: finds a queue with its settings, and says where it begins
-//! - `sessions`, `lines`: the share sessions, and the calls that wait at each queue
+//! - `spot`: finds a queue with its settings, and says at which offset it begins
+//! - `sessions`, `lines`: the share sessions, and the requests that wait at each queue
 //! - `requests`: checks the two requests, and carries out their acknowledgements
-//! - `calls`: a call from its start to its response
+//! - `calls`: a request from its start to its response
 //! - `gather`, `taken`, `opened`: read and acquire records, and make slices of large batches
 //! - `upkeep`, `letters`: expired locks, deleted subscriptions, and dead letters
 //! - `survey`: samples each queue for the metrics and the log
 //! - `members`: ShareGroupHeartbeat and ShareGroupDescribe
 //! - `offsets`: DescribeShareGroupOffsets
-//! - `jobs`: lists unfinished jobs for operators, and notes the letters that were sent back
-//! - `images`: gives queues to a mirror, and takes them from one
+//! - `jobs`: lists unfinished jobs for operators, and records which dead letters were sent back
+//! - `images`: exports snapshots of queues to a mirror, and imports them from one
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -66,7 +67,7 @@ pub(crate) use spot::Spot;
 /// A shard's state between the requests of share groups.
 #[derive(Debug)]
 pub(crate) struct Shares {
-    /// Whether the shard has had to do with share groups. Until then, a turn does nothing for them.
+    /// Whether share groups have been used on this shard. Until then, a turn skips all their work.
     pub is_used: bool,
     /// Changes of the catalog to propose, for which no client waits.
     pub proposals: Vec<Command>,
@@ -76,7 +77,7 @@ pub(crate) struct Shares {
     next_caller: u64,
     /// When each waiting share request times out.
     timers: BTreeSet<(Time, Caller)>,
-    /// The share requests that have used up their share of a turn, and go on in the next one.
+    /// The share requests that have used up their work budget for this turn, and go on in the next.
     runnable: Vec<Caller>,
     opened: Opened,
     /// The Raft groups that this shard led at the last check.
@@ -85,10 +86,11 @@ pub(crate) struct Shares {
     grown: Vec<PartitionKey>,
     /// The connections with share sessions that have closed since the last turn.
     closed: Vec<ConnectionId>,
-    /// The share groups that wait for a subscription, each with when it may be proposed again.
+    /// The share groups whose new subscription was proposed to the catalog and isn't applied yet,
+    /// each with the time at which it may be proposed again.
     subscribing: BTreeMap<String, Time>,
-    /// The subscriptions that wait for a change of the catalog for their dead letters, each with
-    /// when it may be proposed again.
+    /// The subscriptions whose dead-letter topic needs a change of the catalog, each with the time
+    /// at which that change may be proposed again.
     preparing: BTreeMap<(TopicId, u64), Time>,
     questions: Questions,
     upkeep: Upkeep,
@@ -151,7 +153,7 @@ impl Shares {
         }
     }
 
-    /// When there is next something to do without a request.
+    /// The earliest time at which a timer of share groups is due.
     #[inline(never)]
     pub(crate) fn next_deadline(&self, groups: &RaftGroups) -> Time {
         let of_leaders = groups.iter().filter_map(|group| {
@@ -186,7 +188,8 @@ pub(crate) fn append(groups: &mut RaftGroups, by: Time) -> bool {
 }
 
 impl<'a> Sharing<'a> {
-    /// Creates leaders for the Raft groups that this shard leads now, and drops the others.
+    /// Creates the leader's state of the queues for each Raft group that this shard leads now, and
+    /// drops it for the others.
     pub(crate) fn follow_leadership(&mut self) {
         self.state.is_used = true;
         let since = CoordinatorStart { time: self.now.time, catalog_version: self.catalog.version };

@@ -32,7 +32,8 @@ use hutong_protocol::security::acl::ResourceKind;
 
 type AskedGroup = request::DescribeShareGroupOffsetsRequestGroup;
 
-/// How long a coordinator waits for answers before it asks again, and how often it asks.
+/// How long a coordinator waits for the partitions' leaders before it asks again, and how many
+/// times it asks.
 const ASK_MS: u32 = 500;
 const ASKS_MAX: u32 = 6;
 
@@ -40,8 +41,8 @@ const ASKS_MAX: u32 = 6;
 /// about queues that have arrived.
 #[derive(Debug, Default)]
 pub(super) struct Questions {
-    /// The waiting requests by random numbers, so that an answer meant for another coordinator fits
-    /// none of them.
+    /// The waiting requests, each under a random number. So an answer that was meant for another
+    /// coordinator matches none of them.
     waiting: BTreeMap<u64, Question>,
     inbox: Vec<Arrived>,
 }
@@ -55,12 +56,12 @@ struct Arrived {
     is_from_here: bool,
 }
 
-/// A queue about which a request has no answer yet.
+/// A queue whose leader has yet to answer for a DescribeShareGroupOffsets request.
 #[derive(Debug)]
 struct OpenQueue {
     raft_group: RaftGroupId,
     asked: Asked,
-    /// Where the answer goes. A request may name a queue more than once.
+    /// The entries of the response that get the answer. A request may name a queue more than once.
     slots: Vec<ResponseSlot>,
 }
 
@@ -75,7 +76,7 @@ struct ResponseSlot {
 #[derive(Debug)]
 struct Question {
     ticket: Ticket,
-    /// A Raft group that this shard leads, for the answers.
+    /// A Raft group that this shard leads. The partitions' leaders address their answers to it.
     from: RaftGroupId,
     groups: Vec<GroupOffsets>,
     open: BTreeMap<QueueId, OpenQueue>,
@@ -90,7 +91,7 @@ impl Questions {
 }
 
 impl Shares {
-    /// Takes a message for a Raft group.
+    /// Queues a message about queues that is addressed to the leader of the Raft group `group`.
     pub(crate) fn on_message(&mut self, group: RaftGroupId, message: Bytes, is_from_here: bool) {
         self.is_used = true;
         self.questions.inbox.push(Arrived { group, bytes: message, is_from_here });

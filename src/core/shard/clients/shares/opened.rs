@@ -1,5 +1,5 @@
-//! Large batches from which consumers take a few records at a time. Each is read and decompressed
-//! only once.
+//! A cache of large, decoded batches from which consumers take a few records at a time. Each is
+//! read and decompressed only once.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
@@ -11,7 +11,7 @@ use hutong_protocol::limits::{MemorySizes, QUEUE_OPENED_BYTES_MAX};
 use hutong_protocol::model::ids::PartitionKey;
 
 /// Identifies a cached batch. Compaction may change a batch's last offset and its number of
-/// records, so its result is another batch.
+/// records, so the compacted batch gets a different key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Key {
     partition: PartitionKey,
@@ -34,7 +34,7 @@ pub(super) struct Opened {
 }
 
 impl Opened {
-    /// The batch that has an offset.
+    /// The cached batch that contains `offset`, if there is one.
     pub fn find(&self, key: PartitionKey, committed: bool, offset: i64) -> Option<Rc<OpenBatch>> {
         let key_at = |last_offset| Key { partition: key, committed, last_offset, record_count: 0 };
         let (_, batch) = self.batches.range(key_at(offset)..=key_at(i64::MAX)).next()?;
@@ -42,7 +42,7 @@ impl Opened {
     }
 }
 
-/// Opens the batches of one queue.
+/// Decodes the batches of one queue, using the shard's cache of decoded batches.
 pub(super) struct Opener<'a> {
     opened: &'a mut Opened,
     partition: PartitionKey,

@@ -135,7 +135,7 @@ impl Sharing<'_> {
         check_ids(group, member).map(|()| (group, member))
     }
 
-    /// Opens or finds a request's session, and counts its epoch up.
+    /// Opens or finds a request's share session, checks its epoch, and increments it.
     fn session_for(
         &mut self,
         ticket: Ticket,
@@ -193,9 +193,9 @@ impl Sharing<'_> {
         true
     }
 
-    /// Ends a session, and releases the records that it still holds. If its connection `is_lost`,
-    /// the member may get the locks back, and keeps them for a moment if it has ever renewed a
-    /// lock.
+    /// Ends a share session, and releases the records that it still holds. If its connection
+    /// `is_lost`, the member may get the locks back when it reconnects. They stay reserved for it
+    /// for a moment if the session has ever renewed a lock.
     pub(super) fn close_session(&mut self, owner: Owner, is_lost: bool) {
         let Some(session) = self.state.sessions.remove(owner) else { return };
         if let Some(caller) = session.fetch {
@@ -277,7 +277,8 @@ impl Sharing<'_> {
         }
         let stored = log.stores.queues.get(spot.id).filter(|queue| queue.number >= spot.number());
         let session = self.state.sessions.get_mut(call.owner).ok_or(unknown)?;
-        // A renewal may bring the lock of an earlier session back.
+        // A renewal may take back a lock of the member's earlier session, so this session may hold
+        // locks in the queue from now on.
         if flags.is_renewal {
             session.held.insert(spot.id);
         }
@@ -307,7 +308,8 @@ impl Sharing<'_> {
         if self.quotas.must_wait_to_fetch(connection, now) {
             return self.quotas.throttle(connection, QuotaKey::FetchedBytes, now, self.connections);
         }
-        // Partitions take turns, or a busy one could fill each response.
+        // The partitions are read in round-robin order. Otherwise a busy one could fill each
+        // response.
         let session = self.state.sessions.get_mut(call.owner).expect("it was just found");
         let turn = session.turn.get_or_insert_with(|| self.random.next_u64() as u32 as usize);
         *turn += usize::from(request.max_records > 0);

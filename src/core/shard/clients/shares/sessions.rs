@@ -102,7 +102,7 @@ impl ShareSessions {
         Some(session)
     }
 
-    /// Forgets the queues that don't exist any more.
+    /// Removes the queues that no longer exist from each session's `held`.
     pub fn retain_held(&mut self, exists: impl Fn(QueueId) -> bool) {
         self.all.values_mut().for_each(|session| session.held.retain(|id| exists(*id)));
     }

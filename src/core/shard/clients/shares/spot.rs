@@ -1,4 +1,4 @@
-//! A queue as the catalog has it: its share group, its partition and their settings.
+//! Looks up a queue in the catalog: its share group, its partition and their settings.
 
 use crate::metadata::{Catalog, PartitionPlacement, Reset, ShareConfig, Subscription, Topic};
 use crate::partition::Partition;
@@ -29,15 +29,17 @@ pub(crate) struct Spot<'a> {
     /// The version of the catalog.
     version: u64,
     pub(super) level: FeatureLevel,
-    /// Whether records that the queue skips at its beginning would be deleted at once, although no
-    /// group has got them.
+    /// Whether records before the queue's start offset would be deleted at once, although no share
+    /// group has got them. That is so for the first share group of a topic that deletes finished
+    /// records.
     pub(super) drops_skipped: bool,
     /// Whether the queue begins at the first record, unless the group says where to begin. Below
     /// [`FeatureLevel::SAFE_DEFAULTS`], a consumer must ask for that.
     pub(super) from_start: bool,
 }
 
-/// Whether a queue has begun as the catalog wants it to, and where it must otherwise.
+/// Whether a queue has been started, or restarted, as the catalog requires. If not, this says at
+/// which offset it must start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Start {
     Begun,
@@ -129,12 +131,14 @@ impl<'a> Spot<'a> {
         self.subscription.starts.get(&self.partition).map(|start| (start.number, start.offset))
     }
 
-    /// Whether the partition is younger than the subscription, and so is read from its start.
+    /// Whether the partition was added after the share group subscribed, and so is read from its
+    /// start.
     pub(super) fn is_added(&self) -> bool {
         self.partition >= self.subscription.partitions
     }
 
-    /// Whether the queue begins at the same record, however late its first fetch comes.
+    /// Whether the queue's start offset is independent of when its first fetch comes, unlike with
+    /// `latest`.
     pub(super) fn has_fixed_start(&self) -> bool {
         let is_earliest = self.config.reset.map_or(self.from_start, |to| to == Reset::Earliest);
         is_earliest || self.altered().is_some() || self.is_added()
@@ -146,8 +150,8 @@ impl<'a> Spot<'a> {
         self.altered().map_or(self.subscription.key, |(number, _)| number)
     }
 
-    /// The topic that the group names for dead letters. It is never the queue's own topic,
-    /// since letters about letters would never end.
+    /// The dead-letter topic that the share group's settings name. It is never the queue's own
+    /// topic, since dead letters would then cause further dead letters without end.
     pub(super) fn letter_topic(&self) -> Option<&'a str> {
         self.config.letter_topic.as_deref().filter(|name| **name != *self.topic.name)
     }
@@ -177,12 +181,12 @@ impl<'a> Spot<'a> {
         })
     }
 
-    /// Whether no move keeps consumers from the queue.
+    /// Whether the partition serves consumers here. During some steps of a move it doesn't.
     fn is_open(&self, log: &Log) -> bool {
         log.is_open(&self.place, self.version)
     }
 
-    /// The offset behind the last record that the group may read.
+    /// The offset after the last record that the share group may read.
     fn end(&self, partition: &Partition) -> i64 {
         readable_end(partition, self.config.committed_only).0.max(partition.log_start().0)
     }
@@ -242,8 +246,8 @@ impl<'a> Spot<'a> {
         Some(QueueState { start, lag, ready, waiting, age_ms, held, ..census })
     }
 
-    /// Whether the queue reports the records that retention keeps for its sake. A node below
-    /// [`FeatureLevel::SAFE_DEFAULTS`] may be unable to read such a report.
+    /// Whether the queue reports how many expired records are only kept because it hasn't finished
+    /// them. A node below [`FeatureLevel::SAFE_DEFAULTS`] may be unable to read such a report.
     fn may_hold(&self) -> bool {
         let config = &self.topic.config;
         self.level >= FeatureLevel::SAFE_DEFAULTS
@@ -260,8 +264,8 @@ impl<'a> Spot<'a> {
         self.with_letters(groups, now, |live, env| (work(live, env), None))
     }
 
-    /// Lets `work` end locks. That needs no place in the image of a sealed partition, so it goes on
-    /// during a move.
+    /// Lets `work` release locks. Unlike other changes, this is allowed while a move has fenced the
+    /// partition, since the move's state snapshot doesn't have to include it.
     pub(super) fn unlock(
         &self,
         groups: &mut RaftGroups,
@@ -296,7 +300,8 @@ impl<'a> Spot<'a> {
     }
 }
 
-/// The offset nearest to this one at which a queue can begin.
+/// Clamps an offset to the range in which a queue can begin: from the log start to the high
+/// watermark.
 pub(super) fn within(partition: &Partition, offset: i64) -> i64 {
     offset.min(partition.high_watermark().0).max(partition.log_start().0)
 }

@@ -1,6 +1,6 @@
-//! The *survey* samples each queue for its operators: the age of its oldest record, how many
-//! records are due, and what the log must warn of. A queue only has offsets, so batches are read,
-//! one at a time. A *round* visits each queue once.
+//! The *survey* periodically samples each queue for the metrics and the log: the age of its oldest
+//! record, how many records are due, and whether a warning is needed. A queue only stores offsets,
+//! so this needs reads of batches, which are done one at a time. A *round* samples each queue once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,8 +22,8 @@ const TURN_BYTES: usize = 256 << 10;
 /// metrics.
 const QUEUE_BYTES_MAX: usize = 8 << 20;
 
-/// The time between two samples of the queues without consumers. Each such queue adds a
-/// millisecond.
+/// The time between two samples of the queues without consumers. It grows by a millisecond for each
+/// such queue.
 const IDLE_ROUND_MS: u32 = 1_000;
 
 /// How soon a warning about a queue is repeated.
@@ -86,8 +86,8 @@ impl Survey {
         (!self.idle.is_empty()).then_some(self.idle_at)
     }
 
-    /// Takes the next queue to sample. It is the one behind the last sampled queue, so that each
-    /// has its turn however long the sampling of all takes.
+    /// Takes the next queue to sample, in round-robin order of their ids. So each queue is reached,
+    /// however long the sampling of all takes.
     fn next_queue(&mut self) -> Option<QueueId> {
         let later = self.last.and_then(|last| self.round.range(last..).find(|id| **id != last));
         self.last = later.or(self.round.first()).copied();

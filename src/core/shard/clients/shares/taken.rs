@@ -1,7 +1,8 @@
-//! The records that a call has acquired in one partition, and the batches that carry them.
+//! The records that a ShareFetch request has acquired in one partition, and the batches that carry
+//! them.
 //!
-//! A batch goes out as it is stored if it is small, or if half of its records are acquired.
-//! Otherwise the client gets a slice with just those records.
+//! A batch is sent as it is stored if it is small, or if at least half of its records are acquired.
+//! Otherwise the client gets a *slice*: a new batch with just those records.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -49,7 +50,8 @@ impl<'a> Batch<'a> {
         }
     }
 
-    /// The latest due time among the records, or 0. What is decompressed is added to `bytes`.
+    /// The latest due time among the records, or 0. The number of bytes that are decompressed for
+    /// this is added to `bytes`.
     pub fn latest_due(&self, bytes: &mut u64) -> i64 {
         match self {
             Batch::Stored(piece, place, header) => {
@@ -74,8 +76,8 @@ impl<'a> Batch<'a> {
 #[derive(Debug)]
 enum Carrier {
     Whole(Piece),
-    /// The client gets a smaller batch that is cut from this one. It is made once all its acquired
-    /// records are known.
+    /// The client gets a smaller batch with some of this one's records. That batch is built once
+    /// all acquired records are known.
     Opened(Rc<OpenBatch>),
     Slice(Vec<u8>),
 }
@@ -154,7 +156,7 @@ impl Taken {
     }
 }
 
-/// One step of a call that acquires records.
+/// The state for acquiring the records of one read for a ShareFetch request.
 pub(super) struct Delivery<'a, 'b> {
     pub live: &'a mut Live,
     pub env: &'a Env<'a>,
@@ -166,8 +168,8 @@ pub(super) struct Delivery<'a, 'b> {
 }
 
 impl Delivery<'_, '_> {
-    /// Acquires what is available in these batches. The `covered` offsets that have no record are
-    /// finished. Returns whether the call may find more at this queue.
+    /// Acquires the available records in these batches. Those of the `covered` offsets that have no
+    /// record are marked as finished. Returns whether the request may find more at this queue.
     pub fn run<'c>(
         mut self,
         covered: Range<i64>,
@@ -188,7 +190,8 @@ impl Delivery<'_, '_> {
         true
     }
 
-    /// Acquires the available ones of these offsets of a batch. Returns whether none is left.
+    /// Acquires the available records among these `offsets` of a batch. Returns whether it has
+    /// acquired all of them.
     fn take(&mut self, batch: Batch<'_>, offsets: Range<i64>) -> bool {
         let (header, available) =
             (batch.header(), self.live.available(&self.step, offsets.clone()));
@@ -245,7 +248,8 @@ impl Delivery<'_, '_> {
             self.live.acquire(self.env, call.owner, want, &mut step, run, acquired)
         };
         let is_all = match gaps {
-            // A batch that Kafka has compacted may end with a gap.
+            // A batch that Kafka has compacted may have no records at its last offsets. The empty
+            // range at the end makes the queue skip those.
             Some(open) => {
                 open.runs_from(offsets.start).all(&mut take) && take(offsets.end..offsets.end)
             }

@@ -1,5 +1,5 @@
-//! The work on queues that no request asks for: locks that run out, and queues that nobody needs
-//! any more. A *sweep* compares all queues of a Raft group with the catalog, in steps.
+//! The background maintenance of queues: it expires locks, and deletes queues that nobody needs any
+//! more. A *sweep* compares all queues of a Raft group with the catalog, in time slices.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -17,14 +17,14 @@ use hutong_protocol::model::time::Time;
 /// How often all queues are compared with the catalog and their partitions.
 const SWEEP_MS: u32 = 10_000;
 
-/// How many new queues may be begun in one step of the periodic check of queues against the
+/// How many new queues may be begun in one time slice of the periodic check of queues against the
 /// catalog.
 const BEGINNINGS_MAX: usize = 2_000;
 
 /// The shortest time between two log lines about queues that are stuck.
 const WARNING_PAUSE: Duration = Duration::from_secs(60);
 
-/// The point at which an unfinished check of a Raft group's queues against the catalog goes on.
+/// The point at which an unfinished check of a Raft group's queues against the catalog resumes.
 #[derive(Clone, Copy, Debug)]
 struct SweepCursor {
     /// The next queue to check. `None` once all are checked.
@@ -43,7 +43,8 @@ pub(super) struct Upkeep {
     pub reading: BTreeSet<RaftGroupId>,
     /// The queue whose dead letters were written last.
     pub last_written: Option<QueueId>,
-    /// The partitions for dead letters that were proposed since the last sweep.
+    /// The new partitions for dead letters that were proposed since the last periodic check of the
+    /// queues, by topic and Raft group.
     pub proposed: BTreeSet<(TopicId, RaftGroupId)>,
     warnings: LogLimiter,
 }
@@ -88,13 +89,14 @@ impl Sharing<'_> {
             has_more |= self.write_letters(raft_group);
         }
         if has_changed {
-            // A subscription may have begun, a pause have ended, or a topic be gone.
+            // The catalog has changed, so run the waiting requests again: a subscription may have
+            // begun, a pause may have ended, or a topic may be gone.
             self.callers().into_iter().for_each(|caller| self.run(caller));
         }
         has_more
     }
 
-    /// Begins a queue at an offset. Returns false if its Raft group has too many.
+    /// Begins a queue at an offset. Returns false if its Raft group has too many queues.
     pub(super) fn begin(&mut self, spot: &Spot<'_>, offset: i64) -> bool {
         let log = &mut self.groups.get_mut(spot.place.group).expect("it has a start").log;
         let leader = log.leaders.queues.leader.as_mut().expect("it has a start");
@@ -139,9 +141,9 @@ impl Sharing<'_> {
         }
     }
 
-    /// Does one step of checking a Raft group's queues against the catalog: deletes the queues
-    /// whose subscriptions have ended, and has the others sampled. Returns whether another step
-    /// follows.
+    /// Does one time slice of checking a Raft group's queues against the catalog: deletes the
+    /// queues whose subscriptions have ended, and has the others sampled. Returns whether work
+    /// remains.
     fn sweep(&mut self, raft_group: RaftGroupId, queue: Option<QueueId>, slot: usize) -> bool {
         let log = &self.groups.get(raft_group).expect("it has a leader").log;
         if log.refuses_records(0) {
@@ -175,8 +177,9 @@ impl Sharing<'_> {
         has_more
     }
 
-    /// Begins the queues whose start doesn't depend on the time of their first fetch, so that their
-    /// records are counted. Half of the room for queues is left to those that consumers ask for.
+    /// Begins the queues whose start doesn't depend on the time of their first fetch, so that the
+    /// metrics count their records before any consumer comes. This only fills half of `QUEUES_MAX`,
+    /// and leaves the rest to queues that consumers ask for.
     fn begin_unasked(&mut self, raft_group: RaftGroupId, slots: Range<usize>) {
         let (catalog, log) =
             (self.catalog, &self.groups.get(raft_group).expect("it has a leader").log);
