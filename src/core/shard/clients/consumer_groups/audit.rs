@@ -1,4 +1,4 @@
-//! Tells the audit log of deleted groups, and of offsets that were reset or deleted. Each line has
+//! Writes deleted groups, and offsets that were reset or deleted, to the audit log. Each line has
 //! the old offsets, so that the change can be undone.
 //!
 //! A reset is a commit by a client that is no member of the group. But consumers that assign their
@@ -20,21 +20,22 @@ use hutong_protocol::kafka::mirror_fields::MIRROR_TAG;
 use hutong_protocol::model::ids::{ConnectionId, FirstKey, RaftGroupId};
 use hutong_protocol::security::audit::AuditEvent;
 
-/// Beyond this number, a shard forgets who has committed without being a member. That only costs a
-/// line for each of those clients.
+/// The most entries in `Audited::committers`. When it is full, it is cleared, which only causes one
+/// extra audit line for each of its clients.
 const COMMITTERS_MAX: usize = 10_000;
 
 /// The state for auditing changes of consumer groups. It is empty if nothing is audited.
 #[derive(Debug, Default)]
 pub(super) struct Audited {
-    /// The lines of the requests that wait for their coordinators, by connection and sequence.
+    /// The audit events of the requests that wait for their coordinators, by connection and
+    /// sequence number.
     waiting: BTreeMap<(ConnectionId, u64), Vec<AuditEvent>>,
     /// When each connection has last committed for a group of which it is no member.
     committers: BTreeMap<(ConnectionId, String), i64>,
 }
 
 impl Audited {
-    /// Takes the lines of a request that is answered now. `failure` is why it was refused.
+    /// Takes the audit events of a request that is answered now. `failure` is why it was refused.
     #[inline]
     pub fn take(
         &mut self,
@@ -55,7 +56,8 @@ impl Audited {
 }
 
 impl Coordination<'_> {
-    /// Notes a commit that is about to be recorded, if it may be a reset.
+    /// Prepares an audit event for a commit that is about to be recorded, if it may be a reset of
+    /// offsets.
     pub(super) fn audit_commit(
         &mut self,
         (ticket, raft_group): (Ticket, RaftGroupId),
@@ -91,8 +93,9 @@ impl Coordination<'_> {
         self.audit_change((ticket, raft_group), action, id, Some(&keys));
     }
 
-    /// Notes a change of a group that a waiting request has asked for. Its line lists the group's
-    /// present offsets in the partitions with these `keys`, or in all.
+    /// Prepares the audit event for a change of a consumer group, which is logged when the request
+    /// is answered. It lists the group's present offsets in the partitions with these `keys`, or in
+    /// all.
     pub(super) fn audit_change(
         &mut self,
         (ticket, raft_group): (Ticket, RaftGroupId),
@@ -110,8 +113,8 @@ impl Coordination<'_> {
         waiting.or_default().push(AuditEvent { action, ..author.clone() });
     }
 
-    /// The offsets in topics of the trash get a list of their own, since other topics may have the
-    /// same names.
+    /// Formats offsets for an audit line. Those of deleted topics in the trash get a list of their
+    /// own, since other topics may have the same names.
     fn listed_offsets(
         &self,
         title: &str,

@@ -43,14 +43,15 @@ impl Coordination<'_> {
     ) {
         let raft_group = match self.route_named(&request.group_id) {
             Ok(_) if says_too_much(&request) => Err(ErrorCode::INVALID_REQUEST),
-            // The members' agreement must be recorded. If that isn't possible now, the present
-            // members just continue.
+            // The result of a rebalance must be written to the journal. If that isn't possible now,
+            // the join is refused, and the present members just continue.
             routed => routed.and_then(|_| self.route_recorded(&request.group_id)),
         };
         let raft_group = match raft_group {
             Ok(raft_group) => raft_group,
             Err(mut code) => {
-                // The id is a share group's. Classic members only know this error for that.
+                // The id belongs to a share group. Clients of the classic protocol expect
+                // INCONSISTENT_GROUP_PROTOCOL in this case.
                 if code == ErrorCode::GROUP_ID_NOT_FOUND {
                     code = ErrorCode::INCONSISTENT_GROUP_PROTOCOL;
                 }
@@ -108,7 +109,7 @@ impl Coordination<'_> {
     pub(crate) fn sync_group(&mut self, ticket: Ticket, request: SyncGroupRequest) {
         let names_protocol = request.protocol_type.is_some() && request.protocol_name.is_some();
         let raft_group = match self.route_named(&request.group_id) {
-            // Kafka checks this first, too.
+            // Kafka also checks the protocol's name and type before anything else.
             _ if ticket.version() >= SYNC_PROTOCOL_FROM && !names_protocol => {
                 Err(ErrorCode::INCONSISTENT_GROUP_PROTOCOL)
             }
@@ -214,7 +215,7 @@ fn says_too_much(request: &JoinGroupRequest) -> bool {
         || names.any(|name| name.len() > CONSUMER_GROUP_NAME_BYTES_MAX)
 }
 
-/// Cuts a text to the length that is kept.
+/// Truncates a text to at most `bytes_max` bytes, at a character boundary.
 fn cut(text: &str, bytes_max: usize) -> &str {
     &text[..text.floor_char_boundary(bytes_max)]
 }

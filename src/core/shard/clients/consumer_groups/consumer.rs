@@ -61,7 +61,8 @@ impl Coordination<'_> {
         self.connections.hold(ticket.id);
         let caller =
             self.wait(ticket, Reply::Heartbeat(request.group_id.clone()), vec![raft_group]);
-        // No other request reads a setting that a group can have of its own.
+        // Use the settings that this consumer group overrides. Only this request depends on such
+        // settings, so the others use the broker's.
         let settings =
             &super::modern_settings(&self.catalog.consumer_group_config(&request.group_id));
         self.with_env(raft_group, |coordinator, context, env| {
@@ -148,7 +149,8 @@ impl Coordination<'_> {
         member
     }
 
-    /// Adds the topics' names. Deleted topics are left out.
+    /// Converts an assignment for the response, which also has the topics' names. Deleted topics
+    /// are left out.
     fn with_names(&self, partitions: &Partitions) -> DescribedAssignment {
         let topics = partitions.by_topic().filter_map(|(id, run)| {
             let topic = self.catalog.topic_by_id(&id)?;

@@ -46,7 +46,7 @@ impl Coordination<'_> {
             let described = DescribedGroup::default()
                 .with_group_id(id.clone())
                 .with_authorized_operations(self.operations_on(id, wants_operations));
-            // An empty id is accepted, too, because old simple consumers have no other.
+            // An empty group id is accepted, too, because old simple consumers use it.
             match self.route(id) {
                 Ok(raft_group) => self.describe(ticket.version(), raft_group, described),
                 Err(code) => described.with_error_code(code.code()),
@@ -93,7 +93,8 @@ impl Coordination<'_> {
         let mut groups = Vec::new();
         for group in self.groups.iter() {
             if self.is_loading(group) {
-                // Without these groups, the list would look complete although it isn't.
+                // The whole request fails. Without the consumer groups of this coordinator, the
+                // list would look complete although it isn't.
                 let code = ErrorCode::COORDINATOR_LOAD_IN_PROGRESS.code();
                 let response = ListGroupsResponse::default().with_error_code(code);
                 return self.connections.respond(ticket, &response);
@@ -210,7 +211,8 @@ impl Coordination<'_> {
 }
 
 impl ConsumerGroups {
-    /// Notes that the command is done that deletes a share group for a DeleteGroups request.
+    /// Handles the result of a catalog command that deletes a share group for a DeleteGroups
+    /// request. Answers the request if it waits for nothing else.
     pub(crate) fn on_share_group_deleted(
         &mut self,
         (caller, part, raft_group): (Caller, usize, RaftGroupId),
@@ -246,8 +248,9 @@ fn protocol_type(stored: &StoredGroup) -> &str {
     }
 }
 
-/// Subscriptions and assignments are only included while the group is stable. Those of consumers
-/// name topics, so a client only gets the parts that it may know of.
+/// Describes a classic group with its members. Subscriptions and assignments are only included
+/// while the group is stable. Those of consumers name topics, so a client only gets the topics that
+/// it may describe.
 fn describe_members(
     group: &ClassicGroup,
     described: DescribedGroup,

@@ -1,9 +1,10 @@
-//! Deletes the longest idle groups when a Raft group runs out of room for offsets that never
-//! expire.
+//! Deletes the longest idle consumer groups (LRU eviction) when a Raft group runs out of room for
+//! offsets that never expire.
 //!
-//! Near the limit of groups, idle groups of any age may go, since new ones would be refused. Too
-//! much memory refuses nobody. So for its sake only groups go that Kafka would have deleted, too.
-//! No group goes if a user has set how long its offsets stay.
+//! Near the limit on the number of groups, idle groups of any age may be deleted, since new groups
+//! would otherwise be refused. Exceeding the memory limit refuses no client. So to free memory,
+//! only groups are deleted that have been idle for so long that Kafka would have deleted them, too.
+//! No group is evicted if a user has set how long its offsets stay.
 
 use super::{Coordination, group_of};
 use crate::coordinator::{Record, StoredGroup};
@@ -12,9 +13,10 @@ use hutong_protocol::limits::{CONSUMER_GROUPS_MAX, RETENTION_INTERVAL};
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::text::printable;
 
-/// With this many groups, idle ones are deleted. The rest is for those that are made meanwhile.
+/// From this many consumer groups on, idle ones are deleted. The room up to the limit is for groups
+/// that are created during the eviction.
 pub(super) const GROUPS_CROWDED: usize = CONSUMER_GROUPS_MAX / 100 * 95;
-/// So many groups stay then.
+/// An eviction reduces the number of consumer groups to this.
 const GROUPS_KEPT: usize = CONSUMER_GROUPS_MAX / 100 * 90;
 
 const HOUR_MS: i64 = 3_600_000;

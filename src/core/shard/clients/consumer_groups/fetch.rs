@@ -30,7 +30,7 @@ pub(super) const MANY_GROUPS_FROM: i16 = 8;
 /// The first version that has one error for a whole group.
 const GROUP_ERROR_FROM: i16 = 2;
 
-/// How an OffsetFetch request wants its answer.
+/// The options of an OffsetFetch request that shape its response.
 #[derive(Clone, Copy)]
 struct Form {
     /// Whether topics are named by their ids.
@@ -103,7 +103,8 @@ impl Coordination<'_> {
         }
     }
 
-    /// The response to older versions. They use other types for the same content.
+    /// The response to the older versions of OffsetFetch, which ask about a single group. They use
+    /// other types for the same content.
     fn fetch_of_one(
         &self,
         version: i16,
@@ -168,10 +169,10 @@ impl Coordination<'_> {
         Ok(stored)
     }
 
-    /// The `asked` partitions of a group, or all that it has offsets in.
+    /// The group's offsets in the `asked` partitions, or all its offsets if none are asked for.
     ///
     /// # Errors
-    /// A consumer must ask again, because the log start of one of its new partitions is unknown.
+    /// The log start of a newly added partition is still unknown, so the consumer must ask again.
     fn topics(
         &self,
         form: Form,
@@ -224,8 +225,8 @@ impl Coordination<'_> {
         if lacks_start { Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS) } else { Ok(topics) }
     }
 
-    /// A group's offsets in partitions that still exist. Tools ask for these, and must work while a
-    /// partition has no leader. So an unknown log start is no error here.
+    /// All of a group's offsets in partitions that still exist. Admin tools ask for these, and must
+    /// work while a partition has no leader. So an unknown log start is no error here.
     fn all_topics(
         &self,
         form: Form,
@@ -257,16 +258,16 @@ impl Coordination<'_> {
     }
 }
 
-/// The `asked` partitions that a group's members have, but that this node's catalog lacks. They
-/// were added a moment ago.
+/// The `asked` partitions that are assigned to a group's members, but that this node's catalog
+/// lacks. They were added to the topic a moment ago.
 fn unheard_of_among(stored: &StoredGroup, topic: &Topic, asked: &[i32]) -> BTreeSet<i32> {
     let count = topic.partitions.len() as i32;
     let unknown = BTreeSet::from_iter(asked.iter().copied().filter(|number| *number >= count));
     if unknown.is_empty() { unknown } else { assigned_among(stored, topic, unknown) }
 }
 
-/// A partition in which a group has an offset. A client that wants stable offsets must ask again
-/// while an open transaction may still change it.
+/// The response for a partition in which a group has a committed or pending offset. A client that
+/// wants stable offsets must ask again while an open transaction may still change it.
 fn stored_partition(
     number: i32,
     key: FirstKey,
@@ -280,7 +281,8 @@ fn stored_partition(
     stored.offsets.get(&key).map(|offset| to_partition(number, Some(offset)))
 }
 
-/// A partition that a group begins at its first record.
+/// The response for a newly added partition without a committed offset. It names the log start, so
+/// that the group begins at the first record.
 fn new_partition(number: i32, log_start: Option<i64>) -> OffsetFetchResponsePartitions {
     to_partition(number, None).with_committed_offset(log_start.unwrap_or(0))
 }

@@ -19,7 +19,8 @@ use hutong_protocol::model::codec::{DecodeError, Reader, put_list, read_list};
 use hutong_protocol::model::ids::{FirstKey, PartitionKey, RaftGroupId, shard_of_group};
 use hutong_protocol::model::time::Time;
 
-/// How long a coordinator waits for answers before it asks again, and how often it asks.
+/// How long a coordinator waits for the partitions' leaders before it asks again, and how many
+/// times it asks.
 const ASK_MS: u32 = 250;
 const ASKS_MAX: u32 = 4;
 
@@ -113,14 +114,15 @@ impl Coordination<'_> {
         starts: LogStarts,
     ) {
         self.connections.hold(ticket.id);
-        // The number is random, so that an answer meant for another coordinator fits no request.
+        // The number is random, so that an answer meant for another coordinator matches no request.
         let number = self.random.next_u64();
         let question = Question { ticket, request, starts, ask_at: self.now.time, asks: 0 };
         self.state.questions.insert(number, question);
         self.ask_leaders(number);
     }
 
-    /// Repeats the questions that are due, or gives them up.
+    /// Asks the leaders again for the log starts that are overdue. A request that has asked too
+    /// often is answered without them.
     #[cold]
     pub(super) fn repeat_questions(&mut self) {
         let all = self.state.questions.iter();
@@ -134,7 +136,7 @@ impl Coordination<'_> {
         let Some(question) = self.state.questions.get_mut(&number) else { return };
         question.ask_at = self.now.time.after_ms(ASK_MS);
         question.asks += 1;
-        // A partition may have moved since the last time.
+        // Look the partitions up again, since one may have moved since the last attempt.
         let mut by_group = BTreeMap::<_, Vec<_>>::new();
         let keys = question.starts.missing().map(|key| self.catalog.present_key(key));
         for place in keys.filter_map(|key| self.catalog.placement(key)) {

@@ -2,14 +2,14 @@
 //!
 //! The id of a consumer group decides which Raft group stores it. The shard that leads that Raft
 //! group coordinates the consumer group. `find` tells clients which shard that is, and all other
-//! shards refuse their requests. The coordinator of each Raft group is in its log.
+//! shards refuse their requests. Each Raft group's coordinator is a field of its `Log`.
 //!
-//! If a response depends on a record, it waits until that record is applied. The record is Durable
-//! then.
+//! If a response depends on a record in the journal, it waits until that record is applied. By then
+//! the record is durable.
 //!
 //! - `classic`, `consumer`: the requests of members, in the two protocols
 //! - `describe`: the requests that describe, list and delete groups
-//! - `offsets`, `staging`, `fetch`: commit offsets, with or without a transaction, and tell them
+//! - `offsets`, `staging`, `fetch`: commit offsets, with or without a transaction, and return them
 //! - `new_partitions`, `log_starts`: a group begins an added partition at its first record
 //! - `retention`, `eviction`: delete offsets that have expired, and idle groups when room runs out
 //! - `audit`: the lines of the audit log for deleted groups, and for reset or deleted offsets
@@ -84,19 +84,20 @@ pub struct ConsumerGroups {
     audited: audit::Audited,
 }
 
-/// The response that is sent once nothing is missing.
+/// The kind of response that a waiting request gets once all its coordinators have answered.
 #[derive(Debug)]
 pub(crate) enum Reply {
     Join,
     Sync(GroupId),
     Heartbeat(GroupId),
-    /// The errors are filled in, either for the one member that leaves or for each of them.
+    /// A LeaveGroup response whose error codes are filled in later: one for the whole request in
+    /// old versions, and one for each member in newer ones.
     Leave(LeaveGroupResponse),
     Commit(OffsetCommitResponse),
     Stage(TxnOffsetCommitResponse),
     DeleteGroups(DeleteGroupsResponse),
     DeleteOffsets(OffsetDeleteResponse),
-    /// The offsets are only read when the response is sent.
+    /// An OffsetFetch request. Its offsets are only read when the response is sent.
     Fetch(OffsetFetchRequest),
 }
 
@@ -113,13 +114,14 @@ pub(crate) struct Coordination<'a> {
     pub rights: Rights<'a>,
     pub peers: &'a mut Peers,
     pub outputs: &'a mut VecDeque<Output>,
-    /// The client of the present request, if changes are audited.
+    /// A template for audit events that names the client of the present request. `None` if changes
+    /// aren't audited.
     pub author: Option<&'a AuditEvent>,
     pub state: &'a mut ConsumerGroups,
 }
 
 impl ConsumerGroups {
-    /// When there is next something to do without a request.
+    /// The earliest time at which a timer of the coordinators is due.
     pub(crate) fn next_deadline(&self, groups: &RaftGroups) -> Option<Time> {
         let own = groups.coordinators().filter_map(|(_, coordinator)| coordinator.next_deadline());
         own.chain(self.questions.values().map(|question| question.ask_at)).min()
@@ -130,7 +132,7 @@ impl ConsumerGroups {
 pub(crate) fn append(groups: &mut RaftGroups) -> bool {
     let mut any = false;
     for log in groups.active().map(|group| &mut group.log) {
-        // Most turns have no decisions, so that is asked first.
+        // In most turns a coordinator has nothing to append, so that is checked first.
         let is_drained =
             log.leaders.consumer_groups.leader.as_ref().is_none_or(|leader| leader.is_drained());
         any |= !is_drained && !log.refuses_decisions() && log.take_decisions::<Coordinator>();
@@ -139,8 +141,8 @@ pub(crate) fn append(groups: &mut RaftGroups) -> bool {
 }
 
 impl Coordination<'_> {
-    /// Creates coordinators for groups that this shard leads now, and drops those of groups that it
-    /// no longer leads.
+    /// Creates a coordinator for each Raft group that this shard leads now, and drops those of the
+    /// Raft groups that it no longer leads.
     pub(crate) fn follow_leadership(&mut self) {
         for log in self.groups.active().map(|group| &mut group.log) {
             let has_gone = log.lead(|log, _| {
@@ -184,10 +186,10 @@ impl Coordination<'_> {
         }
     }
 
-    /// Like `route`, for requests that must be recorded. They are refused on a full disk, because
-    /// the remaining space is kept for entries that free space. Kafka does the same if it can't
-    /// write: the error makes clients look for another coordinator, and another node may soon be
-    /// one. The id of a share group is refused, too.
+    /// Like `route`, for requests that must write to the journal. They are refused on a full disk,
+    /// because the remaining space is kept for entries that free space. Kafka does the same if it
+    /// can't write: the error makes clients look for the coordinator again, and another node may
+    /// soon have taken over. The id of a share group is refused, too.
     fn route_recorded(&self, id: &str) -> Result<RaftGroupId, ErrorCode> {
         let raft_group = self.route(id)?;
         let log = &group_of(self.groups, raft_group).log;
@@ -198,12 +200,12 @@ impl Coordination<'_> {
         }
     }
 
-    /// Whether this shard leads the group but hasn't created its coordinator yet.
+    /// Whether this shard leads the Raft group but hasn't created its coordinator yet.
     fn is_loading(&self, group: &RaftGroup) -> bool {
         self.coordinator(group.log.id).is_none() && group.log.replica.is_leader()
     }
 
-    /// Like `route`, for requests that need a group id. All requests of members do.
+    /// Like `route`, but also refuses an empty group id. All requests of members need an id.
     fn route_named(&self, id: &str) -> Result<RaftGroupId, ErrorCode> {
         if id.is_empty() { Err(ErrorCode::INVALID_GROUP_ID) } else { self.route(id) }
     }
@@ -245,7 +247,7 @@ impl Coordination<'_> {
         decided
     }
 
-    /// Lets a request wait for the coordinators of these groups.
+    /// Lets a request wait for the answers of the coordinators of the `missing` Raft groups.
     fn wait(&mut self, ticket: Ticket, reply: Reply, missing: Vec<RaftGroupId>) -> Caller {
         self.state.waitlist.add(Waiting { ticket, reply, missing, until: Time::NEVER })
     }
@@ -257,7 +259,7 @@ impl Coordination<'_> {
         }
     }
 
-    /// Lets the coordinators do what is due.
+    /// Handles the coordinators' timers that are due, and does their periodic maintenance.
     pub fn expire(&mut self) {
         let is_due = |at: Option<Time>| at.is_some_and(|at| at <= self.now.time);
         let due = self.groups.coordinators().filter(|(_, known)| is_due(known.next_deadline()));
@@ -272,7 +274,9 @@ impl Coordination<'_> {
         }
     }
 
-    /// Does the work on stored groups that can't wait for the next check for expired offsets.
+    /// Does the maintenance of stored consumer groups that can't wait for the next check for
+    /// expired offsets. A new coordinator records which topics they read, and one that lacks room
+    /// evicts idle groups.
     fn tend_stores(&mut self) {
         let work = self.groups.coordinators().filter_map(|(group, coordinator)| {
             let is_new = !coordinator.has_found_topics;

@@ -1,12 +1,12 @@
 //! Keeps track of the topics that groups read, so that they begin added partitions at the first
 //! record.
 //!
-//! A client asks its `auto.offset.reset` where to begin if OffsetFetch tells it no offset, and most
-//! clients then skip to the end. So OffsetFetch tells the log start of a *new* partition: one that
-//! was added after the group began to read its topic. A group begins when a member is assigned a
-//! partition of the topic, or with its first commit there. Only the number of partitions at that
-//! moment is recorded. So adding a partition needs no record for each group, and no consumer can
-//! ask before one.
+//! If OffsetFetch returns no offset, a client follows its `auto.offset.reset`, and most clients
+//! then skip to the end. So OffsetFetch returns the log start of a *new* partition: one that was
+//! added after the group began to read its topic. A group begins to read a topic when a member is
+//! assigned one of its partitions, or with its first commit there. Only the topic's number of
+//! partitions at that moment is recorded. So adding a partition needs no write for each group, and
+//! there is no such write that a consumer's OffsetFetch could overtake.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +21,8 @@ use crate::metadata::{Catalog, Topic};
 use hutong_protocol::model::ids::{FirstKey, PartitionKey, RaftGroupId};
 use hutong_protocol::model::release::FeatureLevel;
 
-/// The new partitions in which a group has no committed offset.
+/// The partitions that were added after a group began to read their topic, and in which it has no
+/// committed offset.
 pub(crate) fn new_partitions<'a>(
     catalog: &'a Catalog,
     stored: &'a StoredGroup,
@@ -35,7 +36,7 @@ pub(crate) fn new_partitions<'a>(
     new.filter(|key| !stored.offsets.contains_key(key))
 }
 
-/// The partitions that a group's members have.
+/// The partitions that are assigned to a group's members.
 pub(crate) fn assigned_partitions<'a>(
     catalog: &'a Catalog,
     stored: &'a StoredGroup,
@@ -54,12 +55,13 @@ pub(crate) fn assigned_partitions<'a>(
     })
 }
 
-/// A group's record of a topic, if it reads the topic.
+/// The stored note that a group reads a topic, with the topic's number of partitions when it began.
+/// `None` if there is none.
 pub(super) fn reading<'a>(stored: &'a StoredGroup, topic: &Topic) -> Option<&'a ReadTopic> {
     stored.topics.get(&key_of_topic(topic))
 }
 
-/// The partitions of a topic that a group's members have, among these.
+/// Those of the partition `numbers` of a topic that are assigned to a group's members.
 pub(super) fn assigned_among(
     stored: &StoredGroup,
     topic: &Topic,
@@ -75,9 +77,10 @@ pub(super) fn assigned_among(
     own.filter(|number| numbers.contains(number)).collect()
 }
 
-/// What a group no longer reads once it has lost its offsets in the `lost` partitions. That is a
-/// whole topic if no offset is left there. Otherwise it is the new partitions among the lost ones,
-/// which would begin at their first records again.
+/// The topics and partitions that a group stops reading once it has lost its offsets in the `lost`
+/// partitions. A topic in which no offset is left is returned with `None`. Otherwise the numbers of
+/// its lost partitions that count as newly added are returned, since the group would begin those at
+/// their first records again.
 pub(super) fn ended_by(
     catalog: &Catalog,
     stored: &StoredGroup,
@@ -105,7 +108,8 @@ pub(super) fn ended_by(
     ended
 }
 
-/// The topics in which a group has offsets or assignments, but which aren't recorded for it.
+/// The topics in which a group has offsets or assignments, but which aren't yet recorded as read by
+/// it. Each comes with its number of partitions.
 pub(super) fn unrecorded(catalog: &Catalog, stored: &StoredGroup) -> Vec<(FirstKey, i32)> {
     let keys = stored.offsets.keys().chain(stored.staged.keys());
     let classic = stored.classic().into_iter().flat_map(classic_assignments);
@@ -118,7 +122,8 @@ pub(super) fn unrecorded(catalog: &Catalog, stored: &StoredGroup) -> Vec<(FirstK
     unrecorded_among(catalog, Some(stored), topics)
 }
 
-/// Those of `topics` that aren't recorded for a group, each with its number of partitions.
+/// Those of `topics` that aren't yet recorded as read by a group, each with its number of
+/// partitions.
 fn unrecorded_among<'a>(
     catalog: &Catalog,
     stored: Option<&StoredGroup>,
@@ -148,9 +153,10 @@ fn key_of_topic(topic: &Topic) -> FirstKey {
 }
 
 impl Coordination<'_> {
-    /// Rebalances the classic groups that subscribe to a restored topic and lack partitions of it.
-    /// Their leaders may have assigned while it was gone, or while a smaller topic had its name.
-    /// Some clients would only notice that minutes later.
+    /// Rebalances the classic groups that subscribe to a topic that was restored from the trash,
+    /// and haven't assigned all its partitions. Their leaders may have made the assignment while
+    /// the topic was gone, or while a smaller topic had its name. Some clients would only notice
+    /// the missing partitions minutes later.
     pub(crate) fn assign_restored(&mut self, key: PartitionKey) {
         let Some((topic, _)) = self.catalog.live_partition(key) else { return };
         let count = topic.partitions.len();
@@ -172,7 +178,8 @@ impl Coordination<'_> {
         }
     }
 
-    /// The topics of these partitions that a group begins to read if it commits offsets there.
+    /// The topics that must be recorded as read by a group if it commits offsets in the partitions
+    /// with these `keys`, each with its number of partitions.
     pub(super) fn begun_by(
         &self,
         raft_group: RaftGroupId,
@@ -183,8 +190,8 @@ impl Coordination<'_> {
         unrecorded_among(self.catalog, stored, keys.filter_map(|key| topic_of(self.catalog, key)))
     }
 
-    /// Records the topics of the assignment that a member is about to be told, if there is one. The
-    /// member's OffsetFetch waits for that record, as for all earlier ones.
+    /// If `answer` gives a member an assignment, records that its group reads these topics. The
+    /// member's next OffsetFetch waits until this is applied, as it does for all earlier decisions.
     pub(super) fn note_assignment(
         &mut self,
         raft_group: RaftGroupId,
@@ -209,8 +216,8 @@ impl Coordination<'_> {
         self.begin_topics(raft_group, id, begun);
     }
 
-    /// Records that a group has begun to read topics. On a full disk, that is left to the check for
-    /// expired offsets.
+    /// Records that a group has begun to read topics. On a full disk nothing is written, and a
+    /// later check for expired offsets makes up for it.
     pub(super) fn begin_topics(
         &mut self,
         raft_group: RaftGroupId,
@@ -222,8 +229,9 @@ impl Coordination<'_> {
         }
     }
 
-    /// Records the topics of the groups that have none. Those have read since before level 6, or
-    /// their last coordinator has failed before it could record any.
+    /// Records which topics are read by the consumer groups that have no topics recorded. Such a
+    /// group is from before feature level 6, or its last coordinator failed before it could record
+    /// any.
     #[cold]
     pub(super) fn find_topics(&mut self, raft_group: RaftGroupId) {
         let catalog = self.catalog;

@@ -95,7 +95,7 @@ impl Coordination<'_> {
         version: i16,
         request: &OffsetCommitRequest,
     ) -> Result<RaftGroupId, ErrorCode> {
-        // An empty id is accepted, too, because old simple consumers have no other.
+        // An empty group id is accepted, too, because old simple consumers use it.
         let raft_group = self.route_recorded(&request.group_id)?;
         let member = MemberRef {
             group: request.group_id.to_string(),
@@ -123,8 +123,8 @@ impl Coordination<'_> {
             (result, coordinator.unapplied_bytes())
         });
         match result {
-            // Many commits of one connection can be in progress at the same time, but not without
-            // limit.
+            // A connection may pipeline its commits. But once the coordinator has too many
+            // unapplied bytes, the connection's next request must wait for this one.
             Ok(()) if unapplied > COORDINATOR_UNAPPLIED_BYTES_MAX => {
                 self.connections.hold(ticket.id)
             }
@@ -271,7 +271,7 @@ impl Coordination<'_> {
 /// The topics that a group's members subscribe to.
 pub(super) enum Subscribed<'a> {
     To(BTreeSet<String>),
-    /// Names and regular expressions.
+    /// The topic names and regular expressions of a group with the new protocol (KIP-848).
     As(Readers<'a>),
     /// A member's subscription can't be decoded, so it may include any topic.
     Unknown,

@@ -1,14 +1,14 @@
 //! Deletes committed offsets that nobody needs any more.
 //!
-//! The leader checks its offsets soon after its election, and every ten minutes. An offset can lead
-//! to records for as long as its partition exists, so by default only those of deleted topics go.
-//! A group is deleted, too, once nothing is left of it.
+//! The leader checks its offsets soon after its election, and every ten minutes. An offset can be
+//! useful for as long as its partition exists, so by default only the offsets of deleted topics are
+//! deleted. A group is deleted, too, once nothing is left of it.
 //!
 //! Offsets expire as in Kafka if `offsets.retention.minutes` or their commit says so, and below
-//! level 6. If a group has no members, that time begins when the last one left. It begins at the
-//! commit for consumers that never were members, and for groups of the new protocol. It also begins
-//! at the commit for topics that a group's members no longer read. The store keeps the offset of a
-//! partition for which a transaction has staged another one.
+//! feature level 6. If a group has no members, the retention time begins when the last one left. It
+//! begins at the commit for consumers that never were members, and for groups of the new protocol.
+//! It also begins at the commit for topics that a group's members no longer read. An offset doesn't
+//! expire while an open transaction has a pending offset for the same partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -26,23 +26,24 @@ use hutong_protocol::model::time::{Time, Wallclock};
 /// `offsets.retention.check.interval.ms`.
 const CHECK_INTERVAL: Duration = Duration::from_secs(600);
 
-/// The next consumer group that a check for expired offsets visits.
+/// The consumer group at which an unfinished check for expired offsets resumes.
 #[derive(Debug)]
 pub(super) struct Cursor {
     raft_group: RaftGroupId,
     id: String,
-    /// How much memory the Raft group's earlier consumer groups take.
+    /// How much memory those consumer groups of the Raft group take that were checked already.
     bytes: usize,
 }
 
-/// What a check has found in one consumer group.
+/// The changes that a check for expired offsets has to make to one consumer group.
 struct Outdated {
     id: String,
     /// The record that expires its offsets, if any.
     expiry: Option<Record>,
-    /// The topics and new partitions that end with those offsets.
+    /// The topics and newly added partitions that the group stops reading when these offsets
+    /// expire.
     ended: Vec<(FirstKey, Option<i32>)>,
-    /// The topics that it reads, but that couldn't be recorded when it began.
+    /// The topics that the group reads, but that couldn't be recorded when it began to read them.
     begun: Vec<(FirstKey, i32)>,
 }
 
@@ -52,7 +53,7 @@ impl ConsumerGroups {
         now >= self.next_retention
     }
 
-    /// Begins a check for expired offsets. `apply_offset_retention` does it in steps.
+    /// Begins a check for expired offsets. `apply_offset_retention` does it in time slices.
     pub(crate) fn begin_retention(&mut self, now: Time) {
         self.next_retention = now + CHECK_INTERVAL;
         self.retention = Some(Cursor { raft_group: RaftGroupId(0), id: String::new(), bytes: 0 });
@@ -60,9 +61,9 @@ impl ConsumerGroups {
 }
 
 impl Coordination<'_> {
-    /// Does one step of the check for expired offsets, which covers about `items` offsets and
+    /// Does one time slice of the check for expired offsets, which covers about `items` offsets and
     /// members. It uses the time that the cluster has confirmed, and nothing expires while
-    /// retention is held. Returns whether another step must follow.
+    /// retention is put on hold. Returns whether work remains.
     pub(crate) fn apply_offset_retention(&mut self, mut items: usize) -> bool {
         if self.agreed_time().is_none() {
             // The check for expired offsets goes on once a majority has confirmed this node's clock

@@ -1,7 +1,8 @@
-//! The request TxnOffsetCommit: offsets that count once a transaction commits.
+//! The request TxnOffsetCommit. Its offsets are *staged*: they only take effect once their
+//! transaction commits.
 //!
 //! Committing offsets in a transaction takes three steps. `may_stage` checks the consumer group.
-//! Then the shard makes the Raft group a member of the transaction, which can take a while.
+//! Then the shard makes the Raft group a participant of the transaction, which can take a while.
 //! `stage_offsets` records the offsets.
 
 use kafka_protocol::messages::txn_offset_commit_response::{
@@ -19,7 +20,7 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::limits::COMMIT_METADATA_BYTES_MAX;
 use hutong_protocol::model::ids::{FirstKey, RaftGroupId};
 
-/// The first version whose clients all try again while a coordinator loads.
+/// The first version of TxnOffsetCommit whose clients all retry after COORDINATOR_LOAD_IN_PROGRESS.
 const LOADING_FROM: i16 = 2;
 /// The first version that knows TRANSACTION_ABORTABLE.
 const ABORTABLE_FROM: i16 = 4;
