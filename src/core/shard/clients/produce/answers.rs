@@ -26,7 +26,8 @@ pub(crate) struct Leaders<'a> {
 }
 
 impl Leaders<'_> {
-    /// The leader of a partition and its epoch. `topic` is as a request of this version names it.
+    /// The leader of a partition and its epoch. `topic` is the topic's name or its id, whichever
+    /// this `version` of Produce uses.
     fn of(self, version: i16, topic: &[u8], partition: i32) -> Option<(i32, i32)> {
         let topic = match version >= PRODUCE_TOPIC_IDS_FROM {
             true => self.catalog.topic_by_id(&TopicId(topic.try_into().ok()?)),
@@ -177,7 +178,7 @@ pub(crate) fn encode_multi(
     encoder.finish(&hints);
 }
 
-/// Why the batch with this number doesn't fit its schemas, if that is so.
+/// Why the batch with the index `part` doesn't match its schemas, if it doesn't.
 fn mismatch_of(multi: &MultiProduce, part: usize) -> Option<Cow<'_, str>> {
     multi.mismatches.as_ref()?.get(&part).map(|why| Cow::Borrowed(why.as_str()))
 }
@@ -203,7 +204,7 @@ fn message(outcome: &ProduceOutcome) -> Option<Cow<'static, str>> {
     }
 }
 
-/// An outcome in the form that the protocol has.
+/// Converts the outcome of a batch to the fields of the Produce response.
 fn wire_outcome<'m>(
     outcome: ProduceOutcome,
     error_message: Option<&'m str>,

@@ -35,7 +35,8 @@ pub(super) struct Checked {
 }
 
 impl Checked {
-    /// A plain batch for this partition that waits until it is durable.
+    /// A batch for this partition with default options: it has no transaction, and is acknowledged
+    /// once it is durable.
     #[inline(always)]
     pub(super) fn at(
         group: GroupIndex,
@@ -64,8 +65,8 @@ const UNKNOWN_ID: ProduceOutcome =
     ProduceOutcome::Refused(ErrorCode::UNKNOWN_TOPIC_ID, "no topic has this id");
 
 impl<'a> Produce<'a> {
-    /// Checks one batch of a request. Decompressing it counts against `bytes_left`. A batch that
-    /// was `HELD` has passed the checks of its client's right and of its schemas.
+    /// Checks one batch of a request. Decompressing it counts against `bytes_left`. With `HELD`,
+    /// the batch returns from the check of its schemas, and its client's right was checked before.
     #[inline(always)]
     pub(super) fn check<
         const TRANSACTIONAL: bool,
@@ -131,8 +132,8 @@ impl<'a> Produce<'a> {
             .map_err(ProduceOutcome::BadBatch)?;
         let append_time = config.append_time;
         let (ack_level, pass) = match TRANSACTIONAL {
-            // A transaction's records are always made durable, since its commit must never stand
-            // for records that can still be lost.
+            // A transaction's records are only acknowledged once they are durable. Otherwise the
+            // transaction could commit while some of its records can still be lost.
             true => {
                 (AckLevel::Durable, Some(self.pass_for(header, request, &batch, group, placement)?))
             }
@@ -147,8 +148,9 @@ impl<'a> Produce<'a> {
         Ok((topic, Checked { ack_level, append_time, max_timestamp, goes_on, pass, ..place }))
     }
 
-    /// Remembers a batch for a partition that this shard doesn't lead. An election or a move may
-    /// bring the partition here before the producer's next batch.
+    /// Remembers that a batch was refused because this shard doesn't lead its partition. An
+    /// election or a move may bring the partition here before the producer's next batch, which must
+    /// not overtake the refused one.
     #[cold]
     #[inline(never)]
     fn note_misdirected(
@@ -181,7 +183,8 @@ impl<'a> Produce<'a> {
     }
 }
 
-/// The topic of a request's partition. `last` is as for [`Catalog::topic_again`].
+/// The topic of a request's partition. `last` caches the index of the topic that was found last, as
+/// in [`Catalog::topic_again`].
 #[inline(always)]
 pub(crate) fn find_topic<'c>(
     catalog: &'c Catalog,

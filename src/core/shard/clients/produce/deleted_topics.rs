@@ -17,7 +17,8 @@ use hutong_protocol::limits::DELETED_TOPICS_REMEMBERED;
 pub struct DeletedTopics(VecDeque<Rc<str>>);
 
 impl DeletedTopics {
-    /// Looks at a command before it changes the catalog.
+    /// Remembers the topic's name if `command` deletes a topic. It must be called before the
+    /// command is applied to the catalog.
     pub fn note(&mut self, command: &Command, catalog: &Catalog) {
         if let Command::DeleteTopic { id, .. } | Command::Trash(TrashChange::Put { id, .. }) =
             command

@@ -1,8 +1,9 @@
 //! Batches that are held while the node's threads check their records against schemas.
 //!
-//! A held request holds up the later requests of its connection, so the order of a producer's
-//! batches stays. Its batches for other topics are queued at once. After its verdict, a batch goes
-//! through all other checks, as if it had just arrived. Only the client's right was checked before.
+//! A held request blocks the later requests of its connection, so a producer's batches stay in
+//! order. Its batches for other topics are queued at once. Once the result of the check (its
+//! *verdict*) has come, a batch goes through all other checks, as if it had just arrived. Only the
+//! client's right was checked before.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -42,15 +43,16 @@ const TOO_MANY: ProduceOutcome =
 const TOO_LATE: ProduceOutcome =
     Refused(TRY_AGAIN, "the check of the schemas took longer than the request's timeout");
 
-/// The requests of a shard that have held batches.
+/// The Produce requests of a shard with batches that wait for the check of their schemas.
 #[derive(Debug, Default)]
 pub(crate) struct HeldRequests {
-    /// The requests of this turn, which aren't handed over yet.
+    /// The requests of this turn, which aren't passed to the checking threads yet.
     new: Vec<HeldRequest>,
-    /// The requests that wait for their verdicts, by the numbers of their checks.
+    /// The requests that wait for the results of their schema checks, by the number of the check.
     checking: BTreeMap<u64, HeldRequest>,
     deadlines: BTreeSet<(Time, u64)>,
-    /// The size of each frame whose check goes on, even after its timeout, and their sum.
+    /// The size of each request that the checking threads still have, even if it has timed out.
+    /// `bytes` is their sum.
     sizes: BTreeMap<u64, usize>,
     bytes: usize,
     next_number: u64,
@@ -59,26 +61,26 @@ pub(crate) struct HeldRequests {
 #[derive(Debug)]
 struct HeldRequest {
     origin: Origin,
-    /// The groups that refused to enrol the request in its transaction.
+    /// The Raft groups that couldn't join the request's transaction, each with the reason.
     refusals: Vec<(RaftGroupId, Fault)>,
     /// The held batches, in the order of the request.
     batches: Vec<HeldBatch>,
 }
 
-/// The request from which a held batch comes.
+/// The Produce request of a batch that waits for the check of its schemas.
 #[derive(Clone, Debug)]
 pub(super) struct Origin {
     pub ticket: Ticket,
     pub frame: Bytes,
     /// When the producer is told to try again. With `acks=0` that is never.
     pub deadline: Time,
-    /// The request's slot among those with several batches. With `acks=0` it has none.
+    /// The request's index in `ProduceState::requests`. With `acks=0` it has none.
     pub slot: Option<usize>,
 }
 
 #[derive(Debug)]
 struct HeldBatch {
-    /// The batch's number in its request.
+    /// The batch's index in its request.
     part: usize,
     unchecked: UncheckedBatch,
 }
@@ -91,14 +93,15 @@ impl HeldRequests {
 }
 
 impl Origin {
-    /// The id under which the request holds up its connection. It isn't the request's own, since
-    /// one with `acks=0` counts as answered at once.
+    /// The id under which the request blocks the later requests of its connection. It isn't the
+    /// request's own id, since a request with `acks=0` counts as answered at once.
     fn holder(&self) -> RequestId {
         RequestId { sequence: u64::MAX, ..self.ticket.id }
     }
 }
 
-/// Why a producer's batch can't be queued at once, if its topic `is_guarded`.
+/// Why a producer's batch can't be queued at once in a topic that `is_guarded`: the topic is a
+/// mirror, belongs to the schema registry, or has its records checked against schemas.
 #[cold]
 #[inline(never)]
 pub(super) fn guard_of(topic: &Topic) -> ProduceOutcome {
@@ -112,7 +115,7 @@ pub(super) fn guard_of(topic: &Topic) -> ProduceOutcome {
 }
 
 impl Produce<'_> {
-    /// Holds a batch for which [`guard_of`] has asked for a check.
+    /// Sets a batch aside for the check of its schemas, which [`guard_of`] has asked for.
     #[cold]
     #[inline(never)]
     pub(super) fn hold(
@@ -139,7 +142,8 @@ impl Produce<'_> {
         }
     }
 
-    /// Hands the requests of this turn over for their checks, as far as they fit into `bytes_max`.
+    /// Passes this turn's requests to the threads that check schemas. Those that would bring the
+    /// bytes being checked above `bytes_max` are refused.
     pub(crate) fn hand_over_held(&mut self, bytes_max: usize, outputs: &mut VecDeque<Output>) {
         for request in std::mem::take(&mut self.state.held.new) {
             let held = &mut self.state.held;
@@ -186,7 +190,8 @@ impl Produce<'_> {
         let HeldRequest { origin, refusals, batches } = &held;
         all.deadlines.remove(&(origin.deadline, number));
         let (request, partitions) = parts_of(origin);
-        // A producer that has hung up may have sent the batch again, and later ones behind it.
+        // A producer that has disconnected may have sent this batch and later ones on a new
+        // connection, so this copy is dropped.
         let has_hung_up =
             origin.slot.is_some() && !self.connections.is_open(origin.ticket.connection());
         if !is_serving || has_hung_up {
@@ -204,7 +209,7 @@ impl Produce<'_> {
             state: self.state,
             refusals,
         };
-        // With `acks=0` the time doesn't count.
+        // With `acks=0` this value is meaningless, but `enqueue` ignores it then.
         let wait_ms = origin.deadline.since(now.time).as_millis() as u32;
         let mut resumed = Resumed {
             origin,
@@ -236,7 +241,8 @@ impl Produce<'_> {
         }
         let checks = guarded.map(|topic| topic.config.schemas.checks(&topic.name));
         match verdict {
-            // The topic has stopped checking meanwhile, or is gone.
+            // The topic no longer has its records checked, or was deleted, so the verdict is
+            // ignored.
             _ if checks.is_none() => {}
             _ if checks.as_ref() != Some(&batch.unchecked.checks) => {
                 self.hold(origin, request, batch.part, partition);
@@ -320,7 +326,8 @@ impl<'a> Produce<'a> {
     }
 }
 
-/// What the batches of a request share when they go on.
+/// The state that the batches of a request share when they continue after the check of their
+/// schemas.
 struct Resumed<'a> {
     origin: &'a Origin,
     request: &'a ProduceRequest<'a>,

@@ -14,18 +14,18 @@ use hutong_protocol::kafka::mirror;
 use hutong_protocol::kafka::produce::ProduceRequest;
 use hutong_protocol::model::time::Now;
 
-/// The refusal of a producer.
+/// The error for an ordinary producer that writes to a mirrored topic.
 pub(super) const IS_MIRROR: ProduceOutcome = Refused(
     ErrorCode::POLICY_VIOLATION,
     "this topic is a mirror, or is being restored: 'hutong mirror promote' opens a mirror to \
      producers, and 'hutong topic restore' finishes a restore",
 );
-/// The refusal of a mirror.
+/// The error for a mirror that writes to a topic that isn't mirrored.
 pub(super) const IS_OPEN: ProduceOutcome =
     Refused(ErrorCode::INVALID_REQUIRED_ACKS, "this topic is no mirror, so acks must be -1 to 5");
 
 impl Produce<'_> {
-    /// Queues or refuses each excerpt of a request.
+    /// Queues or refuses each copied range of batches in a mirror's request.
     #[cold]
     #[inline(never)]
     pub(super) fn on_mirror(
@@ -43,13 +43,15 @@ impl Produce<'_> {
         Ok(Taken::Done)
     }
 
-    /// Checks what a client that may write has sent to a mirror topic.
+    /// Checks a copied range of batches for a mirrored topic. The client's right to write was
+    /// checked already.
     pub(super) fn check_mirrored(
         &self,
         topic: &Topic,
         excerpt: &[u8],
     ) -> Result<(), ProduceOutcome> {
-        // A mirror goes past the topic's rules, so it needs the right to change them.
+        // A mirror bypasses the topic's rules for records, so it needs the right to change these
+        // rules.
         let rights = self.sessions.rights_of_writer(self.catalog).for_api(ApiKey::AlterConfigs);
         let denied = |code| Refused(code, "a mirror needs ALTER_CONFIGS on the topic");
         rights.topic(&topic.name).map_err(denied)?;

@@ -1,8 +1,8 @@
-//! A mirror's requests to move a log start, while they wait for evidence.
+//! A mirror's requests to move a log start, while they wait for a read barrier on the catalog.
 //!
 //! A promoted topic no longer follows the deletions of its source. But a leader may not have heard
-//! of the promotion yet. So it only deletes records for a mirror if the topic is still a copy in a
-//! catalog that was confirmed after the request arrived.
+//! of the promotion yet. So it only deletes records for a mirror if the topic is still mirrored in
+//! a catalog that was confirmed to be current after the request arrived.
 
 use bytes::Bytes;
 
@@ -21,7 +21,7 @@ pub(super) struct MirrorTrim {
     pub topic: TopicId,
     pub partition: usize,
     pub key: PartitionKey,
-    /// An excerpt without batches, which names the new log start.
+    /// The mirror's data for the partition. It has no batches, and only names the new log start.
     pub excerpt: Bytes,
     pub arrived: Time,
     pub deadline: Time,
@@ -29,13 +29,13 @@ pub(super) struct MirrorTrim {
 }
 
 impl ProduceState {
-    /// Whether any deletion of a mirror waits for evidence.
+    /// Whether any deletion of a mirror waits until the catalog is confirmed to be current.
     #[inline(always)]
     pub(crate) fn has_mirror_trims(&self) -> bool {
         !self.mirror_trims.is_empty()
     }
 
-    /// When the next of those deletions is given up.
+    /// When the next waiting deletion of a mirror times out.
     #[inline(always)]
     pub(crate) fn next_deadline(&self) -> Option<Time> {
         self.mirror_trims.iter().map(|trim| trim.deadline).min()
@@ -52,9 +52,9 @@ impl Produce<'_> {
         self.state.has_waiters = true;
     }
 
-    /// Queues or refuses the deletions that had arrived when the catalog was `confirmed`, which is
-    /// the moment of the shard's evidence. Gives up those whose deadline has passed. Returns
-    /// whether there were any of both kinds.
+    /// Queues or refuses the deletions that arrived by `confirmed`, the latest time at which the
+    /// shard's catalog is proven to have been current. Fails those whose deadline has passed.
+    /// Returns whether any deletion has stopped waiting.
     #[cold]
     pub(crate) fn release_mirror_trims(&mut self, confirmed: Option<Time>, now: Time) -> bool {
         let is_confirmed = |trim: &MirrorTrim| confirmed.is_some_and(|at| trim.arrived <= at);

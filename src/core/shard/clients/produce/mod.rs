@@ -1,11 +1,12 @@
-//! Produce requests: they are checked, queued, and answered when their level is reached.
+//! Produce requests: they are checked, queued, and answered when their acknowledgement level is
+//! reached.
 //!
 //! The steps of a request are `#[inline(always)]`. Otherwise their large results would be passed
 //! through memory.
 //!
 //! - `checks`: whether a batch may be queued, and where
 //! - `transactional`, `mirror`: the requests of transactions and of mirrors
-//! - `mirror_trims`: a mirror's deletions, which wait for evidence
+//! - `mirror_trims`: a mirror's deletions, which wait until the catalog is known to be current
 //! - `held`: batches that wait while their records are checked against schemas
 //! - `registry`: the batches of the schema registry
 //! - `deleted_topics`: producers that go on in a topic that has replaced a deleted one
@@ -65,7 +66,8 @@ pub struct Produce<'a> {
     pub connections: &'a mut Connections,
     pub sessions: &'a mut Sessions,
     pub state: &'a mut ProduceState,
-    /// The groups that refused to enrol the request while it was parked.
+    /// The Raft groups that couldn't join the request's transaction while the request waited, each
+    /// with the reason.
     pub refusals: &'a Refusals,
 }
 
@@ -78,17 +80,19 @@ pub struct ProduceState {
     last_topic: u32,
     pub(crate) deleted_topics: DeletedTopics,
     pub(crate) refused: RefusedBatches,
-    /// The deletions of mirrors that wait for evidence.
+    /// The deletions that mirrors have asked for, which wait until the catalog is known to be
+    /// current.
     mirror_trims: Vec<MirrorTrim>,
     pub(crate) held: HeldRequests,
     /// The outcomes of the schema registry's batches, by the numbers of its requests.
     pub(crate) registry_outcomes: Vec<(u64, ProduceOutcome)>,
-    /// Whether a turn has work for `mirror_trims`, for `held` or for the schema registry. Other
-    /// turns pay one test for all three.
+    /// Whether there is work for `mirror_trims`, for `held` or for the schema registry. With this
+    /// flag, a turn without such work needs one check instead of three.
     pub(crate) has_waiters: bool,
     /// How many bytes were decompressed in this turn to count records.
     pub(crate) decompressed_bytes: u64,
-    /// How much waits in the queues of all groups. It is only used while requests are accepted.
+    /// The bytes and requests in the request queues of all Raft groups. It is only used while
+    /// requests are accepted.
     pub(crate) backlog: Backlog,
 }
 
@@ -109,7 +113,7 @@ pub struct MultiProduce {
     /// The request's frame, which still has the topics' names or ids.
     pub(crate) frame: Bytes,
     pub(crate) outcomes: Vec<ProduceOutcome>,
-    /// Why batches don't fit their schemas, by their numbers.
+    /// Why batches don't match their schemas, by each batch's index in the request.
     pub(crate) mismatches: Option<BTreeMap<usize, String>>,
     missing: usize,
     silent: bool,
@@ -136,8 +140,8 @@ impl<'a> Produce<'a> {
         read: &Bytes,
         frame_at: Range<usize>,
     ) -> Result<Taken, DecodeError> {
-        // The decoder has to compare the version anyway. For these versions, the compiler removes
-        // that comparison, and those for ids.
+        // The decoder has to compare the version anyway. Within this range of versions, the
+        // compiler can remove that comparison, and all code for topic ids.
         if (PRODUCE_VERSION_MIN..PRODUCE_TOPIC_IDS_FROM).contains(&header.api_version) {
             self.begin::<false>(now, request_id, header, read, frame_at)
         } else {
@@ -219,7 +223,8 @@ impl<'a> Produce<'a> {
         match checked {
             Ok((topic, checked)) => {
                 let (partition, records) = (only.partition, only.records.unwrap_or_default());
-                // A transactional request may have waited, so it isn't part of a connection's read.
+                // `tally_write` only works while the connection's input is being handled. A
+                // transactional request may have waited beyond that, so it is counted directly.
                 let (connection, bytes) = (request_id.connection, records.len());
                 if TRANSACTIONAL || !self.connections.tally_write(connection, &topic.id, bytes) {
                     self.count_write(request_id, &header, frame, &topic.id, bytes);
@@ -234,7 +239,8 @@ impl<'a> Produce<'a> {
                 let records = frame_at.start + records.start..frame_at.start + records.end;
                 self.enqueue(now.time, wanted, read, records, checked, answer);
             }
-            // Only a request with several batches can wait for a part.
+            // The batch must wait for the check of its schemas. Only the code for requests with
+            // several batches can wait for that, so the request goes there.
             Err(ProduceOutcome::Unchecked) => {
                 let frame = &read.slice(frame_at);
                 return self

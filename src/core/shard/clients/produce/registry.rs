@@ -1,5 +1,5 @@
-//! The batches of the built-in schema registry. They take a mirror's way into the journal, which
-//! only appends them if the log ends where their sender thinks that it does.
+//! The batches of the built-in schema registry. They use the same code as a mirror's batches, which
+//! is a compare-and-append: a batch is only appended if the log ends where its sender expects.
 
 use super::checks::Checked;
 use super::{Produce, Wanted};
@@ -14,7 +14,7 @@ use hutong_protocol::model::time::Now;
 
 impl Produce<'_> {
     /// Queues a batch for the registry's partition, on condition that its log ends at `end`. The
-    /// outcome comes to `registry_outcomes`, with `number`.
+    /// outcome is later added to `registry_outcomes`, with `number`.
     ///
     /// # Errors
     /// The outcome, if the batch isn't queued.

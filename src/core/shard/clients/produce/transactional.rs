@@ -17,14 +17,16 @@ use hutong_protocol::kafka::produce::ProduceRequest;
 use hutong_protocol::kafka::record_batch::BatchHeader;
 use hutong_protocol::model::time::Now;
 
-/// The refusal of a transactional batch without a transactional id, and of the reverse.
+/// The error for a transactional batch in a request without a transactional id, or for a plain
+/// batch in a request with one.
 pub(super) const MISMATCH: ProduceOutcome = Refused(
     ErrorCode::INVALID_REQUEST,
     "a request must name a transactional id if, and only if, its batches are transactional",
 );
 
 impl Produce<'_> {
-    /// Handles a request that names a transactional id, once its groups are enrolled.
+    /// Handles a request that names a transactional id, once its Raft groups have joined the
+    /// transaction or failed to.
     ///
     /// # Errors
     /// As for [`Produce::on_request`].
@@ -46,7 +48,7 @@ impl Produce<'_> {
         }
     }
 
-    /// Checks that a batch belongs to a transaction that is open in its group.
+    /// Checks that a batch belongs to a transaction that is open in its Raft group.
     pub(super) fn pass_for(
         &mut self,
         header: &RequestHeader,
