@@ -1,7 +1,7 @@
 //! WriteTxnMarkers, with which an operator aborts a transaction that is open in a partition.
 //!
-//! Kafka writes a marker into that partition alone, which can tear the transaction. Here its
-//! coordinator aborts all of it.
+//! Kafka writes a marker into that partition alone, so the transaction may still commit in others.
+//! Here its coordinator aborts all of it.
 
 use std::collections::BTreeMap;
 
@@ -58,7 +58,8 @@ impl Transacting<'_> {
         for marker in &request.markers {
             let producer = Producer { id: marker.producer_id.0, epoch: marker.producer_epoch };
             let start = began_of(&marker.unknown_tagged_fields);
-            // Only its producer can commit a transaction.
+            // Only its producer can commit a transaction, so a request for a commit marker is
+            // refused.
             let is_abort = (!marker.transaction_result).then_some(());
             let allowed = allowed.and(is_abort.ok_or(ErrorCode::INVALID_REQUEST));
             let topics = marker.topics.iter().map(|topic| {
@@ -95,7 +96,8 @@ impl Transacting<'_> {
         let meant = start.map(|start| self.number_at(group, key, producer.id, start));
         let (caller, now) = (self.state.waitlist.next_caller(), self.now.time);
         let leader = self.leader(group).ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
-        // The leader may have begun the next transaction while the partition still shows the last.
+        // The partition may still show the producer's previous transaction as open while the leader
+        // has begun the next one. That newer transaction must not be aborted.
         if meant.is_some_and(|meant| meant != leader.open_number(producer.id)) {
             return Err(ErrorCode::INVALID_TXN_STATE);
         }

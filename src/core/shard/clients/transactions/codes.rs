@@ -1,4 +1,4 @@
-//! Kafka's error codes for the faults of transactions. Old versions of a request hear old codes.
+//! Kafka's error codes for the faults of transactions. Old versions of a request get the old codes.
 
 use kafka_protocol::messages::ApiKey;
 
@@ -7,7 +7,8 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::header::RequestHeader;
 use hutong_protocol::kafka::produce::PRODUCE_KEY;
 
-/// The protocol that a Produce, TxnOffsetCommit or EndTxn request follows.
+/// The version of Kafka's transaction protocol (KIP-890) that a Produce, TxnOffsetCommit or EndTxn
+/// request follows.
 pub fn protocol_of(header: &RequestHeader) -> Protocol {
     let second_from = if header.api_key == PRODUCE_KEY { 12 } else { 5 };
     if header.api_version >= second_from { Protocol::V2 } else { Protocol::V1 }
@@ -30,7 +31,7 @@ pub fn code_of(fault: Fault, header: &RequestHeader) -> ErrorCode {
         }
         (Fault::NotAdded | Fault::WrongState, ..) => ErrorCode::INVALID_TXN_STATE,
         (Fault::TooMany, ..) => ErrorCode::POLICY_VIOLATION,
-        // Each of these is a code after which all clients repeat that request.
+        // For each kind of request, this is a code after which all clients retry it.
         (Fault::Busy, Produce, _) => ErrorCode::NOT_ENOUGH_REPLICAS,
         (Fault::Busy, EndTxn, _) => ErrorCode::COORDINATOR_NOT_AVAILABLE,
         (Fault::Busy, WriteTxnMarkers, _) => ErrorCode::REQUEST_TIMED_OUT,
@@ -41,7 +42,7 @@ pub fn code_of(fault: Fault, header: &RequestHeader) -> ErrorCode {
     }
 }
 
-/// The sentence for a producer whose batch is refused.
+/// The error message for a producer whose batch is refused.
 pub(crate) fn sentence_of(fault: Fault) -> &'static str {
     match fault {
         Fault::UnknownProducer => {

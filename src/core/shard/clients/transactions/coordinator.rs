@@ -25,18 +25,21 @@ use hutong_protocol::limits::TRANSACTION_WAIT_MS;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::time::{Time, Wallclock};
 
-/// The first version of EndTxn whose clients all send it again if they are asked to. After one
-/// refusal, a producer of kafkajs can neither commit, abort nor begin.
+/// The first version of EndTxn whose clients all retry it after a retriable error. Older clients
+/// may not: after one refusal, a kafkajs producer can neither commit, abort nor begin.
 const REPEATS_END_FROM: i16 = 2;
-/// How long a connection's close may take behind its last request. TCP sends it again in that time.
+/// How long after a connection's last request its close may arrive. TCP retransmits a lost close
+/// within this time.
 const CLOSE_WAIT_MS: u32 = 500;
 
-/// The parts that a producer adds to its transaction, each with its group.
+/// The partitions and offsets (*parts*) that a producer adds to its transaction, each with the Raft
+/// group that stores it.
 struct Added<'a> {
     id: &'a str,
     producer: Producer,
     parts: BTreeSet<(RaftGroupId, Part)>,
-    /// A time by which none of the parts had ever moved to another group, if one is known.
+    /// A time up to which none of the partitions had ever moved to another Raft group, if one is
+    /// known.
     unmoved_at: Option<Time>,
 }
 
@@ -163,7 +166,7 @@ impl Transacting<'_> {
         });
     }
 
-    /// The group and the key of a partition.
+    /// The Raft group and the key of a partition.
     pub(super) fn placement(
         &self,
         topic: &str,
@@ -174,9 +177,10 @@ impl Transacting<'_> {
         found.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
     }
 
-    /// Like `route`, for requests that must be recorded. On a full disk they are refused like those
-    /// of consumer groups. A producer that `ends` an open transaction may use a part of the
-    /// reserve, so that consumers can go on. Other ends could be repeated until it is used up.
+    /// Like `route`, for requests that must write to the journal. On a full disk they are refused
+    /// like those of consumer groups. A producer that `ends` an open transaction may use a part of
+    /// the reserved disk space, so that consumers can go on. Other EndTxn requests may not, since
+    /// they could be repeated until the reserve is used up.
     fn route_recorded(
         &mut self,
         id: &str,
@@ -193,7 +197,9 @@ impl Transacting<'_> {
         if is_full { Err(ErrorCode::NOT_COORDINATOR) } else { Ok(coordinator) }
     }
 
-    /// Closes the connection of a late request. Returns whether it was late.
+    /// Closes the connection of a stale request: one that comes over an older connection than the
+    /// producer last used, and so may be meant for an earlier transaction. Returns whether the
+    /// request was stale.
     fn shuts_out(
         &mut self,
         ticket: Ticket,
@@ -210,9 +216,10 @@ impl Transacting<'_> {
         is_late
     }
 
-    /// Lets an EndTxn wait if it may be late. A client closes a connection that it gives up, and
-    /// the close arrives right behind the request. So one that stays open is still in use. Returns
-    /// whether the request waits.
+    /// Delays an EndTxn that may be stale, because its connection is older than this leader. A
+    /// client closes a connection that it abandons, and the close arrives right after the request.
+    /// So if the connection stays open during the delay, it is still in use. Returns whether the
+    /// request waits.
     fn watches(
         &mut self,
         Attempt { ticket, frame, resumed }: Attempt<'_>,
@@ -241,8 +248,9 @@ impl Transacting<'_> {
         self.state.wait(Waiting { ticket, reply, missing, until }, self.connections)
     }
 
-    /// Like `wait_for`, unless the request needs a new producer id and none is at hand. Then it is
-    /// parked, and refused if that doesn't help.
+    /// Like `wait_for`, unless the request needs a new producer id and the shard has none left.
+    /// Then the request waits for a new block of ids, and is refused if its second attempt finds
+    /// none either.
     fn wait_with_id(
         &mut self,
         Attempt { ticket, frame, resumed }: Attempt<'_>,

@@ -23,10 +23,12 @@ use crate::transactions::{Part, Phase, StoredId};
 use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::PartitionKey;
 
-/// How long a description waits for the partitions of other groups. Then it leaves them out.
+/// How long a DescribeTransactions request waits for other Raft groups to list their partitions.
+/// Then it leaves those out.
 const DESCRIBE_WAIT_MS: u32 = 2000;
 
-/// Kafka's names of the phases, and then of its states that don't occur here.
+/// Kafka's names for the values of `Phase`, in their order, followed by Kafka's states that never
+/// occur here.
 const STATES: [&str; 8] = [
     "Empty",
     "Ongoing",
@@ -38,11 +40,11 @@ const STATES: [&str; 8] = [
     "Dead",
 ];
 
-/// A description that waits for its partitions.
+/// A DescribeTransactions response that waits for the partitions of its transactions.
 #[derive(Debug, Default)]
 pub(crate) struct Describing {
     states: Vec<TransactionState>,
-    /// By producer id.
+    /// The partitions of each transaction that are known so far, by producer id.
     partitions: BTreeMap<i64, Vec<PartitionKey>>,
 }
 
@@ -195,7 +197,8 @@ impl Transacting<'_> {
     fn producers_of(&self, topic: &str, number: i32) -> Result<Vec<ProducerState>, ErrorCode> {
         let PartitionPlacement { group, key, .. } = self.placement(topic, number)?;
         let elsewhere = ErrorCode::NOT_LEADER_OR_FOLLOWER;
-        // Followers answer as well, because Kafka's tool asks a broker about all its replicas.
+        // Followers answer as well, because `kafka-transactions.sh` asks a broker about all its
+        // replicas.
         let group = self.groups.get(group).ok_or(elsewhere)?;
         let partition = group.log.partitions.by_key(key).ok_or(elsewhere)?;
         let unknown = |id| {
@@ -213,11 +216,11 @@ impl Transacting<'_> {
             let state = states.entry(id).or_insert_with(|| unknown(id));
             state.current_txn_start_offset = first.0;
             if let Some(opened) = group.log.stores.transactions.opened(id) {
-                // Kafka's tool finds hanging transactions by this time.
+                // `kafka-transactions.sh` finds hanging transactions by this timestamp.
                 state.last_timestamp = opened.since.0;
                 state.producer_epoch = opened.producer.epoch.into();
-                // Checkpoints lack the epochs of earlier markers. Tools need one to abort the
-                // transaction, and any will do.
+                // Checkpoints don't store the coordinator epochs of earlier markers. Tools need an
+                // epoch to abort the transaction, and any value will do.
                 if opened.number > 1 && state.coordinator_epoch == NO_MARKER {
                     state.coordinator_epoch = 0;
                 }

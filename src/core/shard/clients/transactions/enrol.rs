@@ -1,5 +1,5 @@
-//! Makes sure that a transaction's coordinator knows of a group before records or offsets are
-//! accepted.
+//! *Enrols* a Raft group in a transaction: makes sure that the coordinator has recorded the group
+//! as a participant before it accepts records or offsets.
 
 use std::collections::BTreeMap;
 
@@ -20,13 +20,14 @@ use hutong_protocol::limits::{
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::security::acl::ResourceKind;
 
-/// The parts that a request writes to, by group.
+/// The partitions or offsets that a request writes to, by Raft group.
 type Parts = BTreeMap<RaftGroupId, Vec<Part>>;
 
-/// The number and the pass of the open transaction that may write to these parts of a log.
+/// Checks that the producer's open transaction may write to these partitions or offsets of a Raft
+/// group. Returns the transaction's number, and the `Pass` that ties a queued batch to it.
 ///
 /// # Errors
-/// Why the producer wasn't admitted when its request was enrolled.
+/// Why the Raft group couldn't join the transaction for this request.
 pub(crate) fn admitted(
     log: &mut Log,
     enrolment: &Enrolment<'_>,
@@ -44,8 +45,9 @@ pub(crate) fn admitted(
 }
 
 impl Transacting<'_> {
-    /// Enrols the Raft groups of a Produce request in its transaction. Returns whether the request
-    /// may go on, and parks it otherwise. Any errors in the request are left to its handler.
+    /// Makes the Raft groups of a Produce request participants of its transaction. Returns whether
+    /// the request may go on now. Otherwise it waits for the coordinator, and is handled again
+    /// later. Any errors in the request are left to its handler.
     pub(crate) fn enrol_records(&mut self, attempt: Attempt<'_>) -> bool {
         let Attempt { ticket, frame, .. } = attempt;
         let Ok(request) = ProduceRequest::decode(&ticket.header, frame) else { return true };
@@ -72,8 +74,9 @@ impl Transacting<'_> {
         producer.is_none_or(|producer| self.enrol(attempt, id, producer, &parts, wait_ms))
     }
 
-    /// Enrols the group that stores the offsets of a TxnOffsetCommit request. Returns the number
-    /// of the transaction, or `None` if the request is parked.
+    /// Makes the Raft group that stores the offsets of a TxnOffsetCommit request a participant of
+    /// its transaction. Returns the number of the transaction, or `None` if the request must wait
+    /// for the coordinator.
     pub(crate) fn enrol_offsets(
         &mut self,
         attempt @ Attempt { ticket, resumed, .. }: Attempt<'_>,

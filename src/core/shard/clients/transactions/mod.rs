@@ -1,5 +1,8 @@
-//! Transactions. This module translates between Kafka's protocol and the groups' leaders of
-//! transactions, and keeps the requests that wait for them.
+//! Transactions. This module translates between Kafka's protocol and the transaction state that
+//! each Raft group's leader keeps. It also keeps the requests that wait for these leaders.
+//!
+//! A transaction ends with a two-phase commit: its coordinator records the decision, and then tells
+//! the participants, the Raft groups that have its records or offsets.
 
 use std::collections::VecDeque;
 
@@ -49,8 +52,8 @@ pub(crate) struct Transacting<'a> {
 }
 
 impl Transacting<'_> {
-    /// The coordinator of a transactional id, if this shard leads it. The request's right on the id
-    /// is checked here.
+    /// The Raft group that coordinates a transactional id, if this shard leads that group. The
+    /// request's right on the id is checked here.
     fn route(&mut self, id: &str) -> Result<RaftGroupId, ErrorCode> {
         self.rights.transactional_id(id)?;
         if id.is_empty() || id.len() > TRANSACTIONAL_ID_BYTES_MAX {
@@ -71,7 +74,8 @@ impl Transacting<'_> {
         self.state.leader(log, self.cluster, self.connections, self.now)
     }
 
-    /// Lets a group's leader decide something, if this shard has it and the disk has room.
+    /// Calls `decide` with a Raft group's transaction state, if this shard leads the group and the
+    /// disk has room.
     fn with(&mut self, group: RaftGroupId, decide: impl FnOnce(&mut Leader, &mut Context<'_>)) {
         let Some(group) = self.groups.get_mut(group).filter(|group| !group.log.refuses_decisions())
         else {
@@ -92,7 +96,8 @@ impl Transacting<'_> {
         }
     }
 
-    /// Lets the leaders do what is due, and passes on their answers and messages.
+    /// Handles the due timers of the transactions that this shard leads, and passes on their
+    /// answers and messages.
     pub fn advance(&mut self, is_serving: bool) {
         for index in self.groups.indexes() {
             let group = self.groups.at(index).log.id;

@@ -1,4 +1,4 @@
-//! Carries messages from one group's leader of transactions to another's.
+//! Carries messages about transactions from the leader of one Raft group to that of another.
 //!
 //! A message first goes to the shard of this node that runs the receiving group, or would run it.
 //! Only that shard is sure to have a connection to the group's leader on another node.
@@ -30,8 +30,8 @@ impl Transactions {
 }
 
 impl Transacting<'_> {
-    /// Delivers and sends messages until this shard's leaders have no more. A message without a
-    /// way to its group is dropped, and its sender repeats it.
+    /// Delivers and sends messages until this shard's leaders have no more. A message is dropped if
+    /// its Raft group's leader can't be reached, and its sender repeats it.
     pub(super) fn exchange(&mut self, is_serving: bool) {
         self.collect();
         while !self.state.inbox.is_empty() {
@@ -52,7 +52,8 @@ impl Transacting<'_> {
         }
     }
 
-    /// Sends the leaders' messages, in one piece for each group unless they are large.
+    /// Sends the leaders' messages. Those for one Raft group are batched, up to about the size of a
+    /// small frame.
     fn collect(&mut self) {
         let mut by_group: BTreeMap<RaftGroupId, Vec<u8>> = BTreeMap::new();
         for index in self.groups.indexes() {

@@ -1,4 +1,4 @@
-//! The requests that wait for leaders of transactions, and their responses.
+//! The transaction requests that wait for the leaders of Raft groups, and their responses.
 
 use bytes::Bytes;
 use kafka_protocol::messages::{
@@ -22,30 +22,34 @@ use hutong_protocol::limits::TRANSACTION_REQUESTS_UNHELD_MAX;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::time::{Now, Time};
 
-/// A shard's waiting requests and messages about transactions. The leaders are in its logs.
+/// A shard's waiting requests and messages about transactions. The transactions themselves are in
+/// the `Log` of each Raft group.
 #[derive(Debug, Default)]
 pub struct Transactions {
-    /// Whether the shard has had to do with transactions. Before that, a turn skips their phases.
+    /// Whether transactions have been used on this shard. Until then, a turn skips all their work.
     pub is_used: bool,
-    /// Until then no client may end a transaction, because a backup makes its cut.
+    /// No client may end a transaction before this time, because a backup is choosing its backup
+    /// point.
     pub held_until: Time,
-    /// Encoded messages for groups that run on this shard, here or on another node.
+    /// Encoded messages for the leaders of Raft groups that belong to this shard. Such a leader may
+    /// be on this node or on another one.
     pub(super) inbox: Vec<(RaftGroupId, Bytes, Hop)>,
     pub(crate) waitlist: Waitlist<Reply>,
     /// The requests that wait for a block of producer ids.
     pub(super) without_id: Vec<Caller>,
-    /// The parked requests that may go on.
+    /// The requests whose wait is over, and that must now be handled again.
     pub resumable: Vec<Parked>,
 }
 
-/// Where messages come from. Those of another node aren't passed on, so that none goes round.
+/// Where messages come from. Those from another node aren't forwarded, so that no message travels
+/// in a loop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Hop {
     ThisNode,
     OtherNode,
 }
 
-/// A request that is handled again from its start.
+/// A request that had to wait, and is then handled again from its start.
 #[derive(Debug)]
 pub struct Parked {
     pub ticket: Ticket,
@@ -53,7 +57,7 @@ pub struct Parked {
     pub refusals: Vec<(RaftGroupId, Fault)>,
 }
 
-/// The groups that have refused to enrol a request, and why.
+/// The Raft groups that couldn't join a request's transaction, each with the reason.
 pub type Refusals = [(RaftGroupId, Fault)];
 
 /// An attempt to handle a request. A request that had to wait gets a second attempt, and no third.
@@ -61,7 +65,7 @@ pub type Refusals = [(RaftGroupId, Fault)];
 pub(crate) struct Attempt<'a> {
     pub ticket: Ticket,
     pub frame: &'a Bytes,
-    /// The result of its wait. `None` at the first attempt.
+    /// The Raft groups that have refused the request during its wait. `None` at the first attempt.
     pub resumed: Option<&'a Refusals>,
 }
 
@@ -81,7 +85,8 @@ pub(crate) enum Reply {
 }
 
 impl Transactions {
-    /// A group's leader of transactions, if this node leads the group.
+    /// The leader's transaction state of a Raft group, if this node leads the group. It is created
+    /// or dropped here when the leadership has changed.
     pub(crate) fn leader<'a>(
         &mut self,
         log: &'a mut Log,
@@ -96,7 +101,8 @@ impl Transactions {
         log.leaders.transactions.leader.as_deref_mut()
     }
 
-    /// Lets a request wait. Producers may share a connection, so small requests don't hold it up.
+    /// Lets a request wait. Several producers may share a connection, so a small request doesn't
+    /// block the connection's later requests, unless too many are waiting.
     pub(super) fn wait(&mut self, waiting: Waiting, connections: &mut Connections) -> Caller {
         let is_small = match &waiting.reply {
             Reply::Init | Reply::AddOffsets | Reply::End | Reply::Watch(_) => true,
@@ -112,7 +118,7 @@ impl Transactions {
         self.waitlist.add(waiting)
     }
 
-    /// When a request's time is up, or a leader has something to do.
+    /// The earliest time at which a waiting request times out, or a timer of a transaction is due.
     pub fn next_deadline(&self, groups: &RaftGroups, is_serving: bool) -> Option<Time> {
         let deciding = groups.iter().filter(|group| is_serving && !group.log.refuses_decisions());
         let leaders = deciding.filter_map(|group| group.log.leaders.transactions.leader.as_ref());
@@ -124,7 +130,8 @@ impl Transactions {
 }
 
 impl Transacting<'_> {
-    /// Takes the answer of a group's leader, and responds if it was the last one.
+    /// Handles the answer of a Raft group's leader to a waiting request, and responds if no other
+    /// answer is missing.
     pub(super) fn answered(&mut self, group: RaftGroupId, caller: Caller, answer: Answer) {
         let Some(waiting) = self.state.waitlist.answered(group, caller) else { return };
         let mut result = Err(code_of(Fault::Busy, &waiting.ticket.header));
@@ -179,7 +186,8 @@ impl Transacting<'_> {
         self.state.wait(waiting, self.connections);
     }
 
-    /// Sends a response. `result` is for all parts of it that have no result of their own.
+    /// Sends the response to a request, or queues the request for its second attempt. `result`
+    /// applies to all entries of the response that have no result of their own.
     pub(super) fn respond(
         &mut self,
         ticket: Ticket,
