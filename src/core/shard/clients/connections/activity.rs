@@ -1,7 +1,7 @@
-//! Who the client of each connection is, and which topics it writes and reads.
+//! The identity of each connection's client, and the topics that it writes and reads.
 //!
-//! A client that has used a topic is remembered after it has *departed*, since a script or a cron
-//! job is hardly ever connected when an operator looks.
+//! A client that has used a topic is remembered after it has disconnected (*departed*), since a
+//! script or a cron job is hardly ever connected when an operator looks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,38 +19,41 @@ use hutong_protocol::limits::{
 use hutong_protocol::model::ids::{ConnectionId, TopicId};
 use hutong_protocol::model::time::Time;
 
-/// The place of the first departed client in a shard's list. They come last, so a connection that
-/// closes between two pages isn't missed.
+/// The index of the first disconnected client in a shard's paged list of clients. They come last,
+/// so a connection that closes between two pages isn't missed.
 const DEPARTED_FROM: u64 = 1 << 32;
 
-/// Which way records go.
+/// Whether a client writes records or reads them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Direction {
     Write,
     Read,
 }
 
-/// A client, and what it has done.
+/// A client's identity, and its byte counts for each topic.
 #[derive(Debug, Default)]
 pub(crate) struct Activity {
-    /// The user is only filled in with the first flow. Until then only the session knows it.
+    /// The user in it is only filled in when the client first writes or reads a topic. Until then
+    /// only the session knows the user.
     pub identity: Identity,
     pub writes: Flows,
     pub reads: Flows,
     has_fetched: bool,
-    /// How many topics the last fetch had whose idle topics were noted, and when that is due again.
+    /// For `are_idle_topics_due`: the number of topics in the last fetch whose topics without
+    /// records were counted, and when they are next counted.
     idle_topics: (usize, Time),
 }
 
 /// A client in a shard's list.
 pub(crate) struct Listed<'a> {
     pub place: u64,
-    /// `None` if the client has departed.
+    /// `None` if the client has disconnected.
     pub connection: Option<ConnectionId>,
     pub activity: &'a Activity,
 }
 
-/// The clients that have departed. All connections with one identity are one of them.
+/// The clients that have disconnected. All connections with the same identity are merged into one
+/// entry.
 #[derive(Debug, Default)]
 pub(super) struct Departed {
     /// Each client, with the time at which its last connection was closed.
@@ -77,7 +80,7 @@ impl Activity {
         }
     }
 
-    /// How many of its flows take memory of their own.
+    /// How many of the client's per-topic counters are on the heap.
     pub fn allocated_flows(&self) -> usize {
         self.writes.allocated() + self.reads.allocated()
     }
@@ -134,8 +137,9 @@ impl Connections {
         }
     }
 
-    /// Notes the client id of a request for records, if it is the connection's first one. The
-    /// request's frame is gone when its records have come from the disk.
+    /// Notes the client id of a request for records, if it is the connection's first one. That
+    /// can't wait for the response, since the request's frame is gone by the time the disk has been
+    /// read.
     #[inline]
     pub(crate) fn note_reader(&mut self, ticket: Ticket, frame: &[u8]) {
         if let Some(connection) = self.find(ticket.connection())
@@ -160,8 +164,8 @@ impl Connections {
         }
     }
 
-    /// Counts bytes of records. Returns false if the connection has no flow for them: the caller
-    /// must then call `begin_flow`.
+    /// Adds bytes of records to a connection's counter (*flow*) for a topic. Returns false if there
+    /// is no such counter yet: the caller must then call `begin_flow`.
     #[inline(always)]
     #[must_use]
     pub(crate) fn count_records(
@@ -182,8 +186,9 @@ impl Connections {
         true
     }
 
-    /// Counts a write of the connection whose requests are being taken, if its first write of this
-    /// turn had the same topic. Otherwise it returns false, and the caller must count the write.
+    /// The fast path for counting a write of the connection whose requests are being handled. It
+    /// only works for the topic of the connection's first write in this turn. Otherwise it returns
+    /// false, and the caller must count the write.
     #[inline(always)]
     #[must_use]
     pub(crate) fn tally_write(&mut self, id: ConnectionId, topic: &TopicId, bytes: usize) -> bool {
@@ -196,12 +201,13 @@ impl Connections {
         false
     }
 
-    /// Adds the tally to its flow. This must come before another connection's requests are taken.
+    /// Adds the bytes that `tally_write` has collected to their connection's counter. This must be
+    /// called before another connection's requests are handled.
     #[inline]
     pub(crate) fn end_tally(&mut self) {
         let Tally { connection, topic, bytes } = std::mem::replace(&mut self.tally, Tally::NONE);
         if bytes > 0 {
-            // A topic that has found no place for a flow isn't counted.
+            // The bytes are dropped if there was no room for a counter for this topic.
             let _ = self.count_records(connection, Direction::Write, &topic, bytes);
         }
     }
@@ -227,8 +233,9 @@ impl Connections {
         self.allocated_flows += activity.allocated_flows();
     }
 
-    /// Whether the topics without records in a fetch of so many topics should be noted. That is
-    /// rarely needed, since most fetches repeat the topics of the one before.
+    /// Whether the topics without records should be counted for a fetch that names this many
+    /// `topics`. That is only done if the number has changed or a period has passed, since most
+    /// fetches repeat the topics of the one before.
     pub(crate) fn are_idle_topics_due(&mut self, id: ConnectionId, topics: usize) -> bool {
         let now = self.order.now;
         self.find(id).is_some_and(|connection| {
@@ -241,8 +248,9 @@ impl Connections {
         })
     }
 
-    /// The clients from a place on: the connections that have sent a request, and then the clients
-    /// that have departed. Each keeps its place while others come and go.
+    /// The clients from the index `from` on: first the connections that have sent a request, and
+    /// then the clients that have disconnected. Each keeps its index while others come and go, so
+    /// the list can be read in pages.
     pub(crate) fn clients_from(&self, from: u64) -> impl Iterator<Item = Listed<'_>> {
         let open = (from..self.slots.capacity() as u64).filter_map(|place| {
             let open = self.slots.get(place as usize).filter(|slot| slot.next_request > 0)?;

@@ -1,7 +1,8 @@
 //! Counts the bytes that a client writes to each topic, or reads from it.
 //!
-//! A *flow* is the count for one topic. It keeps the present period and the one before apart, so a
-//! rate needs no timer. All flows have the same periods, so those of several connections add up.
+//! A *flow* is the counter for one topic. It is a sliding window of two fixed periods, the present
+//! one and the one before, so a rate needs no timer. All flows have the same periods, so those of
+//! several connections can be added up.
 
 use std::time::Duration;
 
@@ -12,9 +13,9 @@ use hutong_protocol::limits::{CLIENT_RATE_PERIOD, CLIENT_TOPICS_MAX};
 use hutong_protocol::model::ids::{ConnectionId, TopicId};
 use hutong_protocol::model::time::Time;
 
-/// A flow that has rested for this long gives its place to a new one, if there is no other.
+/// A topic's counter that has been idle for this long is dropped if a new one finds no room.
 const STALE_AFTER: Duration = Duration::from_secs(3600);
-/// The shortest time between two searches of a client's flows for stale ones.
+/// The shortest time between two searches of a client's counters for idle ones to drop.
 const SEARCH_PAUSE: Duration = Duration::from_secs(60);
 
 /// No topic has this id.
@@ -33,20 +34,22 @@ pub(crate) struct Flow {
     earlier: u64,
 }
 
-/// The flows of one client in one direction.
+/// The per-topic byte counters of one client, either for its writes or for its reads.
 #[derive(Debug)]
 pub(crate) struct Flows {
-    /// Most clients have one topic, which needs no lookup and no memory of its own. A producer
-    /// whose topic was created again also finds its flow here.
+    /// The counter of the topic that was added last. It is stored inline, since most clients use
+    /// one topic and then need no lookup and no allocation. A topic that was deleted and created
+    /// again is found here, too.
     newest: Flow,
     older: FxHashMap<u64, Flow>,
     next_search: Time,
-    /// Whether a topic has found no place.
+    /// Whether some topic isn't counted, because there was no room for its counter.
     pub lacks_some: bool,
 }
 
-/// The bytes that pipelined requests write to one topic, until they are added to their flow. To
-/// find that flow for each request would cost the smallest ones over 1 % of their instructions.
+/// Sums up the bytes that a connection's pipelined requests write to one topic, until they are
+/// added to the topic's counter. Looking that counter up for each request would cost the smallest
+/// requests over 1 % of their instructions.
 #[derive(Debug)]
 pub(super) struct Tally {
     pub connection: ConnectionId,
@@ -55,10 +58,10 @@ pub(super) struct Tally {
 }
 
 impl Tally {
-    /// The tally between the reads of two connections.
+    /// The empty value, which is used while no connection's requests are being handled.
     pub const NONE: Tally = Tally { connection: NO_CONNECTION, topic: NO_TOPIC, bytes: 0 };
 
-    /// Counts bytes, if they are for the tally's topic.
+    /// Counts bytes if they are for this topic. Returns whether they are.
     #[inline(always)]
     pub fn add(&mut self, topic: &TopicId, bytes: usize) -> bool {
         let is_same = key(&self.topic) == key(topic);
@@ -69,8 +72,8 @@ impl Tally {
     }
 }
 
-/// The half of a topic's id by which flows are told apart. Ids are random, and a Produce request
-/// has no time to compare all of it.
+/// The lower half of a topic's id, which is the key of its counter. Ids are random, so half is
+/// enough, and it is cheaper to compare for each Produce request.
 #[inline(always)]
 fn key(topic: &TopicId) -> u64 {
     u128::from_le_bytes(topic.0) as u64
@@ -109,7 +112,8 @@ impl Flow {
     fn merge(&mut self, mut other: Flow, now: Time) {
         self.move_to(now);
         other.move_to(now);
-        // The beginning of a flow without bytes must not pass for the time of a record.
+        // In a counter without bytes, `last` is only the time of its creation. It must not be taken
+        // for the time of the last record.
         if self.bytes() == 0 || (other.bytes() > 0 && other.last > self.last) {
             self.last = other.last;
         }
@@ -123,7 +127,7 @@ impl Flow {
         self.current + self.previous + self.earlier
     }
 
-    /// The average since the beginning of the previous period.
+    /// The average rate since the beginning of the previous period.
     pub fn bytes_per_second(mut self, now: Time) -> u64 {
         self.move_to(now);
         let time = 2 * CLIENT_RATE_PERIOD - self.period_end.since(now);
@@ -157,7 +161,8 @@ impl Flows {
         self.older.get_mut(&key(topic))
     }
 
-    /// Adds the flow of another topic. `has_room` says whether it may take more memory.
+    /// Adds the counter of another topic. `has_room` says whether the shard's limit allows one more
+    /// on the heap.
     pub fn insert(&mut self, flow: Flow, has_room: bool, now: Time) {
         let is_full = !has_room || self.older.len() + 1 >= CLIENT_TOPICS_MAX;
         if self.is_empty() {
@@ -170,7 +175,7 @@ impl Flows {
         }
     }
 
-    /// Returns whether any flow was dropped.
+    /// Drops the counters that have been idle for `STALE_AFTER`. Returns whether there were any.
     fn drop_stale(&mut self, now: Time) -> bool {
         let before = self.older.len();
         if now >= self.next_search {
@@ -197,7 +202,7 @@ impl Flows {
         self.newest.topic == NO_TOPIC
     }
 
-    /// How many flows take memory of their own.
+    /// How many of the counters are on the heap. The newest one is stored inline.
     pub fn allocated(&self) -> usize {
         self.older.len()
     }

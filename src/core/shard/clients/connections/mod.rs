@@ -55,13 +55,13 @@ impl Read {
     }
 }
 
-/// How much memory is reserved for the responses of a turn at most, before there are any.
+/// The most memory that is allocated in advance for the responses of one connection in a turn.
 const TAIL_BYTES_RESERVED_MAX: usize = 64 << 10;
 
 /// How many times connections are checked within one idle timeout.
 const CHECKS_PER_IDLE_TIMEOUT: u32 = 16;
 
-/// No connection has this id. An `Option` would cost each request several comparisons.
+/// A sentinel id that no connection has. An `Option` would cost each request several comparisons.
 const NO_CONNECTION: ConnectionId = ConnectionId(u64::MAX);
 
 /// All client connections of a shard.
@@ -73,7 +73,7 @@ pub struct Connections {
     last: (ConnectionId, usize),
     /// Connections that have responses to send at the end of the turn.
     dirty: Vec<ConnectionId>,
-    /// Connections whose backlog may be handled now.
+    /// Connections whose received requests may be handled now.
     runnable: Vec<ConnectionId>,
     /// Connections that are over a quota, by the time when they may go on.
     throttled: BTreeSet<(Time, ConnectionId)>,
@@ -87,7 +87,7 @@ pub struct Connections {
     idle_max: Option<Duration>,
     /// When the connections are next checked for whether they are idle.
     next_idle_check: Time,
-    /// How many flows of the open connections take memory of their own.
+    /// How many per-topic byte counters (*flows*) the open connections have on the heap.
     allocated_flows: usize,
     departed: Departed,
     tally: Tally,
@@ -108,7 +108,7 @@ struct IdleSample {
     idle_since: Time,
 }
 
-/// A response that waits for earlier ones.
+/// A finished response that waits until the connection's earlier requests are answered.
 #[derive(Debug)]
 struct Early {
     since: Time,
@@ -131,13 +131,14 @@ struct Connection {
     parts: Vec<ResponseSlice>,
     /// The last buffer of the responses to send, to which more responses are appended.
     tail: Vec<u8>,
-    /// The size of the previous tail in bytes. The next one will probably be as large.
+    /// The size that `tail` had when it was last sent. The next one will probably be as large, so
+    /// this much is allocated in advance.
     last_tail_bytes: usize,
     dirty: bool,
     unsent_bytes: usize,
     /// Frames that have been received but not handled yet.
     backlog: VecDeque<Read>,
-    /// The request that holds up all later ones.
+    /// The sequence number of the request that blocks all later ones until it is answered.
     held_by: Option<u64>,
     throttled_until: Option<Time>,
     paused: bool,
@@ -197,7 +198,7 @@ impl Connections {
         now >= self.next_idle_check && self.idle_max.is_some()
     }
 
-    /// Lets a connection's idle time begin again.
+    /// Restarts a connection's idle timeout.
     pub(crate) fn note_busy(&mut self, id: ConnectionId) {
         if let Some(slot) = self.by_id.get(&id) {
             self.slots[*slot].idle_sample = None;
@@ -307,12 +308,12 @@ impl Connections {
         }
     }
 
-    /// Lets the connection handle its backlog.
+    /// Schedules a connection to handle the requests that it has received.
     pub fn run(&mut self, id: ConnectionId) {
         self.runnable.push(id);
     }
 
-    /// Whether a connection may handle its backlog.
+    /// Whether any connection is scheduled to handle its received requests.
     pub(crate) fn has_runnable(&self) -> bool {
         !self.runnable.is_empty()
     }
@@ -327,7 +328,8 @@ impl Connections {
         connection.backlog.pop_front()
     }
 
-    /// Puts back received bytes. What isn't handled yet will be handled first.
+    /// Returns the bytes from `take_read` to the front of the connection's backlog, if they still
+    /// have requests that aren't handled.
     pub fn put_back(&mut self, id: ConnectionId, read: Read) {
         if read.has_frame()
             && let Some(connection) = self.find(id)
@@ -337,7 +339,8 @@ impl Connections {
         }
     }
 
-    /// The next request in the received bytes and its place there, if it may be handled now.
+    /// Takes the next request from the received bytes, if it may be handled now. Returns its id and
+    /// its range in these bytes.
     #[inline]
     pub fn next_frame(
         &mut self,
@@ -355,7 +358,7 @@ impl Connections {
         Some((RequestId { connection: id, sequence }, frame))
     }
 
-    /// The place of the next request in the received bytes. The request isn't taken, so it needs no
+    /// The range of the next request in the received bytes. The request isn't taken, so it needs no
     /// response yet.
     pub(crate) fn peek_frame(read: &Read) -> Option<Range<usize>> {
         frame_at(&read.bytes, read.at)
@@ -482,13 +485,14 @@ impl Connections {
         std::mem::take(&mut self.faults)
     }
 
-    /// Answers a Fetch request with these parts. Without any parts, it ends a Produce request that
-    /// gets no response.
+    /// Answers a Fetch request with these slices of bytes. With an empty list, it finishes a
+    /// Produce request that gets no response.
     pub(crate) fn answer_parts(&mut self, request_id: RequestId, parts: Vec<ResponseSlice>) {
         self.answer_with(FETCH_INDEX, request_id, parts);
     }
 
-    /// Answers a request of the API with this index with the parts of a frame.
+    /// Answers a request with a frame that consists of `parts`. `api` is the index of its API, for
+    /// the metrics.
     pub(crate) fn answer_with(
         &mut self,
         api: usize,
@@ -641,7 +645,8 @@ impl Connection {
         }
         if self.held_by == Some(request_id.sequence) {
             self.held_by = None;
-            // Without a backlog, another turn would have nothing to do.
+            // Only schedule the connection if further requests wait. Otherwise it would cause a
+            // turn with nothing to do.
             if !self.backlog.is_empty() {
                 runnable.push(request_id.connection);
             }

@@ -12,7 +12,8 @@ pub fn throttle_ms(pause: Duration) -> i32 {
 }
 
 impl Connections {
-    /// Handles no more requests of a connection before this time. Responses still leave.
+    /// Handles no more requests of a connection before this time. Its pending responses are still
+    /// sent.
     pub(crate) fn throttle(&mut self, id: ConnectionId, until: Time) {
         let Some(connection) = self.find(id) else { return };
         if let Some(old) = connection.throttled_until.replace(until) {
@@ -21,7 +22,7 @@ impl Connections {
         self.throttled.insert((until, id));
     }
 
-    /// Lets a connection go on.
+    /// Ends a connection's pause, so that its requests are handled again.
     pub(crate) fn end_throttle(&mut self, id: ConnectionId) {
         if let Some(until) = self.find(id).and_then(|connection| connection.throttled_until.take())
         {
