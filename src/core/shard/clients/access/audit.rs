@@ -14,7 +14,7 @@ use hutong_protocol::limits::{AUDIT_FAILURES_REMEMBERED, AUDIT_REASON_BYTES_MAX}
 use hutong_protocol::model::time::{Now, Time};
 use hutong_protocol::security::audit::AuditEvent;
 
-/// The action of a login with a certificate.
+/// The `action` in the audit event of a login with a certificate.
 pub(crate) const BY_CERTIFICATE: &str = "certificate";
 
 /// For how long the repetitions of a failure are only counted.
@@ -25,8 +25,8 @@ const LOG_INTERVAL: Duration = Duration::from_secs(1);
 /// The failures that were reported lately.
 #[derive(Debug, Default)]
 pub struct Reported {
-    /// By principal, host, listener, action and reason. Each event counts the repetitions since its
-    /// line.
+    /// The failures by principal, host, listener, action and reason. Each event counts the
+    /// repetitions since the failure was written to the audit log.
     failures: BTreeMap<[String; 5], AuditEvent>,
     flush_at: Option<Time>,
     next_line: BTreeMap<&'static str, Time>,
@@ -77,7 +77,8 @@ impl Audit<'_> {
         self.failed(self.event("login", client, mechanism), "can't log in by", why);
     }
 
-    /// Reports a refused certificate. The node's log has its line from the runtime.
+    /// Reports a refused certificate. The code that does the TLS handshake has already written it
+    /// to the node's log.
     pub(crate) fn certificate_refused(&mut self, client: &Client, why: &str) {
         self.metrics.logins_failed += 1;
         self.record(self.event("login", client, BY_CERTIFICATE), why);
@@ -141,8 +142,8 @@ impl Audit<'_> {
     }
 }
 
-/// The end of an action that lists offsets, each as `TOPIC,PARTITION,OFFSET`. That is the form of a
-/// line for `hutong group reset-offsets --from-file`.
+/// Formats offsets for the end of an audit line, each as `TOPIC,PARTITION,OFFSET`. That is the form
+/// of a line for `hutong group reset-offsets --from-file`.
 pub(crate) fn listed_offsets(title: &str, mut offsets: Vec<(&str, i32, i64)>) -> String {
     if offsets.is_empty() {
         return format!("; no {title}");

@@ -31,13 +31,14 @@ const FAILURE_DELAY_LONG: Duration = Duration::from_secs(1);
 const FAILURES_FEW: u32 = 10;
 const FAILURES_TIME: Duration = Duration::from_secs(60);
 
-/// The evidence of its identity that a client has shown so far.
+/// How far a client has come in proving its identity.
 #[derive(Default)]
 pub(super) enum Proof {
     #[default]
     None,
     Scram(ScramServer),
-    /// `user` is the name that the client has sent, if any.
+    /// A password or token waits for its check on another thread. `user` is the name that the
+    /// client has sent, if any.
     Checking {
         token: Token,
         user: Option<String>,
@@ -52,7 +53,8 @@ pub(super) enum Proof {
 pub struct Checks {
     waiting: VecDeque<ConnectionId>,
     under_way: usize,
-    /// A keyed digest of each password that was found right. The next login only needs that.
+    /// For each user, a keyed digest of the password that was last verified. The next login only
+    /// compares the digest, and skips the slow check.
     passwords: BTreeMap<String, Secret>,
     /// Until when failures are counted, and their number, by the hash of the address.
     failures: FxHashMap<u64, (Time, u32)>,
@@ -128,7 +130,8 @@ impl Login<'_> {
         Ok(Proof::Scram(server))
     }
 
-    /// Keeps a proof for the next step.
+    /// Stores the state of a login for its next step. If it needs a check on another thread, that
+    /// check is started or queued.
     fn go_on(&mut self, token: Token, proof: Proof) {
         let connection = token.request_id.connection;
         let Some(exchange) = self.exchange(connection) else { return };
@@ -149,7 +152,8 @@ impl Login<'_> {
             return None;
         };
         let (token, user, check) = (*token, user.clone(), check.clone());
-        // An address that guesses must wait for the slow check of each guess.
+        // An address with many failed logins may be guessing passwords. It doesn't get the
+        // shortcut, so each guess must wait for the slow check.
         let (host, now) = (&self.sessions.client(connection)?.host, self.audit.now.time);
         if let (Some(user), LoginCheck::Password { password, credential }) = (user, &check)
             && *self.checks.failures_of(host, now) <= FAILURES_FEW
@@ -178,8 +182,8 @@ impl Login<'_> {
         self.audit.outputs.push_back(Output::CheckLogin { connection, check: Box::new(check) });
     }
 
-    /// Forgets a closed connection. A client that doesn't wait for its check has failed: the wait
-    /// alone may have told it that its password is wrong.
+    /// Forgets a closed connection. If the client has left before its check was done, that counts
+    /// as a failed login: the delay alone may have told it that its password is wrong.
     pub(crate) fn on_closed(&mut self, connection: ConnectionId) {
         if let Some(Proof::Checking { token, user, .. }) = self.take_proof(connection) {
             self.checks.waiting.retain(|waiting| *waiting != connection);
@@ -238,7 +242,8 @@ impl Login<'_> {
         }
     }
 
-    /// Whether a user has this credential. It may be a decoy, or have changed during the login.
+    /// Checks that `credential` is still the user's. It may be a decoy for a user that doesn't
+    /// exist, or may have changed during the login.
     fn is_current(&self, user: &str, credential: &Credential) -> Result<(), &'static str> {
         match self.access.credential(user, credential.hash) {
             Some(current) if current == credential => Ok(()),

@@ -1,5 +1,5 @@
-//! Decides who may speak the peer protocol. It shares its ports with the clients, and goes past all
-//! ACLs on topics.
+//! Decides which connections may speak the peer protocol. That protocol shares its ports with the
+//! clients, and bypasses all ACLs on topics.
 
 use super::login::Step;
 use super::rights::Asker;
@@ -19,7 +19,8 @@ impl Sessions {
         let trust = self.get(id).map_or(Trust::NONE, |session| self.trust(session, control, now));
         if let Some(session) = self.get_mut(id) {
             session.link = Some(trust);
-            // The peer protocol has no way to log in again.
+            // The peer protocol has no way to log in again, so the connection is closed when its
+            // session expires.
             let end = Some(session.expires).filter(|end| *end != Time::NEVER);
             self.close_at(id, end);
         }
@@ -58,8 +59,9 @@ impl Sessions {
             && self.config.peers != PeerSecurity::Required;
         match (is_open, control.catalog.access().authorizer) {
             (true, false) => Trust::FULL,
-            // This is the catalog of a checkpoint. ACLs may have been turned off since, and only
-            // other nodes can tell. If they were on at the last stop, the node hasn't started.
+            // The node only has the catalog of its checkpoint, in which ACLs are on. They may have
+            // been turned off since, and only other nodes can tell, so nodes are let in. If ACLs
+            // had really been on at the last stop, the node would have refused to start.
             (true, true) if !control.has_catalog() => Trust { as_node: true, ..Trust::NONE },
             _ => Trust::NONE,
         }

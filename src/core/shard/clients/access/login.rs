@@ -37,8 +37,8 @@ use hutong_protocol::security::names::{Mechanism, is_user_name, principal_of};
 pub(super) const LOGIN_TIME: Duration = Duration::from_secs(10);
 /// The shortest time between two repeated logins on a connection, as in Kafka.
 const AGAIN_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a deleted user's connection stays if a response is due. The user may have deleted
-/// itself.
+/// How long a deleted user's connection stays open if a request waits for its response. That
+/// request may be the one with which the user has deleted itself.
 const LAST_RESPONSE_TIME: Duration = Duration::from_millis(100);
 
 /// How far a login is.
@@ -48,7 +48,8 @@ pub(super) enum Step {
         requests: u8,
     },
     Exchange(Box<Exchange>),
-    /// The connection is about to be closed. This token gets the error first.
+    /// The login has failed, and the connection is about to be closed. If there is a SASL token, it
+    /// is answered with the error first.
     Failed(Option<Token>),
     /// The client has logged in, or needn't.
     Done,
@@ -69,11 +70,11 @@ pub(super) struct LoggedIn {
     again_from: Time,
 }
 
-/// A token of a client that waits for its answer.
+/// A SASL token (one message of the login) that waits for its answer.
 #[derive(Clone, Copy)]
 pub(super) struct Token {
     pub request_id: RequestId,
-    /// `None` for a bare token.
+    /// `None` if the token came as a bare frame, without a request header.
     header: Option<RequestHeader>,
     pub mechanism: Mechanism,
 }
@@ -88,7 +89,8 @@ pub struct Login<'a> {
 }
 
 impl Login<'_> {
-    /// Whether a frame may be handled as a request. If not, it has been dealt with.
+    /// Whether the state of the login allows a frame to be handled as a request. If not, the frame
+    /// was handled as a SASL token here, or the connection was closed.
     pub(crate) fn admits(&mut self, request_id: RequestId, frame: &[u8]) -> bool {
         let Some(session) = self.sessions.get_mut(request_id.connection) else {
             self.connections.close(request_id.connection);
@@ -203,7 +205,8 @@ impl Login<'_> {
         self.connections.respond(Ticket { id: token.request_id, header }, &response);
     }
 
-    /// Ends a login whose client has proved that it is `user`. `valid` is how long that holds.
+    /// Ends a login whose client has proved that it is `user`. `valid` is for how long the proof
+    /// holds, and `last` is the mechanism's final message to the client.
     pub(super) fn accept(&mut self, token: Token, user: &str, last: &str, valid: Option<Duration>) {
         let (connection, now) = (token.request_id.connection, self.audit.now.time);
         let Some(session) = self.sessions.get_mut(connection) else { return };
@@ -216,7 +219,7 @@ impl Login<'_> {
         }
         let listener = &self.audit.config.access.listeners[session.client.listener.0 as usize];
         let lifetime = valid.into_iter().chain(listener.session_max).min();
-        // A client with a short session has to come back sooner.
+        // A client with a short session must be allowed to log in again sooner.
         let pause = lifetime.map_or(AGAIN_INTERVAL, |lifetime| AGAIN_INTERVAL.min(lifetime / 4));
         let again_from = if is_again { now + pause } else { now };
         Rc::make_mut(&mut session.client).principal = principal_of(user);
@@ -248,7 +251,8 @@ impl Login<'_> {
         self.audit.login_failed(&client, token.mechanism.name(), why);
     }
 
-    /// Lets a token wait for its error, so that a client that tries again at once costs little.
+    /// Delays the error of a failed login, so that a client that tries again at once causes little
+    /// load.
     pub(super) fn fail_later(&mut self, token: Token) {
         let (connection, now) = (token.request_id.connection, self.audit.now.time);
         let Some(session) = self.sessions.get_mut(connection) else { return };
@@ -296,7 +300,8 @@ impl Login<'_> {
         let (_, connection) = self.sessions.deadlines.pop_first()?;
         match self.sessions.get(connection)?.step {
             Step::Failed(Some(Token { request_id, header: Some(header), mechanism })) => {
-                // An unknown user and a wrong password get the same words.
+                // An unknown user and a wrong password get the same message, so that it doesn't
+                // reveal which users exist.
                 let name = mechanism.name();
                 let why = format!("Authentication failed: invalid credentials for {name}");
                 let response = SaslAuthenticateResponse::default()

@@ -42,22 +42,23 @@ pub struct Sessions {
     staleness: Staleness,
     /// The slot of the session whose requests are being read.
     entered: usize,
-    /// The first bits of the [`Writable`] (one bit for each topic) of the connection whose requests
-    /// are being read. They save most Produce requests a lookup.
+    /// A copy of the first 64 bits of the [`Writable`] (one bit for each topic) of the connection
+    /// whose requests are being read. It saves most Produce requests a lookup.
     entered_writable: u64,
-    /// Whether each request of the connection that is being read must be inspected before it is
-    /// handled.
+    /// Whether each request of the connection that is being read needs extra checks before it is
+    /// handled, such as those of its login or its quotas.
     pub inspects: bool,
     /// Whether ACLs apply to the requests of the connection that is being read.
     pub checks_writes: bool,
     /// The client whose request is being handled.
     pub asker: Option<Asker>,
-    /// Handlers ask for rights while they borrow much else, so `Rights` can't be mutable.
+    /// The denials that are still to be reported. They are in a `Cell` because `Rights` only has a
+    /// shared reference: handlers check rights while they borrow other parts of the shard.
     denials: Cell<Vec<Denial>>,
     deadlines: BTreeSet<(Time, ConnectionId)>,
     /// How many clients each address has, if that is limited.
     by_address: BTreeMap<String, u32>,
-    /// How often random bytes were drawn.
+    /// A counter from which, together with the node's secret, `random` derives its bytes.
     drawn: u64,
 }
 
@@ -81,7 +82,7 @@ struct Session {
     logged_in: Option<LoggedIn>,
     /// From this time on, the client must log in again before any other request.
     expires: Time,
-    /// When the connection is closed.
+    /// When the connection must be closed, for example because its login takes too long.
     deadline: Option<Time>,
     /// The connection's rights in the peer protocol, if it speaks that.
     link: Option<Trust>,
@@ -178,7 +179,8 @@ impl Sessions {
         }))
     }
 
-    /// Prepares for the requests of a connection. This runs once for all that were read together.
+    /// Makes a connection the *entered* one, whose requests are handled next, and caches which
+    /// checks they need. This runs once for all requests that were read together.
     #[inline]
     pub fn enter(&mut self, connection: ConnectionId, catalog: &Catalog, now: Time) {
         let access = catalog.access();
@@ -203,7 +205,8 @@ impl Sessions {
         });
     }
 
-    /// Has all requests inspected while this node's catalog is out of date.
+    /// Notes whether this node's catalog is out of date. While it is, every request takes the slow
+    /// path with all checks.
     pub(crate) fn follow_staleness(&mut self, staleness: Staleness) {
         self.staleness = staleness;
         self.inspects = staleness != Staleness::Current;
@@ -244,7 +247,7 @@ impl Sessions {
         self.config.secret.derive(&[b"random", &self.drawn.to_le_bytes()])
     }
 
-    /// When the next connection is closed.
+    /// The earliest time at which a connection must be closed.
     pub fn next_deadline(&self) -> Option<Time> {
         self.deadlines.first().map(|(deadline, _)| *deadline)
     }

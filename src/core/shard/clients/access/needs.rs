@@ -4,7 +4,8 @@
 use hutong_protocol::kafka::api::{APIS, api_index};
 use hutong_protocol::security::acl::Operation;
 
-/// The operations that an API does. It is denied on every resource of a kind that has none.
+/// The operation that an API needs the right for, on each kind of resource. With `None`, it is
+/// denied on every resource of that kind.
 #[derive(Clone, Copy, Debug)]
 pub struct Needs {
     pub api: &'static str,
@@ -12,7 +13,7 @@ pub struct Needs {
     pub group: Option<Operation>,
     pub transactional_id: Option<Operation>,
     pub cluster: Option<Operation>,
-    /// A right on the cluster that stands for each of the others.
+    /// A right on the cluster that is enough by itself, in place of any of the others.
     pub or_cluster: Option<Operation>,
 }
 

@@ -1,9 +1,10 @@
-//! Holds clients to their quotas, over all shards of the node.
+//! Enforces the clients' quotas across all shards of the node.
 //!
-//! A client's usage is converted to time: 1 MB at 10 MB/s costs 0.1 s. Each *budget* knows until
-//! when it is spent. A connection whose budget is spent gets its response at once, and isn't read
-//! until then. Shards tell each other what they have spent, so each has the budgets of the whole
-//! node.
+//! Each quota is a token bucket that is kept as a single timestamp, as in the generic cell rate
+//! algorithm (GCRA). A client's usage is converted to time: 1 MB at 10 MB/s costs 0.1 s. Each
+//! bucket, called a *budget*, stores the time until which it is used up. A connection whose budget
+//! is used up gets its response at once, and isn't read until then. Shards tell each other what
+//! they have spent, so each has the budgets of the whole node.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,26 +20,30 @@ use hutong_protocol::model::ids::ConnectionId;
 use hutong_protocol::model::time::Time;
 use hutong_protocol::security::secret::Secret;
 
-/// How much a budget may be spent in advance.
+/// The size of the token bucket: a client may be this far ahead of its rate before it is paused.
 const BURST: Duration = Duration::from_secs(1);
 /// The longest pause of a connection. Clients give up on a broker that is silent for longer.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
-/// How much a connection may spend between two pauses. Otherwise the first connection to wake up
-/// would take everything, and leave one request to each of the others.
+/// How much of its quota, measured in time, a connection may use between two pauses. Otherwise the
+/// first connection to wake up would take everything, and leave one request to each of the others
+/// that share the quota.
 const SHARE: Duration = Duration::from_millis(2);
-/// The other shards are told after this time, or as soon as this much was spent of one budget.
+/// A shard tells the others about its clients' use of quotas after this time, or as soon as one
+/// quota's use is worth this much time.
 const TELL_INTERVAL: Duration = Duration::from_millis(50);
-/// How often budgets that owe nothing are forgotten.
+/// How often the entries of `spent_until` are dropped whose time has passed.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
-/// The longest pause of a new connection. If it had to wait longer, it is closed, as by Kafka.
+/// The longest pause of a new connection. If it had to wait longer, it is closed, as Kafka does.
 const CONNECT_PAUSE_MAX: Duration = Duration::from_secs(1);
-/// The largest debt of a budget. A client that has stopped must be free again some time.
+/// The furthest that a quota can be used up into the future. This cap ensures that a client that
+/// has stopped is no longer throttled after some time.
 const DEBT_MAX: Duration = Duration::from_secs(600);
 /// These bits of a budget's id only depend on the user and the address. When there are too many
-/// budgets, those with equal bits become one. So a user with ever new client ids pays for them.
+/// budgets, new ones with equal bits are merged into one. So a user that keeps inventing client ids
+/// gets one shared budget for them.
 const OWNER_BITS: u64 = 0xffff;
 
-/// The budgets of a shard, and the connections that spend them.
+/// A shard's token buckets (*budgets*) for quotas, and the connections that use them.
 #[derive(Debug, Default)]
 pub struct Quotas {
     spent_until: FxHashMap<u64, Time>,
@@ -51,7 +56,7 @@ pub struct Quotas {
     pub throttled: u64,
 }
 
-/// The quotas that count for a connection.
+/// The quotas that apply to a connection.
 #[derive(Debug, Default)]
 struct Meter {
     /// The client id and the version of the quotas for which `budgets` were looked up.
@@ -75,7 +80,7 @@ impl Budget {
         let (entity, rate) = access.quota(key, names)?;
         let shared = entity.0.each_ref().map(|name| u8::from(*name == Name::Absent));
         let name = |at: usize| if shared[at] == 1 { &[][..] } else { names[at].as_bytes() };
-        // The rate is part of the id, so that a changed quota begins without debts.
+        // The rate is part of the id, so that a changed quota begins with a fresh bucket.
         let parts = [&[key as u8][..], &rate.0.to_le_bytes(), &shared, name(0), name(1), name(2)];
         let hash = |parts: &[&[u8]]| {
             Secret::default().derive(parts).expose().first_chunk().copied().map(u64::from_le_bytes)
@@ -138,26 +143,28 @@ impl Quotas {
         *self = Quotas { throttled: self.throttled, ..Quotas::default() };
     }
 
-    /// The most that a Fetch response should have. Small responses make short pauses.
+    /// The most bytes that a Fetch response should have: a quarter of a second's worth of the
+    /// quota. Smaller responses keep the pauses short.
     pub(crate) fn fetch_bytes_max(&self, connection: ConnectionId) -> usize {
         let budget = self.budget(connection, QuotaKey::FetchedBytes);
         budget.map_or(usize::MAX, |budget| (budget.rate / 4.0).ceil() as usize)
     }
 
-    /// Whether this is a connection's first fetch, and its budget is spent. It must wait for its
-    /// turn then, or a client could get around its pauses with new connections.
+    /// Whether this is a connection's first fetch, and its quota is used up. It must then wait
+    /// before it gets records, or a client could avoid its pauses by opening new connections.
     pub(crate) fn must_wait_to_fetch(&mut self, connection: ConnectionId, now: Time) -> bool {
         let meter = self.meters.get_mut(&connection);
         meter.is_some_and(|meter| !std::mem::replace(&mut meter.has_fetched, true))
             && !self.debt(connection, QuotaKey::FetchedBytes, now).is_zero()
     }
 
-    /// How long a connection would have to wait until its budget has something left.
+    /// How long a connection would have to wait until this quota allows it more.
     pub(crate) fn debt(&self, connection: ConnectionId, key: QuotaKey, now: Time) -> Duration {
         self.budget(connection, key).map_or(Duration::ZERO, |budget| self.debt_of(budget, now))
     }
 
-    /// Spends a connection's budget. Returns whether it has had its share since its last pause.
+    /// Charges `amount` to one of a connection's quotas. Returns whether the connection has used up
+    /// its `SHARE` since its last pause, so that the caller must call `throttle`.
     pub(crate) fn spend(
         &mut self,
         id: ConnectionId,
@@ -177,7 +184,7 @@ impl Quotas {
         has_had_share
     }
 
-    /// Pauses a connection for as long as its budget is spent.
+    /// Pauses a connection for as long as this quota is used up.
     pub(crate) fn throttle(
         &mut self,
         connection: ConnectionId,
@@ -192,8 +199,8 @@ impl Quotas {
         }
     }
 
-    /// Spends an address's budget for a new connection. Returns how long the connection must wait,
-    /// or `None` if it must be closed.
+    /// Charges a new connection to its address's quota for connections. Returns how long the
+    /// connection must wait, or `None` if it must be closed.
     pub fn connect(&mut self, host: &str, access: &Access, now: Time) -> Option<Duration> {
         let of = |ip: String| Budget::of(access, QuotaKey::Connections, ["", "", &ip]);
         let Some(budget) = canonical_address(host).and_then(of) else {
@@ -205,7 +212,8 @@ impl Quotas {
         Some(debt)
     }
 
-    /// Notes what a shard has spent of a budget.
+    /// Charges `cost` to the token bucket with the id `budget`. The cost may come from this shard
+    /// or from another.
     pub(crate) fn note_spent(&mut self, budget: u64, cost: Duration, now: Time) {
         if self.sweep_at <= now {
             self.sweep_at = now + SWEEP_INTERVAL;
@@ -215,13 +223,14 @@ impl Quotas {
         *until = (now.max(*until) + cost).min(now + DEBT_MAX);
     }
 
-    /// Takes what the other shards must be told now.
+    /// Takes the use of quotas that the other shards haven't been told of, if it is time to tell
+    /// them.
     pub(crate) fn take_untold(&mut self, now: Time) -> Option<Vec<(u64, Duration)>> {
         self.tell_at.take_if(|at| *at <= now)?;
         Some(std::mem::take(&mut self.untold).into_iter().collect())
     }
 
-    /// When the other shards must be told.
+    /// When the other shards must next be told of this shard's use of quotas.
     pub fn next_deadline(&self) -> Option<Time> {
         self.tell_at
     }

@@ -1,7 +1,7 @@
 //! Decides what the client of a request may do.
 //!
-//! A handler only names the resource. The operation comes from the table in `needs`. While ACLs
-//! count, everything is denied that has no client or no entry there.
+//! A handler only names the resource. The operation comes from the table in `needs`. While ACLs are
+//! on, access is denied if there is no client, or if the table has no operation for it.
 //!
 //! Dead letters are copies of other topics' records. So a client may only read a topic for dead
 //! letters if it may also read all topics from which the letters come.
@@ -79,8 +79,9 @@ impl<'a> Rights<'a> {
         self.need(ResourceKind::Topic, name)
     }
 
-    /// Checks the request's right on a topic if it has dead letters. A request that waits for
-    /// records must do that again, since the topic may have got another source.
+    /// Checks the request's right on a topic if it is a dead-letter topic. A request that waits for
+    /// records must repeat this check, since the topic may meanwhile take letters from one more
+    /// source topic, which the client may not read.
     pub(crate) fn letters(self, topic: &Topic) -> Allowed {
         topic.letter_sources().next().map_or(Ok(()), |_| self.topic(&topic.name))
     }
@@ -101,7 +102,7 @@ impl<'a> Rights<'a> {
     }
 
     /// Whether the request has its right on a resource. This is for lists, which leave out the
-    /// other resources. The client hasn't asked for those, so nothing is denied.
+    /// other resources. The client hasn't asked for those, so no denial is logged.
     pub fn has(self, kind: ResourceKind, name: &str) -> bool {
         let may = |operation: Option<Operation>, kind, name| {
             operation.is_some_and(|operation| self.operations(kind, name) & operation.bit() != 0)
@@ -116,8 +117,9 @@ impl<'a> Rights<'a> {
         self.for_api(ApiKey::Metadata).has(ResourceKind::Topic, name)
     }
 
-    /// Whether a list for administrators may have a topic or a group. A client with ALTER on the
-    /// cluster can give itself any right, and must see all partitions that it moves.
+    /// Whether a list for administrators may include this topic or group. A client with ALTER on
+    /// the cluster sees all of them: it can give itself any right, and must see all partitions that
+    /// it moves.
     pub(crate) fn may_list(self, kind: ResourceKind, name: &str) -> bool {
         let describes = Operation::Describe.bit() | Operation::DescribeConfigs.bit();
         self.operations(kind, name) & describes != 0
@@ -143,7 +145,8 @@ impl<'a> Rights<'a> {
         }
     }
 
-    /// For a topic with dead letters: one of their sources that the client may not read.
+    /// For a dead-letter topic: one of its source topics that the client may not read, if there is
+    /// one.
     fn closed_source(self, kind: ResourceKind, name: &str) -> Option<&'a str> {
         if kind != ResourceKind::Topic || !name.starts_with(letters::PREFIX) {
             return None;
@@ -188,7 +191,8 @@ impl<'a> Rights<'a> {
         })
     }
 
-    /// Whether the client's connection is fit for secrets.
+    /// Whether secrets may be sent over the client's connection: it has TLS or comes from a
+    /// loopback address, or the node runs with `--insecure`.
     pub(crate) fn is_private(self) -> bool {
         self.client().is_some_and(|client| {
             let address = client.host.parse::<IpAddr>();

@@ -1,5 +1,5 @@
-//! The rights of Produce requests. A session remembers the topics to which it may write, so ACLs
-//! cost a request the test of one bit.
+//! The rights of Produce requests. A session caches the topics to which it may write in a bit set,
+//! so checking the ACLs only costs a request the test of one bit.
 
 use super::Sessions;
 use super::rights::{Asker, Rights};
@@ -8,11 +8,12 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::kafka::produce::PRODUCE_KEY;
 use hutong_protocol::limits::WRITABLE_TOPICS_REMEMBERED;
 
-/// A bit for each slot of a topic in the catalog.
+/// The topics to which a session is known to have the right to write. It has one bit for each
+/// topic, by the topic's slot (index) in the catalog.
 #[derive(Debug, Default)]
 pub(super) struct Writable {
     catalog_version: u64,
-    /// The first 64 slots need no memory of their own.
+    /// The bits of the first 64 slots, which need no allocation.
     first: u64,
     rest: Vec<u64>,
 }
@@ -47,14 +48,15 @@ impl Writable {
 }
 
 impl Sessions {
-    /// Whether the entered session is known to have the right to write to the topic in this slot.
+    /// Whether the session whose requests are being handled is known to have the right to write to
+    /// the topic in this slot of the catalog.
     #[inline]
     pub(crate) fn is_writable(&self, slot: u32) -> bool {
         (slot < 64 && self.entered_writable >> slot & 1 == 1)
             || self.slots.get(self.entered).is_some_and(|session| session.writable.contains(slot))
     }
 
-    /// The rights of the entered session in a Produce request.
+    /// The rights for a Produce request of the session whose requests are being handled.
     pub(crate) fn rights_of_writer<'a>(&'a self, catalog: &'a Catalog) -> Rights<'a> {
         let (rights, session) = (self.rights(catalog), self.slots.get(self.entered));
         session.map_or(rights, |session| {
@@ -62,8 +64,9 @@ impl Sessions {
         })
     }
 
-    /// Asks the ACLs whether the entered session may write to a topic. `slot` is `None` if the
-    /// topic doesn't exist. `topic` is `None` for an unknown id, which no ACL can be about.
+    /// Asks the ACLs whether the session whose requests are being handled may write to a topic, and
+    /// caches a positive result. `slot` is `None` if the topic doesn't exist. `topic` is `None` for
+    /// an unknown id, which no ACL can be about.
     ///
     /// # Errors
     /// Kafka's code for the denial.
