@@ -33,7 +33,8 @@ impl Admin<'_> {
         &self,
         wanted: Result<WantedClients, DecodeError>,
     ) -> Result<ClientPage, Refusal> {
-        // DescribeCluster itself needs no right. This needs the one that the list of users does.
+        // DescribeCluster itself needs no right. The list of clients needs the same right as the
+        // list of users.
         let rights = self.rights().for_api(ApiKey::DescribeUserScramCredentials);
         rights.cluster().map_err(|code| (code, rights.message(code)))?;
         let wanted = wanted.map_err(|why| (ErrorCode::INVALID_REQUEST, why.to_string()))?;
@@ -44,14 +45,15 @@ impl Admin<'_> {
                 page.next = Some(listed.place);
                 break;
             }
-            // The clients that a filter leaves out count too, since they take time.
+            // Clients that the filter leaves out also count towards the page's size, since
+            // examining them takes time.
             items += 1 + listed.activity.allocated_flows();
             page.clients.extend(self.describe_client(&listed, &wanted));
         }
         Ok(page)
     }
 
-    /// `None` if the client isn't wanted, or has yet to log in.
+    /// Describes a client. `None` if it doesn't match the filter, or has yet to log in.
     fn describe_client(&self, listed: &Listed<'_>, wanted: &WantedClients) -> Option<Client> {
         let activity = listed.activity;
         let user = match listed.connection {
@@ -74,8 +76,8 @@ impl Admin<'_> {
         })
     }
 
-    /// The flows of the wanted topics that the asking client may know of. A topic that was purged
-    /// has no name any more.
+    /// A client's use of those topics that match the filter, and that the asking client may
+    /// describe. Topics that were purged are left out, since their names are no longer known.
     fn describe_flows(&self, flows: &Flows, wanted: &WantedClients) -> Vec<TopicUse> {
         let (catalog, now) = (&self.control.catalog, self.connections.now());
         let uses = flows.iter().filter_map(|flow| {

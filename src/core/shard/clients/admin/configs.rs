@@ -82,8 +82,9 @@ impl Admin<'_> {
         self.connections.respond(ticket, &response);
     }
 
-    /// Takes the topics that the client may not know of out of the lists that the cluster keeps in
-    /// settings. A list of sources says that it lacks some, since it guards its dead letters.
+    /// Removes the topics that the client may not see from the settings that list dead-letter
+    /// topics and their sources. A list of sources shows that some are hidden, since reading its
+    /// dead letters needs the right to read all of them.
     fn without_hidden_topics(&self, mut config: DescribedConfig) -> DescribedConfig {
         if [letters::TOPICS, letters::SOURCES].contains(&config.name) {
             let all = config.value.split(',').map(str::trim).filter(|name| !name.is_empty());
@@ -253,8 +254,8 @@ impl Admin<'_> {
         self.run(ticket, self.config_deadline(), response, commands, request.validate_only);
     }
 
-    /// The result so far and the command for each resource, which is given as its kind, its name
-    /// and its changes.
+    /// The preliminary result and the command for each resource, which is given as its kind, its
+    /// name and its changes. With `replaces`, the settings that aren't named are reset.
     fn alter_all<'a>(
         &mut self,
         resources: impl Iterator<Item = (i8, &'a StrBytes, impl Iterator<Item = Change>)>,
@@ -262,7 +263,8 @@ impl Admin<'_> {
     ) -> (Vec<AlterConfigsResourceResponse>, Vec<Option<Command>>) {
         let resources = each_once(resources, |&(kind, name, _)| (kind, name.as_str()));
         let parts = resources.into_iter().map(|((kind, name, changes), again)| {
-            // A single broker has no settings of its own, so there is nothing to replace.
+            // A single broker has no settings of its own, so a request for one must not reset those
+            // of the cluster.
             let replace_all = replaces && (kind != BROKER || name.is_empty());
             let (command, code, message) = split(match again {
                 true => Err(named_twice()),
@@ -336,7 +338,8 @@ impl Admin<'_> {
     ) -> Result<Option<AccessChange>, Refusal> {
         let catalog = &self.control.catalog;
         if !changes.iter().all(|(name, _)| settings::is_access_setting(name)) {
-            // With AlterConfigs, tools repeat all settings that they want to keep.
+            // With AlterConfigs, tools repeat all settings that they want to keep. So ACL settings
+            // that are only repeated with their present values are dropped here.
             for current in catalog.access().describe_settings(&[]) {
                 let same = (current.name.to_owned(), ConfigChange::Set(current.value));
                 changes.retain(|change| *change != same);
@@ -345,7 +348,8 @@ impl Admin<'_> {
         if !changes.iter().any(|(name, _)| settings::is_access_setting(name)) {
             return Ok(None);
         }
-        // The settings for ACLs can give any right, just as a new ACL can.
+        // The settings for ACLs can give any right, so changing them needs the same right as
+        // creating an ACL.
         let rights = self.rights().for_api(ApiKey::CreateAcls);
         rights.cluster().map_err(|code| (code, rights.message(code)))?;
         let refused = |why: &str| (ErrorCode::INVALID_CONFIG, why.to_owned());

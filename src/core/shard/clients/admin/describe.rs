@@ -58,16 +58,16 @@ const SOFTWARE_NAME_FROM: i16 = 3;
 /// The first version of Metadata whose clients know LISTENER_NOT_FOUND.
 const LISTENER_ERROR_FROM: i16 = 6;
 
-/// A partition's replicas as one client is told them.
+/// A partition's replicas, as they are reported to one client.
 struct ToldReplicas {
     all: Vec<BrokerId>,
     in_sync: Vec<BrokerId>,
     offline: Vec<BrokerId>,
-    /// The tagged fields that tell of a reassignment.
+    /// The tagged fields that describe a reassignment in progress.
     fields: BTreeMap<i32, Bytes>,
 }
 
-/// A partition's leader as one client is told it.
+/// A partition's leader, as it is reported to one client.
 struct ToldLeader {
     error: ErrorCode,
     /// -1 if there is no leader that the client can reach.
@@ -83,7 +83,7 @@ struct Asker {
     /// The error for a partition whose leader doesn't have the client's listener.
     unreached: ErrorCode,
     naming: Naming,
-    /// Whether the client can take a tagged field that tells of a reassignment.
+    /// Whether the client understands the tagged field that describes a reassignment.
     reads_tags: bool,
 }
 
@@ -117,7 +117,8 @@ impl Admin<'_> {
             LISTENER_ERROR_FROM.. => ErrorCode::LISTENER_NOT_FOUND,
             _ => ErrorCode::LEADER_NOT_AVAILABLE,
         };
-        // A consumer may be sent to a follower in its rack, and only goes to a listed replica.
+        // With racks, list the brokers that really run the replicas. A consumer may be sent to a
+        // follower in its rack, and only goes to one that is listed.
         let naming = if self.cluster.has_racks() { Naming::AsRun } else { Naming::AsAssigned };
         let reads_tags = request.unknown_tagged_fields.contains_key(&REASSIGNMENT_TAG);
         let asker = Asker { listener, unreached, naming, reads_tags };
@@ -135,8 +136,8 @@ impl Admin<'_> {
                 // Each topic is described only once, as by Kafka, so that a small request can't get
                 // a huge response.
                 let mut told = BTreeSet::new();
-                // If there is an id, it decides, whatever the name is. Java's client sends an empty
-                // name with it.
+                // A topic's id takes precedence over its name. Java's client sends an empty name
+                // with an id.
                 let asked = topics.iter().map(|topic| match &topic.name {
                     Some(name) if topic.topic_id.is_nil() => Ok(name),
                     _ => Err(TopicId(*topic.topic_id.as_bytes())),
@@ -158,8 +159,9 @@ impl Admin<'_> {
         if request.unknown_tagged_fields.contains_key(&SOURCE_TAG) {
             topics.iter_mut().for_each(|topic| self.add_mirror_source(topic));
         }
-        // A request that names no topic isn't told of nodes that were just lost. Tools that go on
-        // to ask every broker send such requests, and a lost node would make them fail.
+        // The response to a request that names no topic leaves out nodes that have just gone down.
+        // Tools that go on to ask every broker send such requests, and a dead node would make them
+        // fail.
         let names_topics = request.topics.as_ref().is_some_and(|topics| !topics.is_empty());
         let at = if names_topics { self.connections.now() } else { Time::NEVER };
         let brokers = self.cluster.brokers_at(listener, at).map(|broker| {
@@ -279,7 +281,8 @@ impl Admin<'_> {
                 if let Err(code) = self.rights().for_api(ApiKey::CreateTopics).topic(name) {
                     return missing.with_error_code(code.code());
                 }
-                // A client that is over its quota asks again after this error, too.
+                // A client that is over its quota gets the same error without a new topic, and asks
+                // again later.
                 if self.spend_partitions(connection, &command, true).is_ok() {
                     let waiter = CommandWaiter::Nobody;
                     self.control.propose(command, waiter, self.cluster, self.groups, self.outputs);
@@ -310,7 +313,8 @@ impl Admin<'_> {
         asker: Asker,
     ) -> EncodedTopics {
         let (catalog, mut encoded) = (&self.control.catalog, EncodedTopics::new(version));
-        // Most partitions only differ from the others of their Raft group by their numbers.
+        // Most partitions only differ from the others of their Raft group by their numbers, so
+        // their description is built once and reused.
         let mut alike = FxHashMap::default();
         for told in topics {
             let topic = catalog.topic_by_id(&TopicId(*told.topic_id.as_bytes()));
@@ -401,7 +405,8 @@ impl Admin<'_> {
         } else {
             // Kafka calls a broker "fenced" if it is known but can't be reached.
             let fenced_too = request.include_fenced_brokers;
-            // Kafka's tools plan replicas by these racks, and know no other sign of a shared disk.
+            // If brokers share a disk and have no rack, each node is reported as a rack. Kafka's
+            // tools plan replicas by racks, and have no other way to learn of a shared disk.
             let needs_racks = self.cluster.has_brokers_with_shared_disks();
             let rack_by_node = |broker| {
                 let (node, _) = node_and_shard_of(broker).filter(|_| needs_racks)?;
@@ -434,7 +439,8 @@ impl Admin<'_> {
                 let all = self.control.catalog.live_topics().map(|topic| &*topic.name);
                 let later = all.skip_while(|name| *name < first);
                 let visible = later.filter(|name| self.rights().sees_topic(name));
-                // Each topic has a partition, so one more than these is enough for the cursor.
+                // Each topic has at least one partition, so this many topics fill the response. One
+                // more is taken for the cursor to the next page.
                 visible.take(DESCRIBED_PARTITIONS_MAX + 1).collect()
             }
             topics => topics

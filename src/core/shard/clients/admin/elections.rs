@@ -1,5 +1,5 @@
-//! The request ElectLeaders. Leaders hand their groups to the preferred nodes by themselves, so the
-//! request only waits until they have.
+//! The request ElectLeaders. The leaders of Raft groups hand over to the preferred nodes by
+//! themselves, so the request only waits until they have.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,8 @@ use hutong_protocol::model::ids::RaftGroupId;
 
 /// Kafka's number for an election that may lose records.
 const UNCLEAN: i8 = 1;
-/// A node that has just returned leads again well within this time.
+/// The longest time that an ElectLeaders request waits. A preferred node that has just returned
+/// leads again well within this time.
 const WAIT_MS_MAX: i32 = 15_000;
 
 const NOT_ABLE: &str = "The preferred node is down, lacks records, or has a full or slow disk. It \
@@ -23,7 +24,8 @@ const NOT_ABLE: &str = "The preferred node is down, lacks records, or has a full
 const NEVER_UNCLEAN: &str = "No election may lose records here: start a majority of the replicas, \
     or go on with one node by 'hutong cluster recover'.";
 
-/// The groups that a request waits for, and the group of each partition in its response that does.
+/// The Raft groups for whose preferred leaders a request waits. `partitions` has the waiting
+/// entries of its response: the topic's index, the partition's index, and the Raft group.
 #[derive(Debug, Default)]
 pub(super) struct Election {
     groups: BTreeSet<RaftGroupId>,

@@ -1,8 +1,9 @@
-//! UpdateFeatures: Kafka's words for raising the cluster's level (`kafka-features.sh upgrade`).
+//! UpdateFeatures: Kafka's request for raising the cluster's feature level
+//! (`kafka-features.sh upgrade`).
 //!
-//! To Kafka's tools the level is the feature `hutong.level`. `transaction.version` tells
-//! producers which protocol to use, and can go both ways. `group.version` and `share.version`
-//! stay at their one level.
+//! To Kafka's tools the level is the feature `hutong.level`. `transaction.version` tells producers
+//! which protocol to use, and can be raised and lowered. `group.version` and `share.version` each
+//! have one fixed level.
 
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::update_features_response::UpdatableFeatureResult;
@@ -33,8 +34,8 @@ enum Step {
 }
 
 impl Admin<'_> {
-    /// Takes an UpdateFeatures request. Returns the level that it asks for, if that is to be
-    /// raised, and who waits for it.
+    /// Handles an UpdateFeatures request. If it asks for a higher feature level, returns that level
+    /// and the waiter for the result, so that the caller can raise it.
     pub(crate) fn update_features(
         &mut self,
         ticket: Ticket,
@@ -98,7 +99,8 @@ impl Admin<'_> {
         raise
     }
 
-    /// The step to the `transaction.version` that an update asks for; `None` if it is there.
+    /// The command that sets the `transaction.version` which an update asks for. `None` if the
+    /// cluster has that version already.
     fn asked_transaction_version(
         &self,
         update: &FeatureUpdateKey,
@@ -117,7 +119,7 @@ impl Admin<'_> {
         }
     }
 
-    /// The level that an update asks for; `None` if it is there already.
+    /// The feature level that an update asks for. `None` if the cluster has that level already.
     fn asked_level(&self, update: &FeatureUpdateKey) -> Result<Option<FeatureLevel>, Refusal> {
         let refused = |why: String| Err((ErrorCode::INVALID_UPDATE_VERSION, why));
         let (wanted, feature) = (update.max_version_level, update.feature.as_str());
@@ -149,7 +151,8 @@ fn refuse_all_or_none(results: &mut [UpdatableFeatureResult]) -> bool {
     let waits = ErrorCode::REQUEST_TIMED_OUT.code();
     let refused = results.iter().find(|result| ![0, waits].contains(&result.error_code));
     let Some(refused) = refused else { return false };
-    // The newest version tells only the first error, so each must name the cause.
+    // The newest version of the response only has the first error, so each error must name the real
+    // cause.
     let cause = refused.error_message.as_deref().unwrap_or_default();
     let why = format!("not changed, since another update of the request was refused: {cause}");
     for result in results.iter_mut().filter(|result| result.error_code == waits) {
@@ -159,7 +162,8 @@ fn refuse_all_or_none(results: &mut [UpdatableFeatureResult]) -> bool {
     true
 }
 
-/// The nodes that keep the cluster from a level, each with its cause. `None` if all can follow.
+/// The nodes that keep the cluster from rising to the feature level `to`, each with the reason.
+/// `None` if all nodes support it.
 pub(crate) fn obstacles(
     config: &ShardConfig,
     catalog: &Catalog,
@@ -183,7 +187,8 @@ pub(crate) fn obstacles(
     (!reasons.is_empty()).then(|| reasons.join(", "))
 }
 
-/// Why a request for a level is refused, with the cure. `None` if all nodes can follow.
+/// The message that says why the feature level `to` is refused, and what to do. `None` if all nodes
+/// support it.
 pub(crate) fn held_up(
     config: &ShardConfig,
     catalog: &Catalog,
@@ -200,7 +205,8 @@ pub(crate) fn held_up(
     ))
 }
 
-/// The response as a version has it.
+/// Converts the response to the form of this version. Newer versions have one error for all
+/// features.
 pub(super) fn in_version(
     response: &UpdateFeaturesResponse,
     version: i16,

@@ -92,7 +92,8 @@ impl Admin<'_> {
         self.requests.bucket_health(self.config.bucket, catalog, self.groups).tag(result)
     }
 
-    /// The size of a partition on this shard, or else that of its copy.
+    /// The size of a partition on this shard. If it is only moving here, it is the size of what has
+    /// been copied so far.
     fn describe_held(&self, placement: &PartitionPlacement) -> Option<DescribeLogDirsPartition> {
         let held = |group, key| {
             let log = &self.groups.get(group)?.log;
@@ -110,8 +111,8 @@ impl Admin<'_> {
         })
     }
 
-    /// Answers an AlterReplicaLogDirs request. Kafka's tool sends it for a rollback, with the
-    /// directories that DescribeLogDirs has told.
+    /// Answers an AlterReplicaLogDirs request. Kafka's reassignment tool sends it for a rollback,
+    /// with the directories that DescribeLogDirs has reported.
     pub(crate) fn alter_replica_log_dirs(
         &mut self,
         ticket: Ticket,
@@ -146,14 +147,15 @@ impl Admin<'_> {
             let replicas = self.cluster.replicas(catalog, &placement, Naming::AsRun);
             replicas.all.iter().any(|replica| replica.node == self.config.node)
         });
-        // Kafka's tool asks again after this error, since the reassignment may not be known here.
+        // Kafka's tool asks again after this error. That is wanted, since this node may not have
+        // heard of the reassignment yet.
         if is_here { Ok(()) } else { Err(ErrorCode::REPLICA_NOT_AVAILABLE) }
     }
 
     fn health(&self) -> NodeHealth {
         let (overview, own) = (&self.cluster.overview, self.config.node);
-        // The cluster's overview only knows the links of shard 0, so those of this shard's groups
-        // are added.
+        // The cluster's overview only knows the connections of shard 0 to other nodes. So the nodes
+        // that this shard's Raft groups can't reach are added.
         let unlinked = self.groups.iter().flat_map(|group| group.unlinked(self.now.time));
         let unreached = BTreeSet::from_iter(unlinked.chain(overview.unreached_by(own).to_vec()));
         NodeHealth {

@@ -2,9 +2,10 @@
 //! and the catalog.
 //!
 //! Requests that only read are answered at once (`describe`). Requests that change the catalog, or
-//! the start of a partition's log, are *admin requests*. They have a part for each topic, setting
+//! the start of a partition's log, are *admin requests*. They have a *part* for each topic, setting
 //! or partition that they name. The response is sent when every part is done, or at the request's
-//! deadline. Until then, a part outlasts changes of the catalog's leader (`cluster/repeats`).
+//! deadline. Until then, a part's command is proposed again if the catalog's leader changes
+//! (`cluster/repeats`).
 //!
 //! If a request names a thing twice, the response has a single error for it. Clients discard a
 //! response that has two entries for one name.
@@ -66,7 +67,9 @@ pub mod users;
 /// The parts of the shard that admin handlers need.
 pub struct Admin<'a> {
     pub now: Now,
-    /// The time by which a deletion is dated. While the nodes' clocks disagree, it errs late.
+    /// The time that is recorded for a topic's deletion. While the nodes' clocks disagree, it comes
+    /// from the clock that is furthest ahead, since a late date only keeps the topic in the trash
+    /// longer.
     pub(crate) date: Wallclock,
     pub config: &'a ShardConfig,
     pub control: &'a mut CatalogControl,
@@ -85,13 +88,13 @@ pub struct Admin<'a> {
 /// The admin requests in progress.
 #[derive(Debug, Default)]
 pub struct AdminRequests {
-    /// Each request has a number that is never used again. A part may be done long after its
-    /// request's deadline, and must not be counted for another request.
+    /// The requests, each under a number that is never used again. A request's command may finish
+    /// long after its deadline, and must not be counted for another request.
     requests: BTreeMap<usize, AdminRequest>,
     next: usize,
     deadlines: BTreeSet<(Time, usize)>,
-    /// Settings without effect that have already been logged. There are only as many as a fixed
-    /// table has.
+    /// The settings without effect that have already been logged. The names come from a fixed
+    /// table, so the set stays small.
     logged: BTreeSet<&'static str>,
     /// DescribeLogDirs requests that wait for the size of the disk. Each connection has one at
     /// most.
@@ -108,8 +111,8 @@ pub struct AdminRequests {
 struct AdminRequest {
     ticket: Ticket,
     deadline: Time,
-    /// The response, which is filled in part by part. Parts that aren't done yet have the error
-    /// REQUEST_TIMED_OUT.
+    /// The response, which is filled in as the request's commands finish. Entries that aren't done
+    /// yet have the error REQUEST_TIMED_OUT.
     response: Response,
     missing: usize,
 }
@@ -138,8 +141,8 @@ pub enum Response {
 const CONFIG_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl AdminRequests {
-    /// Begins a request with `missing` parts in progress. If there are none, the caller must call
-    /// `answer_if_complete` to send the response.
+    /// Begins a request that waits for `missing` parts (one for each topic, setting or partition).
+    /// If there are none, the caller must call `answer_if_complete` to send the response.
     fn begin(
         &mut self,
         ticket: Ticket,
@@ -164,7 +167,8 @@ impl AdminRequests {
         }
     }
 
-    /// Notes that a part is done.
+    /// Notes that one part of a request is done, and lets `fill` put its result into the response.
+    /// The response is sent after the last part.
     fn done(&mut self, id: usize, connections: &mut Connections, fill: impl FnOnce(&mut Response)) {
         // If the request is gone, it was answered at its deadline. Its command was carried out
         // anyway.
@@ -174,7 +178,7 @@ impl AdminRequests {
         self.answer_if_complete(id, connections);
     }
 
-    /// Notes that the command for a part is done.
+    /// Fills in the result of the catalog command for the entry `part` of the request `id`.
     pub(crate) fn command_done(
         &mut self,
         id: usize,
@@ -189,7 +193,8 @@ impl AdminRequests {
         });
     }
 
-    /// Notes that a partition's log start has moved for a part.
+    /// Notes that the log start of the partition with the index `part` in a DeleteRecords request
+    /// has moved.
     pub(crate) fn log_start_done(
         &mut self,
         id: usize,
@@ -204,7 +209,7 @@ impl AdminRequests {
         });
     }
 
-    /// Notes that this node can't move a partition's log start any more.
+    /// Fails one partition of a DeleteRecords request, because this node no longer leads it.
     pub(crate) fn log_start_lost(&mut self, id: usize, part: usize, connections: &mut Connections) {
         self.done(id, connections, |response| {
             if let Response::DeleteRecords(response) = response {
@@ -259,13 +264,14 @@ impl AdminRequests {
         !self.elections.is_empty()
     }
 
-    /// Whether a question about losses waits for another shard or node.
+    /// Whether this shard waits for another shard or node to say which records a change would
+    /// delete.
     #[inline]
     pub(crate) fn has_questions(&self) -> bool {
         self.losses.next_deadline().is_some()
     }
 
-    /// The next deadline of a request, or of a question about losses.
+    /// The next deadline of a request, or of a question to another shard or node from `losses`.
     pub fn next_deadline(&self) -> Option<Time> {
         let of_request = self.deadlines.first().map(|(deadline, _)| *deadline);
         match self.losses.next_deadline() {
@@ -278,8 +284,8 @@ impl AdminRequests {
 }
 
 impl Admin<'_> {
-    /// Checks the commands, one for each part, and proposes the valid ones. `None` stands for a
-    /// part that has already been refused.
+    /// Checks the catalog commands of a request, one for each entry of its response, and proposes
+    /// the valid ones. `None` stands for an entry that has already been refused.
     fn run(
         &mut self,
         ticket: Ticket,
@@ -293,7 +299,8 @@ impl Admin<'_> {
         self.run_parts(ticket, deadline, response, parts, validate_only);
     }
 
-    /// The same for commands with the numbers of their parts. They are proposed in this order.
+    /// Like `run`, for commands that come with the indexes of their entries in the response. They
+    /// are proposed in the given order.
     fn run_parts(
         &mut self,
         ticket: Ticket,
@@ -343,7 +350,7 @@ impl Admin<'_> {
         self.now.time + CONFIG_TIMEOUT
     }
 
-    /// Turns a denial into the refusal of a part.
+    /// Turns a denial by the ACLs into an error code with a message that names the missing right.
     fn allowed(&self, allowed: Allowed) -> Result<(), Refusal> {
         allowed.map_err(|code| (code, self.rights().message(code)))
     }
@@ -361,7 +368,8 @@ impl Admin<'_> {
     }
 }
 
-/// The error code and message of a part. Many responses have the same fields for them.
+/// Borrows the error code and message of an entry in a response. It is a macro because many
+/// response types have these same fields.
 macro_rules! error_of {
     ($part:expr) => {{
         let part = &mut $part;
@@ -370,7 +378,8 @@ macro_rules! error_of {
 }
 
 impl Response {
-    /// Fills in the result of a part's command, or of its check.
+    /// Fills the result of a command, or of its check, into the response's entry with the index
+    /// `part`.
     fn fill<T>(&mut self, part: usize, result: &Result<T, CatalogError>) {
         let (code, message) = match self {
             Response::CreateTopics(response) => error_of!(response.topics[part]),
@@ -390,7 +399,7 @@ impl Response {
             Response::DeleteAcls(response) => {
                 return acls::fill_deleted(response, &outcome(result));
             }
-            // The parts of these requests are log starts and groups, and not commands.
+            // These requests wait for log starts and for elections, and have no catalog commands.
             Response::DeleteRecords(_) | Response::ElectLeaders(_) => return,
         };
         (*code, *message) = outcome(result);
@@ -420,7 +429,7 @@ fn each_once<T, K: Ord>(
     once
 }
 
-/// Why a part of a request was refused.
+/// Why one entry of a request, such as a topic, was refused.
 type Refusal = (ErrorCode, String);
 
 const NAMED_TWICE: &str = "the request names this more than once: name it once";
@@ -438,7 +447,8 @@ fn within_limit(changes: usize) -> Result<(), Refusal> {
     }
 }
 
-/// A part's command, and what the response says of the part until the command is done.
+/// Splits the result of checking one entry of a request into its command, and the error code and
+/// message for the response. An entry with a command has REQUEST_TIMED_OUT until that is done.
 fn split(
     command: Result<Option<Command>, Refusal>,
 ) -> (Option<Command>, ErrorCode, Option<StrBytes>) {
@@ -449,7 +459,7 @@ fn split(
     }
 }
 
-/// The error code and message of a part, in the form that most responses have.
+/// The error code and message for a command's result, in the form that most responses have.
 fn outcome<T>(result: &Result<T, CatalogError>) -> (i16, Option<StrBytes>) {
     match result {
         Ok(_) => (ErrorCode::NONE.code(), None),

@@ -38,13 +38,15 @@ const UNKNOWN: i64 = -1;
 /// The first version whose response has the addresses of the replicas.
 const NODES_FROM: i16 = 2;
 
-/// The version of the response in whose encoding a leader describes its group to another node.
+/// The version of the DescribeQuorum response that a leader uses to describe its Raft group to
+/// another node.
 const BETWEEN_NODES: i16 = 2;
 
 /// Requests that wait for other shards of this node, or for leaders on other nodes.
 #[derive(Debug, Default)]
 pub(crate) struct QuorumRequests {
-    /// Each request has a number that is never used again. A client has one request at a time.
+    /// The requests, each under a number that is never used again. A client has only one at a time,
+    /// which limits their number.
     waiting: BTreeMap<u64, QuorumRequest>,
     next: u64,
 }
@@ -95,7 +97,7 @@ impl Admin<'_> {
         self.complete_quorum(Asker::Client(ticket), topics, named);
     }
 
-    /// Another shard of this node asks about groups that run on this shard.
+    /// Handles a question from another shard of this node about Raft groups that run on this shard.
     pub(crate) fn tell_quorum(&mut self, shard: ShardId, request: u64, groups: &[RaftGroupId]) {
         let known = groups.iter().map(|group| self.describe_known(group.0 as i32)).collect();
         let topic = TopicData::default().with_topic_name(text(GROUPS_TOPIC).into());
@@ -103,8 +105,8 @@ impl Admin<'_> {
         self.complete_quorum(Asker::Shard { shard, request }, topics, groups.iter().copied());
     }
 
-    /// Asks those who know more about these groups than `topics` has. Answers at once if there is
-    /// nobody to ask.
+    /// Asks other shards and the groups' leaders for better descriptions of these Raft groups than
+    /// `topics` has. Answers at once if there is nobody to ask.
     fn complete_quorum(
         &mut self,
         asker: Asker,
@@ -138,7 +140,8 @@ impl Admin<'_> {
         self.requests.quorum.waiting.insert(request, QuorumRequest { asker, topics, missing });
     }
 
-    /// Another node asks about a group that it takes this shard to lead.
+    /// Answers a question about a Raft group from another node, which believes that this shard
+    /// leads the group.
     pub(crate) fn tell_led_quorum(&mut self, group: RaftGroupId, reply: ReplyTo) {
         let described = self.describe_if_led(group.0 as i32);
         self.peers.answer(reply, |out| {
@@ -148,13 +151,15 @@ impl Admin<'_> {
         });
     }
 
-    /// A leader on another node has replied, or will not reply.
+    /// Handles the description of a Raft group from its leader on another node. `told` is empty if
+    /// the leader can't give one.
     pub(crate) fn on_led_quorum(&mut self, request: u64, mut told: Bytes) {
         let described = PartitionData::decode(&mut told, BETWEEN_NODES).ok();
         self.on_quorum(request, described.as_slice());
     }
 
-    /// Another shard or a leader has replied.
+    /// Merges the descriptions from another shard or from a leader into a waiting request, and
+    /// answers the request after the last reply.
     pub(crate) fn on_quorum(&mut self, request: u64, told: &[PartitionData]) {
         let requests = &mut self.requests.quorum.waiting;
         let Some(waiting) = requests.get_mut(&request) else { return };
@@ -207,7 +212,7 @@ impl Admin<'_> {
         }
     }
 
-    /// The group that a partition stands for.
+    /// The Raft group that a partition number of `__cluster_metadata` stands for.
     fn group_of(&self, number: i32) -> Option<RaftGroupId> {
         let groups = self.control.catalog.groups();
         u32::try_from(number).ok().filter(|number| *number < groups).map(RaftGroupId)
@@ -245,14 +250,16 @@ impl Admin<'_> {
             Some(members) => (&members.voters[..], &members.learners[..]),
             None => (self.cluster.holders(id), &[][..]),
         };
-        // The leader has at least the entries that it has sent.
+        // This node's last index also serves for the leader, which has at least the entries that it
+        // has sent here.
         let last = held.map_or(UNKNOWN, |group| group.log.replica.last_index().0 as i64);
         let committed = held.map_or(UNKNOWN, |group| group.log.replica.committed().0.0 as i64);
         let leader = described.leader_id;
         let state = |node: &NodeId| {
             let state = self.replica_state(id, *node);
             let is_known = *node == self.config.node || state.replica_id == leader;
-            // Kafka's tool takes an unknown end for a lag of the whole log.
+            // Kafka's tool shows an unknown log end as a lag of the whole log. So the commit index
+            // is reported for replicas that are in sync.
             let estimate = if self.cluster.is_in_sync(id, *node) { committed } else { UNKNOWN };
             state
                 .with_log_end_offset(if is_known { last } else { estimate })

@@ -26,7 +26,7 @@ const EXACT: i8 = 0;
 const DEFAULT: i8 = 1;
 const ANY_NAME: i8 = 2;
 
-/// Kafka's quota for the time of its threads.
+/// Kafka's quota on the share of its threads' time. Hutong doesn't have this quota.
 const REQUEST_PERCENTAGE: &str = "request_percentage";
 
 impl Admin<'_> {
@@ -94,8 +94,8 @@ impl Admin<'_> {
         self.run(ticket, self.config_deadline(), response, commands, request.validate_only);
     }
 
-    /// Spends a client's quota for the partitions that a valid command creates or deletes. If the
-    /// quota is spent already, the command is refused. A client that doesn't know that error is
+    /// Charges the partitions that a valid command creates or deletes to the client's quota. If the
+    /// quota is used up already, the command is refused. A client that doesn't know that error is
     /// paused instead.
     pub(super) fn spend_partitions(
         &mut self,
@@ -150,7 +150,8 @@ fn invalid(why: &str) -> Refusal {
     (ErrorCode::INVALID_REQUEST, why.to_owned())
 }
 
-/// Gives an entity one more part, and returns its place.
+/// Sets the user, client id or IP address of a quota's entity. Returns the index of that `kind` in
+/// `ENTITY_TYPES`.
 fn add_part(entity: &mut Entity, kind: &str, name: Option<&str>) -> Result<usize, Refusal> {
     let at = ENTITY_TYPES.iter().position(|known| *known == kind);
     let at = at.filter(|at| entity.0[*at] == Name::Absent);
@@ -168,7 +169,8 @@ fn command_of(entry: &EntryData) -> Result<Command, Refusal> {
     for part in &entry.entity {
         add_part(&mut entity, &part.entity_type, part.entity_name.as_deref())?;
     }
-    // Nobody has this quota, so there is nothing to remove. Strimzi asks that in each request.
+    // Removing `request_percentage` is accepted and ignored, since nobody can have that quota.
+    // Strimzi asks for it in each request.
     let is_for_clients = entry.entity.iter().all(|part| part.entity_type.as_str() != "ip");
     let is_void = |change: &OpData| {
         change.remove && is_for_clients && change.key.as_str() == REQUEST_PERCENTAGE

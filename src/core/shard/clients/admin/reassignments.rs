@@ -35,7 +35,7 @@ use hutong_protocol::model::moves::Cancellation;
 use hutong_protocol::model::release::FeatureLevel;
 use hutong_protocol::security::acl::ResourceKind;
 
-/// A partition in a list.
+/// A partition in the response to ListPartitionReassignments.
 struct Row<'a> {
     topic: &'a Topic,
     number: i32,
@@ -205,7 +205,8 @@ impl Admin<'_> {
         self.run_parts(ticket, deadline, Response::Reassign(response), commands, false);
     }
 
-    /// The change that one partition of a request asks for. `None` if it has those replicas.
+    /// The change that one partition of a request asks for. `None` if the partition already has the
+    /// requested replicas.
     fn change_for(
         &self,
         topic: &str,
@@ -262,7 +263,7 @@ impl Admin<'_> {
         (ErrorCode::INVALID_REPLICA_ASSIGNMENT, why)
     }
 
-    /// The target that a list of brokers stands for. The catalog checks their nodes.
+    /// The target of a move to this list of brokers. The catalog later checks their nodes.
     pub(super) fn target_of(&self, brokers: &[BrokerId]) -> Result<Target, Refusal> {
         if let Some(group) = self.group_of_single_node(brokers) {
             return Ok(Target::Group(group));
@@ -277,8 +278,9 @@ impl Admin<'_> {
         })
     }
 
-    /// The emptiest group on the one named broker of a single node. The catalog can't choose it,
-    /// since such a node doesn't keep its shards in the layout.
+    /// If the cluster has one node and the request names one broker: the Raft group on that broker
+    /// with the fewest partitions. The catalog can't choose it, since the layout doesn't record the
+    /// shards of a single node.
     fn group_of_single_node(&self, brokers: &[BrokerId]) -> Option<RaftGroupId> {
         let catalog = &self.control.catalog;
         let ([broker], 1) = (brokers, catalog.layout().count_members()) else { return None };
@@ -289,14 +291,15 @@ impl Admin<'_> {
     }
 }
 
-/// Orders the commands of a request's parts, so that their wishes for leaders go round the shards.
+/// Orders the commands of a request so that their requested leaders go round-robin through the
+/// shards.
 ///
-/// A new group's number decides its shard, and the catalog adds groups until it comes to the wished
-/// one. In this order, few of these groups are added in vain.
+/// A new Raft group's number decides its shard, and the catalog adds groups until one is on the
+/// requested shard. In this order, few groups are added that no command needs.
 fn in_order_of_shards(commands: Vec<Option<Command>>) -> Vec<(usize, Command)> {
     let parts = commands.into_iter().enumerate();
     let mut parts = Vec::from_iter(parts.filter_map(|(part, command)| Some((part, command?))));
-    // For each shard, the round of each leader with its set of nodes.
+    // For each shard, the round in which each distinct list of nodes (the leader first) is placed.
     let mut rounds = BTreeMap::<ShardId, BTreeMap<_, usize>>::new();
     parts.sort_by_cached_key(|(_, command)| {
         let Command::Move(MoveChange::Begin { target, .. }) = command else { return None };
@@ -315,7 +318,7 @@ fn too_many() -> Refusal {
     (ErrorCode::INVALID_REQUEST, why)
 }
 
-/// A partition of the response, counted through all its topics.
+/// The partition with the index `part` in the response, counting through all its topics.
 pub(super) fn partition_at(
     response: &mut AlterPartitionReassignmentsResponse,
     part: usize,

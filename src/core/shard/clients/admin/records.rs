@@ -16,11 +16,13 @@ use hutong_protocol::kafka::error_code::ErrorCode;
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Offset;
 
-/// Stands for the high watermark, so that all records before it are deleted.
+/// The offset in a DeleteRecords request that stands for the high watermark, so that all records
+/// before it are deleted.
 const TO_HIGH_WATERMARK: i64 = -1;
 
-/// The shortest timeout if this node decides alone. A client's timeout is meant for waiting on
-/// other nodes. If it is 0, the client still wants to know whether its records were deleted here.
+/// The shortest timeout if the Raft groups have no other members. A client's timeout is meant for
+/// waiting on other nodes. Even if it is 0, the client wants to know whether its records were
+/// deleted here.
 const OWN_TIME: Duration = Duration::from_secs(5);
 
 impl Admin<'_> {

@@ -1,6 +1,6 @@
-//! Refuses an AlterConfigs request whose resets would delete stored records at once, would end
-//! compaction, or would allow a topic's deletion. `metadata/resets` finds the topics that are at
-//! risk.
+//! AlterConfigs resets all settings that it doesn't name to their defaults. This module refuses
+//! such a request if the resets would delete stored records at once, would end compaction, or would
+//! allow a topic's deletion. `metadata/resets` finds the topics that are at risk.
 //!
 //! The request waits while the Raft groups of these topics are asked (`losses`). It is also refused
 //! if a group doesn't answer.
@@ -27,7 +27,8 @@ pub(super) struct Replacement {
 }
 
 impl Admin<'_> {
-    /// Carries out those commands of an AlterConfigs request whose resets do no harm.
+    /// Carries out the commands of an AlterConfigs request, except those that do harm by resetting
+    /// the settings that they don't name.
     pub(super) fn run_if_harmless(
         &mut self,
         ticket: Ticket,
@@ -78,8 +79,8 @@ impl Admin<'_> {
                     let harm = format!("{harm} of topic {}", topic.name);
                     self.refuse_resets(&mut waiting, part, topic, &harm);
                 }
-                // The partition has just moved or gone. The result stays REQUEST_TIMED_OUT, so that
-                // the client tries again.
+                // The partition has just moved or was deleted. The result stays REQUEST_TIMED_OUT,
+                // so that the client tries again.
                 None => waiting.commands[part] = None,
             }
         }

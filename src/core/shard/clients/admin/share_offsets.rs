@@ -115,7 +115,9 @@ impl Admin<'_> {
         );
     }
 
-    /// Whether a consumer asks where its group begins topics that no member can be reading.
+    /// Whether the request only sets start offsets in topics to which the share group hasn't
+    /// subscribed yet. No member can be reading those, so it is allowed while the group has
+    /// members.
     fn names_only_new_topics(&self, request: &AlterShareGroupOffsetsRequest) -> bool {
         let groups = self.control.catalog.share_groups();
         let is_new = |topic: &Topic| groups.subscription(&request.group_id, topic.id).is_none();
@@ -124,7 +126,8 @@ impl Admin<'_> {
             && request.topics.iter().all(|asked| self.readable(&asked.topic_name).is_ok_and(is_new))
     }
 
-    /// Returns whether the group exists.
+    /// Checks that this shard coordinates a share group, and that the group has no members. Returns
+    /// whether the group exists.
     fn check_empty(&self, id: &str) -> Result<bool, Refusal> {
         let checked =
             check_empty(&self.control.catalog, self.groups, (self.rights(), self.now.time), id);

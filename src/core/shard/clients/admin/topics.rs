@@ -145,12 +145,12 @@ impl Admin<'_> {
         })
     }
 
-    /// The number of copies for a replication factor. Clients count the brokers to find out how
-    /// many copies are possible. But all brokers of a node use the same disk, so they can only have
-    /// one copy together.
+    /// The number of replicas that a topic gets for a requested replication factor. Clients count
+    /// the brokers to find out how many replicas are possible. But all brokers of a node use the
+    /// same disk, so they can only have one replica together.
     ///
-    /// A request for two replicas usually gets three. Clients ask for two so that a topic outlasts
-    /// a node, and a Raft majority needs three for that.
+    /// A request for two replicas usually gets three. Clients ask for two so that a topic survives
+    /// the loss of a node, and a Raft majority needs three for that.
     fn copies_for(&self, factor: i16) -> i16 {
         let nodes = self.control.catalog.layout().count_members();
         let asked = usize::try_from(factor).unwrap_or(0);
@@ -178,7 +178,7 @@ impl Admin<'_> {
         lengths.max().filter(|longest| *longest > 0).map_or(-1, |longest| longest.min(nodes) as i16)
     }
 
-    /// Logs that a new topic gets another number of copies than the client asked for.
+    /// Logs that a new topic gets a different number of replicas than the client asked for.
     fn log_other_copies(&mut self, topic: &CreatableTopic, command: &Command) {
         let Command::CreateTopic { replication_factor: copies, .. } = command else { return };
         let (name, asked) = (&**topic.name, topic.replication_factor);
@@ -202,8 +202,9 @@ impl Admin<'_> {
     }
 
     /// Adds the brokers that a client has named for each new partition to the command that creates
-    /// them. If they can't be followed, the cluster places all of the partitions, and logs why. No
-    /// request is refused for that, since clients don't know which brokers share a node.
+    /// them. If this assignment isn't possible, the cluster places all of the partitions itself,
+    /// and logs why. No request is refused for that, since clients don't know which brokers share a
+    /// node.
     fn assign<'a>(
         &mut self,
         topic: &str,
@@ -261,7 +262,8 @@ impl Admin<'_> {
         } else {
             request.topic_names.iter().map(by_name).collect()
         };
-        // A topic that is named once by its name and once by its id is named twice.
+        // Look the topics up first, so that one which is named both by name and by id is found to
+        // be named twice.
         let found = wanted.into_iter().map(|(name, id)| {
             let topic = match &name {
                 Some(name) => self.control.catalog.topic(name.as_bytes()),
@@ -381,7 +383,7 @@ fn describe_created(
     result.configs = Some(configs.collect());
 }
 
-/// Fills in the result of a command.
+/// Fills the result of a command into the CreateTopics response's entry with the index `part`.
 pub(crate) fn fill_created(
     response: &mut CreateTopicsResponse,
     part: usize,
@@ -400,7 +402,8 @@ pub(crate) fn fill_created(
     }
 }
 
-/// Fills in the result of a command, and tells a client that has asked whether the topic is kept.
+/// Fills the result of a command into the DeleteTopics response. If the client has asked, it is
+/// also told for how long the topic stays in the trash.
 pub(super) fn fill_deleted(
     response: &mut DeleteTopicsResponse,
     part: usize,

@@ -1,8 +1,9 @@
 //! Lists, restores and purges the topics in the trash, by tagged fields of Metadata, CreateTopics
 //! and DeleteTopics.
 //!
-//! ACLs go by name, so a topic that gets another name must not bring its client a right that it
-//! lacks: neither to read the records, nor to put its own into a topic to which it may not write.
+//! ACLs go by name, so a client must not gain a right by restoring a topic under another name. It
+//! must neither read records that it couldn't read before, nor get its own records into a topic to
+//! which it may not write.
 
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
@@ -55,7 +56,8 @@ impl Admin<'_> {
         told
     }
 
-    /// The command for a part of a CreateTopics request that restores a topic under `name`.
+    /// The command for an entry of a CreateTopics request that restores a topic from the trash
+    /// under `name`.
     pub(super) fn restore_command(
         &self,
         name: &str,

@@ -1,4 +1,5 @@
-//! Tells a command how many records a change of settings would delete at once.
+//! Counts how many records a change of settings would delete at once, so that `hutong`'s commands
+//! can warn of it.
 //!
 //! The changes are applied to a copy of the catalog. So all resources of a request count together,
 //! and so do the topics for dead letters whose settings follow those of their sources.
@@ -11,13 +12,14 @@ use crate::shard::boundary::request_ids::Ticket;
 use crate::shard::clients::admin::{Admin, Response};
 use hutong_protocol::kafka::admin_fields::{Cause, Certainty, Loss};
 
-/// An IncrementalAlterConfigs request that only validates, and waits for its count.
+/// An IncrementalAlterConfigs request with `validate_only` that waits for the count of the records
+/// that it would delete.
 #[derive(Debug)]
 pub(in crate::shard::clients::admin) struct Count {
     ticket: Ticket,
     response: IncrementalAlterConfigsResponse,
     commands: Vec<Option<Command>>,
-    /// The topics that may lose records. The findings name their indexes as their parts.
+    /// The topics that may lose records. `Finding::part` is an index into this list.
     losses: Vec<Loss>,
 }
 
@@ -77,11 +79,13 @@ impl Admin<'_> {
     }
 }
 
-/// What would delete a topic's records after a change, and the question that finds out how many.
+/// The cause for which a topic could lose records after a change, and the figure to ask its Raft
+/// groups for. `None` if it can't lose any.
 fn threat(before: (&Catalog, &Topic), after: (&Catalog, &Topic)) -> Option<(Cause, Subject)> {
     let ((catalog, topic), old) = (after, before.1.config.compaction);
     let rules = [before.0.retention_rules(before.1), catalog.retention_rules(topic)];
-    // Records that retention deletes anyway are no loss to compaction.
+    // Compaction only counts as the cause if it can remove a record before retention deletes it
+    // anyway.
     let is_ahead = |new: &Compaction| rules[1].limit.ms.is_none_or(|ms| new.min_lag_ms < ms);
     if topic.config.compaction.filter(is_ahead).is_some_and(|new| new.may_keep_less_than(old)) {
         return Some((Cause::Compaction, Subject::AllRecords));

@@ -1,4 +1,4 @@
-//! Foresees what the next check of retention would delete under other settings.
+//! Predicts which records the next check of retention would delete under other settings.
 
 use std::ops::Range;
 
@@ -31,7 +31,8 @@ impl Admin<'_> {
             stored.cut(rules, measure).start
         };
         let (from, to) = (start_under(before), start_under(after));
-        // A follower or a new leader knows neither the ages nor the sizes of single packs.
+        // A follower or a new leader knows neither the ages nor the sizes of single packs. So it
+        // counts all records in the bucket, as an upper bound.
         if to < stored.packed_end && log.settled.packed.whole_list().is_none() {
             return Some(Figure {
                 is_bound: true,
@@ -56,7 +57,8 @@ impl Admin<'_> {
     }
 }
 
-/// How many records a partition has at these offsets. Markers of transactions have offsets, too.
+/// How many records a partition has at these offsets. With transactions it is only an upper bound,
+/// since their markers have offsets, too.
 pub(super) fn records_in(partition: &Partition, offsets: Range<Offset>) -> Figure {
     let end = offsets.end.min(partition.records_end());
     Figure { value: end.0 - offsets.start.0, is_bound: partition.has_transactions_to_encode() }

@@ -1,12 +1,12 @@
-//! Asks the leaders of partitions what a change would take away.
+//! Asks the leaders of partitions which records or offsets a change would delete.
 //!
 //! An *inquiry* has a question for each Raft group that it concerns. A question goes to the shard
 //! that runs the group, and from there to the group's leader. Only the leader knows all committed
 //! records and those in the bucket. If it can't be asked, a current replica answers. A
 //! question whose answer doesn't come in time counts as one that no replica can answer.
 //!
-//! - `expiring`: foresees what the next check of retention would delete under other settings
-//! - `count`: tells a command how many records a change of settings would delete
+//! - `expiring`: predicts what the next check of retention would delete under other settings
+//! - `count`: tells a client how many records a change of settings would delete
 //! - `queue_starts`: writes the offsets of a share group to the audit log before they change
 //!
 //! ```text
@@ -41,36 +41,40 @@ use hutong_protocol::model::time::Time;
 /// they learn that the count is unknown.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// The inquiries that wait, and the questions that this shard has sent.
+/// The inquiries (scatter-gather queries to Raft groups) that wait for answers, and the questions
+/// that this shard has sent for them.
 #[derive(Debug, Default)]
 pub(crate) struct Inquiries {
     waiting: BTreeMap<u64, Inquiry>,
-    /// Each has its deadline, so the first one is due first.
+    /// The unanswered questions by number, with their deadlines. All have the same timeout, so the
+    /// first one is due first.
     questions: BTreeMap<u64, (Time, Asker)>,
     /// The number of the next inquiry or question. None is used again.
     next: u64,
 }
 
-/// What an inquiry asks of a partition.
+/// The figure that a Raft group is asked to report for each partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Subject {
-    /// How many records it has.
+    /// How many records the partition has.
     AllRecords,
-    /// How many records the first rules keep, and the second ones delete.
+    /// How many records the first retention rules keep, but the second ones delete.
     Expiring([RetentionRules; 2]),
-    /// Where the queue of a subscription begins, if it began between these versions of the catalog.
+    /// The start offset of a subscription's queue, if the queue was begun or reset between these
+    /// versions of the catalog.
     QueueStart { subscription: u64, since: u64, until: u64 },
 }
 
-/// The partitions to ask about, by the part of a request that they belong to.
+/// The partitions to ask about, grouped by the index of the request's entry that they belong to,
+/// their Raft group, and the figure that is wanted.
 pub(super) type Questions = BTreeMap<(usize, RaftGroupId, Subject), Vec<PartitionKey>>;
 
-/// What an inquiry has found out about a partition. One that loses nothing has no finding.
+/// The answer about one partition. A partition that would lose no records gets none.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Finding {
     pub part: usize,
     pub key: PartitionKey,
-    /// `None` if the partition's group hasn't answered.
+    /// `None` if the partition's Raft group hasn't answered.
     pub figure: Option<Figure>,
 }
 
@@ -78,11 +82,11 @@ pub(super) struct Finding {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Figure {
     pub value: i64,
-    /// Whether the true value may be lower.
+    /// Whether `value` is only an upper bound.
     pub is_bound: bool,
 }
 
-/// What happens with the findings of an inquiry.
+/// The work that continues once all Raft groups have answered.
 #[derive(Debug)]
 pub(super) enum Purpose {
     Resets(Replacement),
@@ -98,7 +102,7 @@ struct Inquiry {
     missing: usize,
 }
 
-/// Who gets the answer to a question.
+/// The receiver of the answer to a question.
 #[derive(Debug)]
 enum Asker {
     /// An inquiry on this shard.
@@ -113,7 +117,7 @@ struct Question {
     partitions: Vec<PartitionKey>,
 }
 
-/// What a group says of the partitions in a question. `None` if it can't tell.
+/// A Raft group's figures for the partitions in a question. `None` if it can't tell.
 type Answer = Option<Vec<(PartitionKey, Figure)>>;
 
 impl Admin<'_> {
@@ -131,7 +135,8 @@ impl Admin<'_> {
         }
     }
 
-    /// Another shard of this node asks about a group that runs on this shard.
+    /// Handles a question from another shard of this node about a Raft group that runs on this
+    /// shard.
     pub(crate) fn tell_shard_of_losses(&mut self, shard: ShardId, number: u64, question: &[u8]) {
         let asker = Asker::Shard { shard, number };
         match Question::decode(question) {
@@ -140,20 +145,20 @@ impl Admin<'_> {
         }
     }
 
-    /// Another node asks about a group that it takes this shard to lead.
+    /// Answers a question from another node, which believes that this shard leads the Raft group.
     pub(crate) fn tell_node_of_losses(&mut self, question: &[u8], reply: ReplyTo) {
         let answer = Question::decode(question).ok().and_then(|it| self.own_answer(&it));
         self.peers.answer(reply, |out| out.extend(encode_answer(&answer)));
     }
 
-    /// Another shard or node has answered a question, or will not answer it.
+    /// Handles the answer of another shard or node to a question. It is empty if none will come.
     pub(crate) fn on_losses(&mut self, number: u64, answer: &[u8]) {
         if let Some((_, asker)) = self.requests.losses.questions.remove(&number) {
             self.pass_on(asker, decode_answer(answer));
         }
     }
 
-    /// Gives up the questions whose deadlines have passed.
+    /// Treats the questions whose deadlines have passed as unanswerable.
     pub(crate) fn expire_questions(&mut self) {
         while let Some(first) = self.requests.losses.questions.first_entry()
             && first.get().0 <= self.now.time
@@ -163,7 +168,8 @@ impl Admin<'_> {
         }
     }
 
-    /// Answers a question, or sends it to the shard or the node that knows more.
+    /// Answers a question from this shard's replica, or forwards it to the shard that runs its Raft
+    /// group or to the group's leader.
     fn ask_of_losses(&mut self, asker: Asker, question: &Question) {
         let group = question.group;
         let to = shard_of_group(group, self.config.shards);
@@ -188,7 +194,8 @@ impl Admin<'_> {
     fn own_answer(&self, question: &Question) -> Answer {
         let log = &self.groups.get(question.group).filter(|group| group.is_current())?.log;
         let keys = question.partitions.iter().copied();
-        // Such a partition may have moved to another group, or this node's catalog may be behind.
+        // Don't answer if the catalog lacks one of the partitions. It may have moved to another
+        // group, or this node's catalog may be behind.
         if keys.clone().any(|key| self.control.catalog.stored_partition(key).is_none()) {
             return None;
         }
@@ -212,7 +219,8 @@ impl Admin<'_> {
         Some(lost).filter(|lost| lost.value > 0)
     }
 
-    /// Gives an answer to whoever has asked. An inquiry ends with its last answer.
+    /// Passes an answer to the shard or the inquiry that has asked. An inquiry ends with its last
+    /// answer.
     fn pass_on(&mut self, asker: Asker, answer: Answer) {
         let (number, part, partitions) = match asker {
             Asker::Inquiry { number, part, partitions } => (number, part, partitions),
@@ -247,7 +255,7 @@ impl Admin<'_> {
 }
 
 impl Inquiries {
-    /// When the oldest question is given up.
+    /// When the oldest unanswered question times out.
     #[inline]
     pub(super) fn next_deadline(&self) -> Option<Time> {
         self.questions.first_key_value().map(|(_, (deadline, _))| *deadline)

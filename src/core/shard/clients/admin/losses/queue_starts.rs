@@ -17,8 +17,9 @@ use hutong_protocol::security::audit::AuditEvent;
 #[derive(Debug)]
 pub(in crate::shard::clients::admin) struct OldStarts {
     event: AuditEvent,
-    /// The topic and the number of each partition. Its offset is at first the one that an earlier
-    /// change has set, at which a queue begins when it is next used.
+    /// The topic, the number and the start offset of each partition. Until the leader answers, the
+    /// offset is the one that an earlier change has set, if any, since the queue begins there when
+    /// it is next used.
     starts: BTreeMap<PartitionKey, (String, i32, Option<i64>)>,
 }
 
