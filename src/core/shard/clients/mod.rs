@@ -7,7 +7,7 @@
 //! - `access/needs`, `access/rights`: the right that each API needs, and whether a client has it
 //! - `access/writable`: the same for Produce, with one bit for each topic
 //! - `access/gate`: who may speak the peer protocol
-//! - `access/quotas`: what clients have spent of their quotas
+//! - `access/quotas`: tracks how much of their quotas clients have used, and pauses them
 //! - `access/audit`: reports logins and denials
 //! - `produce/`: `mod` checks produce requests, and `answers` writes the responses
 //! - `produce/deleted_topics`: helps producers that continue to write after their topic was deleted
@@ -15,12 +15,12 @@
 //! - `produce/transactional`: checks that a batch belongs to an open transaction
 //! - `producer_ids`: ids for idempotent and transactional producers
 //! - `transactions/coordinator`: InitProducerId, AddPartitionsToTxn, AddOffsetsToTxn and EndTxn
-//! - `transactions/enrol`: parks a request with records or offsets while its groups ask the
-//!   coordinator
+//! - `transactions/enrol`: makes a request with records or offsets wait until its Raft groups have
+//!   joined the transaction
 //! - `transactions/describe`, `transactions/abort`: the requests of operators
 //! - `transactions/waiting`, `transactions/codes`: the requests that wait, their responses, and the
 //!   error codes of each version
-//! - `transactions/post`: carries messages between groups
+//! - `transactions/post`: carries messages between Raft groups
 //! - `fetch/`: Fetch, ListOffsets and OffsetForLeaderEpoch: reads records, and answers with them
 //! - `admin/topics`: CreateTopics, DeleteTopics and CreatePartitions
 //! - `admin/trash`: lists, restores and purges deleted topics
@@ -32,8 +32,8 @@
 //! - `admin/records`: DeleteRecords, which moves the start of a partition's log
 //! - `admin/quorum`: DescribeQuorum: which node leads a group, and how far its members are
 //! - `admin/log_dirs`: DescribeLogDirs and AlterReplicaLogDirs: the data directory and its disk
-//! - `admin/bucket_health`: the problems with the bucket, which that request tells, too
-//! - `admin/features`: UpdateFeatures, with which Kafka's tools raise the cluster level
+//! - `admin/bucket_health`: the problems with the bucket, which DescribeLogDirs reports, too
+//! - `admin/features`: UpdateFeatures, with which Kafka's tools raise the feature level
 //! - `admin/acls`, `admin/users`, `admin/quotas`: describe and change ACLs, users and quotas
 //! - `admin/share_offsets`: alters and deletes the offsets of share groups
 //! - `admin/reassignments`: AlterPartitionReassignments and ListPartitionReassignments

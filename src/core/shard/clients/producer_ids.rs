@@ -1,12 +1,12 @@
 //! InitProducerId requests, which get ids for idempotent producers. The ids are unique in the
 //! cluster.
 //!
-//! Each shard takes blocks of ids from the catalog and gives them to producers. If the node
-//! restarts, the rest of a block is never used.
+//! Each shard takes blocks of ids from the catalog and gives them to producers (hi/lo allocation).
+//! If the node restarts, the rest of a block is never used.
 //!
-//! A cluster's ids begin at a random high number. A producer that comes
-//! from another cluster keeps its id. If a producer here had the same id, the batches of one would
-//! be taken for repetitions of the other's.
+//! A cluster's ids begin at a random high number. A producer that comes from another cluster keeps
+//! its id. If a producer here had the same id, the batches of one would be taken for duplicates of
+//! the other's.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -39,7 +39,7 @@ pub(crate) struct ProducerIds {
     /// The waiting requests with their deadlines, oldest first.
     waiting: VecDeque<(Time, Ticket)>,
     asked: bool,
-    /// Whether the coordinator of a transactional id has found none left.
+    /// Whether a transaction coordinator needed a producer id when this shard had none left.
     wanted: bool,
     /// A random number that chooses where this shard's first range of producer ids lies.
     random: u64,
@@ -50,7 +50,7 @@ impl ProducerIds {
         ProducerIds { random: Random::new(seed).next_u64(), ..ProducerIds::default() }
     }
 
-    /// Whether an id is at hand.
+    /// Whether this shard has an unused producer id.
     pub(crate) fn has_one(&self) -> bool {
         self.left > 0
     }
@@ -141,7 +141,7 @@ impl ProducerIds {
             Err(CatalogError::NoLeader) => {
                 self.refuse_all(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS, connections);
             }
-            // After this error, producers give up for good.
+            // After this error, producers fail for good and don't retry.
             _ => self.refuse_all(ErrorCode::UNKNOWN_SERVER_ERROR, connections),
         }
     }

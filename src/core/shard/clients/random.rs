@@ -1,4 +1,4 @@
-//! The shard's only source of randomness: numbers that follow from a seed.
+//! The shard's only source of randomness: a deterministic generator that starts from a seed.
 
 /// SplitMix64 (Steele, Lea and Flood, 2014). It is small and fast, and gives the same numbers
 /// everywhere.

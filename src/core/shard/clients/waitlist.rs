@@ -1,4 +1,5 @@
-//! The requests that wait for the leaders of one kind of replicated state.
+//! The requests that wait for answers from the leaders of Raft groups. Consumer groups and
+//! transactions each have one such list.
 
 use std::collections::BTreeMap;
 
@@ -11,9 +12,9 @@ use hutong_protocol::model::time::Time;
 #[derive(Debug)]
 pub(crate) struct Waiting<Reply> {
     pub ticket: Ticket,
-    /// The response that is sent once nothing is missing.
+    /// The response that is sent once all answers have come.
     pub reply: Reply,
-    /// The groups that it waits for. A group is listed once for each missing answer.
+    /// The Raft groups that the request waits for. A group is listed once for each missing answer.
     pub missing: Vec<RaftGroupId>,
     /// The request's deadline, or `Time::NEVER` if the leaders answer in time by themselves.
     pub until: Time,
@@ -24,9 +25,10 @@ pub(crate) struct Waiting<Reply> {
 pub(crate) struct Waitlist<Reply> {
     pub requests: BTreeMap<Caller, Waiting<Reply>>,
     next_caller: u64,
-    /// No request has an earlier deadline.
+    /// A lower bound on the deadlines of all waiting requests.
     next_check: Time,
-    /// The groups whose leaders have gone, each with the first caller that came after that.
+    /// The Raft groups that this shard has stopped leading, each with the next request id at that
+    /// moment. Only requests with lower ids have waited for the old leader.
     deposed: Vec<(RaftGroupId, Caller)>,
 }
 
@@ -38,12 +40,13 @@ impl<Reply> Default for Waitlist<Reply> {
 }
 
 impl<Reply> Waitlist<Reply> {
-    /// The caller that the next call of `add` is for.
+    /// The id that the next added request will get.
     pub(super) fn next_caller(&self) -> Caller {
         Caller(self.next_caller)
     }
 
-    /// Takes a caller that no later request will be. Its answers are dropped unless it is added.
+    /// Reserves an id that no later request will get. Answers for it are dropped unless a request
+    /// is stored under it.
     pub(crate) fn take_caller(&mut self) -> Caller {
         let caller = self.next_caller();
         self.next_caller += 1;
@@ -57,7 +60,8 @@ impl<Reply> Waitlist<Reply> {
         caller
     }
 
-    /// A group's leader has answered. Returns the request, if it waited for that.
+    /// Notes that a Raft group's leader has answered the request `caller`. Returns the request, if
+    /// it waited for that answer.
     pub(super) fn answered(
         &mut self,
         group: RaftGroupId,
@@ -69,15 +73,16 @@ impl<Reply> Waitlist<Reply> {
         Some(waiting)
     }
 
-    /// The requests that wait for a group now will get no answer from it.
+    /// Notes that this shard no longer leads a Raft group. The requests that wait for it now will
+    /// get no answer, and `take_orphans` returns them.
     pub(crate) fn on_leader_gone(&mut self, group: RaftGroupId) {
         if !self.requests.is_empty() {
             self.deposed.push((group, self.next_caller()));
         }
     }
 
-    /// Removes the requests whose leader has gone. Nobody here knows what becomes of them, so their
-    /// clients must ask the new leader.
+    /// Removes the requests that wait for a Raft group which this shard no longer leads. Their
+    /// outcome is unknown here, so their clients must ask the new leader.
     #[inline]
     pub(super) fn take_orphans(&mut self) -> Vec<Waiting<Reply>> {
         let mut orphans = Vec::new();
