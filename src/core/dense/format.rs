@@ -1,4 +1,4 @@
-//! The end of a dense file: its directory and its footer. `docs/dev/journal-format.md` has the
+//! The end of a dense file: its directory and its footer. `docs/dev/formats.md` has the
 //! drawing.
 //!
 //! The directory and the footer are both written twice, because one flipped bit in them would

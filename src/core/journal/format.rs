@@ -1,7 +1,7 @@
 //! The journal's format on disk: segment headers, entries, and the runs in them.
 //!
 //! All numbers are little-endian, except in the record batches, which are Kafka's own bytes.
-//! `docs/dev/journal-format.md` has the drawing.
+//! `docs/dev/formats.md` has the drawing.
 //!
 //! The entries form a hash chain: each states its own `position` and the checksum of the entry
 //! before it (`previous_crc`). So stale blocks in a recycled segment, or after a truncation, are
@@ -17,7 +17,7 @@ use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId, SegmentId};
 use hutong_protocol::model::position::{Chain, LogIndex, Offset, Position, Term};
 use hutong_protocol::model::time::Wallclock;
 
-/// The version of the format that `docs/dev/journal-format.md` draws.
+/// The version of the format that `docs/dev/formats.md` draws.
 pub(crate) const FORMAT_VERSION: u16 = 1;
 
 /// A segment's header takes one alignment unit. Entries begin after it.

@@ -3,7 +3,7 @@
 //!
 //! Everything written to a journal is an *entry*. An entry holds the requests that waited when it
 //! was made, and is one Raft entry. Entries that wait for the disk share a write.
-//! `docs/dev/journal-format.md` draws the bytes.
+//! `docs/dev/formats.md` draws the bytes.
 //!
 //! Read the files in this order:
 //!

@@ -1,4 +1,4 @@
-//! The records about packs in a journal, and the bytes of an index. `docs/dev/bucket.md` lists
+//! The records about packs in a journal, and the bytes of an index. `docs/dev/formats.md` lists
 //! their fields.
 
 use std::ops::Range;

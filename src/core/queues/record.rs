@@ -1,4 +1,4 @@
-//! The journal records about queues, and their encoding. `docs/dev/journal-format.md` has the
+//! The journal records about queues, and their encoding. `docs/dev/formats.md` has the
 //! drawing.
 
 use std::ops::Range;
