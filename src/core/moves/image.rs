@@ -1,14 +1,15 @@
-//! The state that a moving partition has beside its batches. The target finds the offsets of open
-//! and aborted transactions in the batches themselves.
+//! The snapshot of the state that a moving partition has beside its batches. It omits the offsets
+//! of open and aborted transactions, since the target finds them in the batches themselves.
 
 use crate::transactions::{Opened, Record};
 use hutong_protocol::model::codec::{DecodeError, Reader, put_bytes, put_list, read_list};
 use hutong_protocol::model::position::Offset;
 
-/// An image with arrival times begins with this number, which is no log start, and with them.
+/// An encoded snapshot normally begins with the log start. If it has arrival times, this tag and
+/// the times come first. No log start is negative, so the two forms can't be confused.
 const HAS_ARRIVAL_TIMES: i64 = -1;
 
-/// The state of a sealed partition.
+/// The state of a partition that its source has fenced for a move, without its batches.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Image {
     pub log_start: Offset,
@@ -19,35 +20,36 @@ pub struct Image {
     pub queues: Vec<u8>,
     /// The records that give the partition's arrival times to the copy.
     pub arrival_times: Vec<u8>,
-    /// The transactions that are open in the partition. The target must take part in them before
-    /// it adopts the copy, and then writes their markers.
+    /// The transactions that are open in the partition. The target must become their participant
+    /// before it adopts the copy. From then on it writes their markers.
     pub open: Vec<Opened>,
 }
 
-/// The leader epochs of the records that a partition has got in other groups.
+/// The leader epochs of the records that were written to a partition before it moved here.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Epochs {
     /// Each epoch that has records, with its first offset. Both ascend.
     pub starts: Vec<(i32, Offset)>,
-    /// The offset behind the last of these records.
+    /// The offset after the last record that was written before the move.
     pub end: Offset,
 }
 
-/// Some bytes of an encoded image. An image can be larger than a journal entry.
+/// One chunk of an encoded state snapshot. A whole snapshot can be larger than a journal entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ImagePart {
     pub attempt: u32,
-    /// The checksum of the whole image. One attempt may have several images, since transactions
-    /// end meanwhile, and each member of the source forgets silent producers by itself.
+    /// The checksum of the whole snapshot, which keeps chunks of different snapshots apart. One
+    /// attempt may have several snapshots, since transactions end meanwhile, and each replica of
+    /// the source expires idle producers by itself.
     pub sum: u32,
-    /// How many bytes of the image come before these.
+    /// The position of this chunk in the encoded snapshot.
     pub at: u64,
     pub bytes: Vec<u8>,
     pub is_last: bool,
 }
 
 impl Image {
-    /// The image's bytes.
+    /// Encodes the snapshot.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         if !self.arrival_times.is_empty() {
@@ -62,10 +64,10 @@ impl Image {
         out
     }
 
-    /// Reads the image in `bytes`, which must contain nothing else.
+    /// Reads the snapshot in `bytes`, which must contain nothing else.
     ///
     /// # Errors
-    /// If the bytes are no image.
+    /// If the bytes aren't a valid snapshot.
     pub fn decode(bytes: &[u8]) -> Result<Image, DecodeError> {
         let reader = &mut Reader::new(bytes);
         let opened = |record| match record? {

@@ -1,5 +1,5 @@
 //! The messages between the leaders of a move's source and target. Any of them may be lost, late or
-//! repeated. `docs/dev/peer-protocol.md` has the drawing.
+//! repeated. `docs/dev/peer-protocol.md` shows their bytes.
 
 use bytes::Bytes;
 
@@ -24,9 +24,9 @@ pub struct Envelope {
 /// The contents of a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Body {
-    /// The source's offer.
+    /// From the source: the next piece of the partition, or a query for the copy's progress.
     Offers { header: Header, offer: Offer },
-    /// The target's answer, once all that it has taken is applied.
+    /// From the target: the state of the copy, once all data that it has accepted is applied.
     Holds(Holding),
     /// The target's answer if the move must be cancelled.
     Refuses(Cancellation),
@@ -36,11 +36,11 @@ pub enum Body {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Header {
     pub log_start: Offset,
-    /// About how many bytes the copy lacks. It is 0 unless the offer is an excerpt.
+    /// About how many bytes the copy lacks. It is 0 unless the offer carries batches.
     pub bytes_left: u64,
     /// The part of `bytes_left` that lies before `ends.packed`, if the topic's uploads are off.
     pub packed_bytes_left: u64,
-    /// They are empty below level 6.
+    /// How far the source has tiered and compacted the partition. Empty below feature level 6.
     pub ends: SourceEnds,
 }
 
@@ -53,10 +53,11 @@ pub enum Offer {
     Image(ImagePart),
 }
 
-/// Whole batches of one leader epoch. Offsets that they leave out have no records any more.
+/// A range of a partition's log to copy: whole batches of one leader epoch. If the batches skip
+/// offsets, the records at those offsets were removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Excerpt {
-    /// The end of the copy at which the batches fit.
+    /// The target only appends the batches if its copy ends at this offset.
     pub from: Offset,
     pub batches: Bytes,
 }
@@ -67,13 +68,13 @@ pub struct Holding {
     pub end: Offset,
     /// Whether all replicas of the target have caught up with their leader.
     pub is_in_sync: bool,
-    /// The checksum of the image whose first parts have come, and the size of these parts.
+    /// The checksum of a partly received state snapshot, and how many of its bytes have arrived.
     pub draft: Option<(u32, u64)>,
-    /// The adoption, once it is on the disks of all voters.
+    /// Set once the target has adopted the copy, and all its voters have the adoption on disk.
     pub adoption: Option<Adoption>,
 }
 
-/// A target's word that it has adopted a copy.
+/// The target's confirmation that it has committed the whole copy, including the state snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Adoption {
     pub attempt: u32,

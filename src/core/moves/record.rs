@@ -1,4 +1,4 @@
-//! The records about moves, and their bytes. `docs/dev/journal-format.md` has the drawing.
+//! The records about moves, and their bytes. `docs/dev/journal-format.md` shows the format.
 
 use super::image::ImagePart;
 use super::source_ends::SourceEnds;
@@ -10,22 +10,24 @@ use hutong_protocol::model::position::{Position, Term};
 /// A record about a move. To apply one, no clock, setting or catalog is needed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Record {
-    /// In the source: the partition with this key is closed to clients.
+    /// In the source: the partition with this key is fenced, so it is closed to clients.
     Sealed(PartitionKey, Seal),
-    /// In the source: the seal is lifted. If the partition has left, `left_by` is a version of the
-    /// catalog that knows that. Otherwise it is 0.
+    /// In the source: the fence is lifted. If the partition has moved away, `left_by` is a version
+    /// of the catalog in which that move is finished. Otherwise it is 0.
     Unsealed { key: PartitionKey, left_by: u64 },
-    /// In the target: the partition with this key is a copy that takes excerpts.
+    /// In the target: the partition with this key is a copy that receives batches from the source.
     Copying(PartitionKey),
-    /// In the target: the next part of a copy's image, in an entry of this term. With the last
-    /// part, the target adopts the copy.
+    /// In the target: the next chunk of a copy's state snapshot, with the term of its entry. With
+    /// the last chunk, the target adopts the copy.
     Image(PartitionKey, Term, ImagePart),
     /// In the target: the partition with this key was deleted.
     Forgotten(PartitionKey),
-    /// In either group: the values under this key have a deadline (`max.compaction.lag.ms`).
+    /// In either group: the partition with this key has a compaction deadline
+    /// (`max.compaction.lag.ms`), by which replaced values must be gone from the disk.
     HasDeadline(PartitionKey),
-    /// In either group: that key was deleted, and its values may lie in the journal before this
-    /// position. No compaction will reach them, so each member erases them now.
+    /// In either group: a partition with a compaction deadline was deleted, and its values may lie
+    /// in the journal before this position. No compaction will reach them, so each replica erases
+    /// them now.
     Erase(PartitionKey, Position),
     /// In the target: the source has tiered and compacted the copy's records this far.
     SourceEnds(PartitionKey, SourceEnds),

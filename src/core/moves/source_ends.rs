@@ -4,14 +4,16 @@
 use hutong_protocol::model::codec::{DecodeError, Reader};
 use hutong_protocol::model::position::Offset;
 
-/// Two offsets of a moving partition. Each is 0 if it asks nothing of the target.
+/// How far the source has tiered and compacted a moving partition. An offset of 0 means that the
+/// target has nothing to catch up on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SourceEnds {
     /// The source has had the records before this offset in the bucket. So the target uploads them,
     /// even if the topic's uploads are off.
     pub packed: Offset,
-    /// Before this offset, the copy may have values with a deadline that the source has removed
-    /// since. So no replica of the target serves these records until it has compacted them.
+    /// Before this offset, the copy may have values that the source has since compacted away to
+    /// meet `max.compaction.lag.ms`. So no replica of the target serves these records until it has
+    /// compacted them.
     pub compacted: Offset,
 }
 
@@ -21,7 +23,8 @@ impl SourceEnds {
         self == SourceEnds::default()
     }
 
-    /// The higher value of each offset. Offers may come late, and neither offset may fall.
+    /// The higher value of each offset. The source's messages may arrive out of order, and neither
+    /// offset may fall.
     pub(crate) fn merged(self, other: SourceEnds) -> SourceEnds {
         SourceEnds {
             packed: self.packed.max(other.packed),

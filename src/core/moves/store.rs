@@ -1,4 +1,4 @@
-//! The seals and the copies of one Raft group after all applied records.
+//! The replicated state of moves in one Raft group: its fenced partitions and its copies.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use hutong_protocol::model::codec::{DecodeError, Reader, put_list, put_option, r
 use hutong_protocol::model::ids::PartitionKey;
 use hutong_protocol::model::position::{Position, Term};
 
-/// Closes a partition for one attempt to hand it over to its copy.
+/// A fence. It closes a partition to clients during one attempt to hand it over to its copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Seal {
     pub copy: PartitionKey,
@@ -20,11 +20,12 @@ pub struct Seal {
 /// A partition that comes from another group, or has come from one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Arrival {
-    /// The copy takes excerpts. Its open transactions are the source's business, and get no markers
-    /// here. `draft` has the parts of an image that have come so far, as one part.
+    /// The copy still receives batches. The source ends its open transactions, so the target writes
+    /// no markers for them. `draft` joins the chunks of the state snapshot that have arrived.
     Copying { draft: Option<ImagePart> },
-    /// The copy is whole. It is the partition if the catalog finishes this attempt. If it has
-    /// `inherited` open transactions, it gets their markers here, and so fits no later attempt.
+    /// The copy is complete. It becomes the partition if the catalog finishes this attempt.
+    /// `inherited` counts the transactions that were open in it. The target writes their markers
+    /// itself, so a copy that has any can't be used for a later attempt.
     Adopted { attempt: u32, term: Term, epochs: Epochs, inherited: u32 },
 }
 
@@ -32,19 +33,20 @@ pub enum Arrival {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Store {
     seals: BTreeMap<PartitionKey, Seal>,
-    /// A version of the catalog that knows of all partitions which have left and lost their seals.
-    /// An older catalog would bring them back, so a replica with one serves no partition.
+    /// A catalog version that has the moves of all partitions which have left this Raft group, and
+    /// whose fences are lifted. An older catalog still places them here, so a replica with an older
+    /// catalog serves no partition.
     left_by: u64,
     arrivals: BTreeMap<PartitionKey, Arrival>,
-    /// The sealed partitions and the copies whose values have a deadline. Once such a key is
-    /// deleted, it has the position before which the journal must be erased.
+    /// The fenced partitions and the copies that have a compaction deadline. Once such a partition
+    /// is deleted, its value is the position before which the journal must be erased.
     deadlines: BTreeMap<PartitionKey, Option<Position>>,
-    /// How far their sources had tiered and compacted the arrivals, if they had at all.
+    /// For each partition in `arrivals`: how far its source had tiered and compacted it, if at all.
     source_ends: BTreeMap<PartitionKey, SourceEnds>,
 }
 
 impl Store {
-    /// The sealed partitions with their seals.
+    /// The partitions that are fenced for a move, with their fences.
     #[inline]
     pub fn seals(&self) -> &BTreeMap<PartitionKey, Seal> {
         &self.seals
@@ -55,29 +57,30 @@ impl Store {
         &self.arrivals
     }
 
-    /// The keys whose values must leave this group's files when the key is deleted. Those that are
-    /// deleted have the position before which the journal may have their values.
+    /// The partitions whose values must be erased from this group's files when they are deleted. A
+    /// deleted partition comes with the position before which the journal may have its values.
     pub fn deadlines(&self) -> &BTreeMap<PartitionKey, Option<Position>> {
         &self.deadlines
     }
 
-    /// How far its source had tiered and compacted a partition that comes or has come from there.
+    /// How far the source of a move had tiered and compacted this partition.
     #[inline]
     pub fn source_ends(&self, key: PartitionKey) -> SourceEnds {
         self.source_ends.get(&key).copied().unwrap_or_default()
     }
 
-    /// The arrivals whose `source_ends` aren't empty.
+    /// The partitions in `arrivals` whose `source_ends` aren't empty.
     pub(crate) fn with_source_ends(&self) -> impl Iterator<Item = PartitionKey> {
         self.source_ends.keys().copied()
     }
 
-    /// The deleted keys that had a deadline, each behind the position up to which it is erased.
+    /// The deleted partitions that had a compaction deadline. Each comes with the journal position
+    /// up to which its values are erased.
     pub(crate) fn erased(&self) -> impl Iterator<Item = (Position, PartitionKey)> {
         self.deadlines.iter().filter_map(|(key, until)| Some(((*until)?, *key)))
     }
 
-    /// Whether a catalog of this version may still have partitions here that have left.
+    /// Whether a catalog of this version may still place partitions here that have moved away.
     #[inline]
     pub fn is_ahead_of(&self, catalog_version: u64) -> bool {
         catalog_version < self.left_by
@@ -88,7 +91,7 @@ impl Store {
         matches!(self.arrivals.get(&key), Some(Arrival::Copying { .. }))
     }
 
-    /// The parts of a copy's image that have come so far, as one part.
+    /// The chunks of a copy's state snapshot that have arrived so far, joined into one.
     pub fn draft(&self, key: PartitionKey) -> Option<&ImagePart> {
         match self.arrivals.get(&key)? {
             Arrival::Copying { draft } => draft.as_ref(),
@@ -96,10 +99,10 @@ impl Store {
         }
     }
 
-    /// Applies a record. If it adopts a copy, returns the copy's key and its image.
+    /// Applies a record. If it adopts a copy, returns the copy's key and its state snapshot.
     ///
     /// # Errors
-    /// If the parts of an image don't fit together.
+    /// If the chunks of a snapshot don't fit together.
     pub fn apply(&mut self, record: Record) -> Result<Option<(PartitionKey, Image)>, DecodeError> {
         match record {
             Record::Sealed(key, seal) => _ = self.seals.insert(key, seal),
@@ -122,7 +125,8 @@ impl Store {
         Ok(None)
     }
 
-    /// No member knows when all others have erased a key. So the newest `MOVES_MAX` keys stay.
+    /// Notes that a deleted partition's values must be erased. No replica knows when all others
+    /// have done so. So the store keeps the newest `MOVES_MAX` such notes, and drops the oldest.
     fn erase(&mut self, key: PartitionKey, until: Position) {
         self.deadlines.insert(key, Some(until));
         let oldest = self.erased().min().filter(|_| self.erased().count() > MOVES_MAX);
@@ -156,8 +160,8 @@ impl Store {
         Ok(Some(image))
     }
 
-    /// Fits the store to a catalog that has abandoned its moves, and may have lost commands.
-    /// `exists` tells its partitions.
+    /// Drops all fences and unfinished copies, to match a catalog that has abandoned its moves and
+    /// may have lost commands. `exists` says whether that catalog has a partition.
     pub(crate) fn abandon(&mut self, exists: impl Fn(PartitionKey) -> bool) {
         self.seals.clear();
         self.left_by = 0;
@@ -168,7 +172,7 @@ impl Store {
 }
 
 impl ImagePart {
-    /// Whether `next` goes on where these first bytes of an image end.
+    /// Whether `next` continues the same snapshot, right after the bytes in `self`.
     pub(crate) fn is_followed_by(&self, next: &ImagePart) -> bool {
         (self.attempt, self.sum, self.bytes.len() as u64) == (next.attempt, next.sum, next.at)
     }
@@ -236,7 +240,7 @@ impl crate::replicated::Store for Store {
             out.extend(key.0.to_le_bytes());
             put_option(out, *until, |out, until| out.extend(until.0.to_le_bytes()));
         });
-        // Below level 6 this list is empty, and the section ends before it.
+        // Below feature level 6 this list is empty, and the section ends before it.
         if !self.source_ends.is_empty() {
             put_list(out, &self.source_ends, |out, (key, ends)| {
                 out.extend(key.0.to_le_bytes());

@@ -1,12 +1,13 @@
-//! The shape of all state that a Raft group keeps beside its records, such as consumer groups and
-//! transactions.
+//! The replicated state machine pattern, for all state that a Raft group keeps beside its
+//! partitions' records, such as consumer groups and transactions.
 //!
-//! Every replica has a [`Store`], which only applied records change. The group's leader begins with
-//! what the store has, and works ahead of it. Its decisions go into an [`Outbox`], which hands out
-//! numbered batches for the journal. An answer that depends on a record waits there until the
-//! record is applied. The leader and its outbox live for one term.
+//! Every replica has a [`Store`], which only applied records change. The Raft group's leader starts
+//! from the store, and keeps a working state that also has its decisions that aren't applied yet.
+//! It puts these decisions into an [`Outbox`], which hands out numbered batches for the journal. An
+//! answer that depends on a record waits in the outbox until the record is applied. The working
+//! state and the outbox live for one term.
 //!
-//! - `outbox`: the batches of a leader, and what waits for them
+//! - `outbox`: the batches of a leader, and the answers and steps that wait for them
 //!
 //! `shard/log/states` lists the kinds of state, and `shard/clients/waitlist` keeps the requests
 //! that wait for a leader.
@@ -17,7 +18,7 @@ mod outbox;
 
 pub use outbox::{Batch, Outbox, Then};
 
-/// A request that waits for an answer. The shard chooses the number, and never uses one twice.
+/// The id of a request that waits for an answer. The shard chooses it, and never uses one twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Caller(pub u64);
 

@@ -5,18 +5,19 @@ use std::collections::VecDeque;
 use super::Caller;
 use hutong_protocol::limits::ENTRY_BYTES_TARGET;
 
-/// Records that go into one entry.
+/// Records of a state machine that go into one journal entry. This is not a Kafka record batch.
 #[derive(Clone, Debug, Default)]
 pub struct Batch {
-    /// The leader's number for it, counted from 1. It is 0 in an entry that was read back.
+    /// The leader numbers its batches from 1. A batch that was read from a journal has 0.
     pub number: u64,
     pub records: Vec<u8>,
-    /// The most bytes that the leader adds to partitions in the same entry, such as markers.
+    /// An upper bound on the bytes that the leader adds to partitions in the same entry, such as
+    /// transaction markers.
     pub partition_bytes: usize,
 }
 
 impl Batch {
-    /// The most bytes that it takes in an entry.
+    /// An upper bound on the bytes that the batch takes in a journal entry.
     pub(crate) fn bytes(&self) -> usize {
         self.records.len() + self.partition_bytes
     }
@@ -27,21 +28,23 @@ impl Batch {
 pub enum Then<Answer, Step> {
     Nothing,
     Answer(Caller, Answer),
-    /// The leader goes on with this.
+    /// A follow-up action, which `next_step` returns to the leader.
     Step(Step),
 }
 
-/// The decisions of one leader. `Own` holds those that only its kind of state has.
+/// The records that one leader has decided to append, and the answers and steps that wait for them.
+/// `Own` holds further output that only one kind of state machine has, such as messages.
 #[derive(Debug)]
 pub struct Outbox<Answer, Step, Own = ()> {
     pub own: Own,
     answers: Vec<(Caller, Answer)>,
-    /// The batches that weren't taken yet. Records go into the last one.
+    /// The batches that `take_batch` hasn't returned yet. New records go into the last one.
     open: VecDeque<Batch>,
-    /// The sizes of the batches that were taken but aren't applied yet, and their sum.
+    /// The sizes of the batches that `take_batch` has returned but that aren't applied yet.
+    /// `taken_bytes` is their sum.
     taken: VecDeque<usize>,
     taken_bytes: usize,
-    /// The numbers of the newest batch, and of the last one that was applied.
+    /// The number of the newest batch. `applied` is that of the last batch that was applied.
     newest: u64,
     applied: u64,
     waiting: VecDeque<(u64, Then<Answer, Step>)>,
@@ -72,7 +75,7 @@ impl<Answer, Step, Own> Outbox<Answer, Step, Own> {
         self.answers.push((caller, answer));
     }
 
-    /// The batch that has room for more records.
+    /// The batch to add records to. Starts a new batch if there is none, or if the last is full.
     pub(crate) fn batch(&mut self) -> &mut Batch {
         if self.open.back().is_none_or(|last| last.bytes() >= ENTRY_BYTES_TARGET) {
             self.newest += 1;
@@ -81,8 +84,9 @@ impl<Answer, Step, Own> Outbox<Answer, Step, Own> {
         self.open.back_mut().expect("it was just ensured")
     }
 
-    /// Lets something wait for all records so far, and for a batch that isn't appended yet, even an
-    /// empty one. A deposed leader can't commit that, so its outdated state misleads nobody.
+    /// Delays an answer or a step until all records so far are applied. It always waits for a batch
+    /// that isn't appended yet, if necessary an empty one. A deposed leader can't commit that
+    /// batch, so it never answers from outdated state.
     pub(crate) fn then(&mut self, then: Then<Answer, Step>) {
         if self.open.is_empty() {
             self.batch();
@@ -92,7 +96,8 @@ impl<Answer, Step, Own> Outbox<Answer, Step, Own> {
         }
     }
 
-    /// Gives an answer once all records so far are applied. It needs no batch of its own.
+    /// Gives an answer once all records so far are applied. Unlike `then`, this adds no empty
+    /// batch.
     pub(crate) fn answer_after_last(&mut self, caller: Caller, answer: Answer) {
         match self.is_drained() {
             true => self.answer(caller, answer),
@@ -113,8 +118,8 @@ impl<Answer, Step, Own> Outbox<Answer, Step, Own> {
         Some(batch)
     }
 
-    /// This batch and all earlier ones are applied. Gives the answers that have waited for them, up
-    /// to the next step, which it returns.
+    /// Notes that `batch` and all earlier batches are applied. Releases the answers that waited for
+    /// them, in order, until it reaches a waiting step. Returns that step.
     pub(crate) fn next_step(&mut self, batch: u64) -> Option<Step> {
         while self.applied < batch {
             self.applied += 1;
