@@ -1,9 +1,10 @@
-//! The parts for which a coordinator has admitted other groups, in version 1 of the protocol.
+//! Tracks which other Raft groups a coordinator has admitted for which partitions and offsets
+//! (*parts*), in transaction version 1.
 //!
-//! Such a group takes the producer's records for these parts until it hears the outcome, and
-//! nothing in a record tells one transaction from the next. So the next transaction may add a part
-//! only after that. The coordinator's catalog can't name all these groups: a partition may have
-//! moved without its knowledge, or may be about to move back.
+//! An admitted group accepts the producer's records for these parts until it hears the outcome, and
+//! a record doesn't say which transaction it belongs to. So the next transaction may add a part
+//! only after those groups have confirmed the outcome. The coordinator's catalog can't name all
+//! these groups: a partition may have moved without its knowledge, or may be about to move back.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +20,8 @@ pub(super) struct Admissions(BTreeMap<(RaftGroupId, u64), Admission>);
 #[derive(Debug, Default)]
 struct Admission {
     parts: BTreeSet<Part>,
-    /// When this leader took the transaction over from another one, whose admissions it lacks.
+    /// When this leader took over the transaction from an earlier leader. Admissions aren't
+    /// recorded, so it doesn't know for which parts the earlier leader has admitted the group.
     taken_over_at: Option<Time>,
 }
 
@@ -29,18 +31,19 @@ impl Admissions {
         self.0.entry((group, number)).or_default().parts.extend(parts);
     }
 
-    /// Notes that an earlier leader may have admitted a group for any parts.
+    /// Notes that an earlier leader may have admitted a Raft group for any partitions or offsets.
     pub fn take_over(&mut self, group: RaftGroupId, number: u64, now: Time) {
         self.0.entry((group, number)).or_default().taken_over_at = Some(now);
     }
 
-    /// A group needs the outcome of a transaction no more.
+    /// Forgets an admission, once the Raft group no longer needs the transaction's outcome.
     pub fn forget(&mut self, group: RaftGroupId, number: u64) {
         self.0.remove(&(group, number));
     }
 
-    /// The groups that may be admitted for any of these parts, beside those that the catalog names.
-    /// None of the parts had ever moved by the time `unmoved_at`.
+    /// The Raft groups that may still be admitted for any of these parts, beside those that the
+    /// catalog names. `unmoved_at` is a time by which none of the parts had ever moved. An earlier
+    /// leader's unknown admissions count unless this leader had taken over by that time.
     pub fn groups_of(
         &self,
         parts: &[Part],

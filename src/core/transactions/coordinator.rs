@@ -19,7 +19,8 @@ use hutong_protocol::model::ids::{ConnectionId, RaftGroupId};
 use hutong_protocol::model::position::Term;
 use hutong_protocol::model::time::{Now, Time, Wallclock};
 
-/// Clients get no higher epoch, even if no producer id is at hand. The rest is for forced aborts.
+/// The highest epoch that a client gets, even if no new producer id is available. The epochs above
+/// it are reserved for aborts that the coordinator forces.
 const EPOCH_LAST: i16 = i16::MAX - 8;
 
 /// A transactional id, with the decisions that aren't applied yet.
@@ -31,13 +32,13 @@ pub(super) struct LiveId {
     pub admissions: Admissions,
     pub clock: Clock,
     pub waiters: Vec<Waiter>,
-    /// The batch with its last record.
+    /// The number of the outbox batch that has this id's last record.
     pub recorded: u64,
-    /// Whether a confirmation has come since that record.
+    /// Whether the state has changed since the last record, for example by a confirmed outcome.
     pub has_news: bool,
-    /// The new instance that waits to be told the present epoch.
+    /// The InitProducerId request of a new producer instance, while it waits for the present epoch.
     heir: Option<Caller>,
-    /// The newest connection over which a request of version 1 came.
+    /// The newest connection over which a request of transaction version 1 came.
     connection: Option<ConnectionId>,
 }
 
@@ -49,7 +50,7 @@ pub struct EndRequest<'a> {
     pub connection: ConnectionId,
     pub commit: bool,
     pub protocol: Protocol,
-    /// When the transaction began that an operator means. No other one is ended.
+    /// Set by an operator: only end the transaction that began at this time.
     pub began: Option<Wallclock>,
 }
 
@@ -60,7 +61,8 @@ pub(super) enum End {
         commit: bool,
         protocol: Protocol,
     },
-    /// By InitProducerId, from the same instance or from a new one.
+    /// InitProducerId aborts it. `is_same` is false if a new producer instance has sent the
+    /// request.
     Init {
         is_same: bool,
     },
@@ -105,7 +107,8 @@ impl LiveId {
         }
     }
 
-    /// Drops the outcomes that need not be sent any more, and answers who has waited for them.
+    /// Drops the outcomes that need not be sent any more, and answers the requests that waited for
+    /// them.
     pub(super) fn drop_outcomes(
         &mut self,
         outbox: &mut Outbox,
@@ -197,7 +200,8 @@ impl Leader {
         live.state.timeout_ms = timeout_ms;
         live.connection = None;
         match live.heir.filter(|_| named.is_none()) {
-            // Nobody knows the present epoch yet. So attempts that fail don't use up epochs.
+            // An earlier InitProducerId still waits, so no client knows the present epoch. Give
+            // that epoch to this request instead, so that retries don't use up epochs.
             Some(earlier) => {
                 self.outbox.answer(earlier, Answer::Refused(Fault::Busy));
                 live.record(&mut self.outbox);
@@ -209,16 +213,18 @@ impl Leader {
         Ok(())
     }
 
-    /// Whether a request of version 1 comes over a connection that its client has given up. Such a
-    /// request may be meant for an earlier transaction, and nothing in it tells (KAFKA-17754).
+    /// Whether a request of transaction version 1 comes over an older connection than the one that
+    /// its client last used. Such a request may be meant for an earlier transaction, and has no
+    /// field that would show it (KAFKA-17754).
     pub fn is_late(&self, id: &str, producer: Producer, connection: ConnectionId) -> bool {
         let live = self.ids.get(id).filter(|live| live.state.producer == producer);
         live.is_some_and(|live| live.connection > Some(connection))
     }
 
-    /// Handles AddPartitionsToTxn and AddOffsetsToTxn. The answer waits until `groups` know the
-    /// last outcome. Before that they would take new records for those of the last transaction.
-    /// So would other groups that have had the parts, none of which had moved by `unmoved_at`.
+    /// Handles AddPartitionsToTxn and AddOffsetsToTxn. The answer waits until `groups` have
+    /// confirmed the outcome of the previous transaction. Until then they would count new records
+    /// as part of that transaction. It also waits for Raft groups that held the partitions before a
+    /// move. `unmoved_at` is a time by which none of the partitions had ever moved.
     pub fn add(
         &mut self,
         caller: Caller,
@@ -252,7 +258,7 @@ impl Leader {
         self.outbox.then(then.unwrap_or_else(|fault| Then::Answer(caller, Answer::Refused(fault))));
     }
 
-    /// Adds groups and parts to the open transaction, which may begin with that.
+    /// Adds participants and parts to the transaction, and opens it if necessary.
     fn join(
         &mut self,
         enrolment: &Enrolment<'_>,
@@ -295,7 +301,7 @@ impl Leader {
         Ok(live)
     }
 
-    /// Decides whether a producer may write to parts of a group.
+    /// Decides whether a producer may write to the requested partitions or offsets in `group`.
     pub(super) fn admit(
         &mut self,
         group: RaftGroupId,
@@ -309,7 +315,8 @@ impl Leader {
         live.state.check(enrolment.producer)?;
         let is_added = enrolment.parts.iter().all(|part| live.parts.contains(part));
         let is_known = live.state.groups.contains(&group);
-        // A partition may have moved to this group since the producer has added it.
+        // The Raft group isn't a participant yet. That is fine if the partition has moved to it
+        // since the producer added the partition.
         let has_moved = live.state.phase == Phase::Ongoing
             && matches!(enrolment.parts.first(), Some(Part::Partition(_)));
         let is_own = group == self.outbox.own.group;
@@ -340,7 +347,9 @@ impl Leader {
         self.join(&enrolment, &[group], now).map(drop)
     }
 
-    /// Tells a group whether it was admitted to an id's open transaction.
+    /// Tells a Raft group whether it was admitted to an id's open transaction. The message goes out
+    /// at once only if the asker has proof of this leader's term, and the id's last record is
+    /// applied. Otherwise it waits for the next commit.
     pub(super) fn tell_admission(
         &mut self,
         from: RaftGroupId,
@@ -364,9 +373,10 @@ impl Leader {
         }
     }
 
-    /// Whether an EndTxn of version 1 would end a transaction, and is the first request about it
-    /// over a connection that is older than this leader. It may have waited there while its client
-    /// went on at another leader.
+    /// Whether an EndTxn of transaction version 1 may be stale. That is so if it would end a
+    /// transaction, its connection is older than this leader, and the id's last request didn't use
+    /// that connection. It may have waited in the socket while its client went on at another
+    /// leader.
     pub fn doubts(&self, id: &str, producer: Producer, connection: ConnectionId) -> bool {
         Some(connection) <= self.older_connections
             && self.is_open(id, producer)
@@ -397,11 +407,12 @@ impl Leader {
             if protocol == Protocol::V1 {
                 live.connection = Some(connection);
             } else if live.state.has_committed_in_epoch() && live.connection != Some(connection) {
-                // A tool has come too late. Only a producer that has just changed to version 2
-                // aborts nothing here, and it does that over its own connection.
+                // A tool wants to abort a transaction that has committed meanwhile. The only valid
+                // abort without an open transaction here is that of a producer which has just
+                // changed to version 2, and that one comes over the producer's own connection.
                 return Err(Fault::WrongState);
             }
-            // A client that still uses the connection asks again.
+            // Refuse a request that may be stale. A client that still uses the connection retries.
             if may_be_late { Err(Fault::Unproven) } else { Ok(verdict) }
         });
         if verdict == Ok(Novelty::New) {
@@ -482,8 +493,9 @@ impl Leader {
         } else if !state
             .is_some_and(|state| state.owed_to(from).any(|outcome| outcome.number == number))
         {
-            // Either the participant has ended it since, or the two journals were restored from
-            // different moments. Then it would stay open for ever.
+            // The transaction is neither open nor owed to this participant. Either the participant
+            // has ended it meanwhile, or the two journals were restored from different moments. In
+            // the second case it would stay open for ever, so send an outcome.
             let commit = last.is_some_and(|state| state.phase == Phase::Committed);
             self.outbox.then_send(from, id, producer, Message::Outcome { number, commit });
         }

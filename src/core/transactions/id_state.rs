@@ -8,8 +8,8 @@ use hutong_protocol::model::time::Wallclock;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IdState {
     pub producer: Producer,
-    /// The producer before the last rise of the epoch, if its client may not know of the rise. It
-    /// is forgotten when the next transaction begins.
+    /// The producer id and epoch before the last epoch bump, and the bump's cause, if the client
+    /// may not know of the bump. It is forgotten when the next transaction begins.
     pub former: Option<(Producer, Rise)>,
     pub timeout_ms: u32,
     /// The number of the open transaction, or of the last one.
@@ -17,7 +17,7 @@ pub struct IdState {
     pub phase: Phase,
     /// When the phase began.
     pub since: Wallclock,
-    /// Whether a new leader has extended the open transaction's time. That happens only once.
+    /// Whether a new leader has extended the open transaction's time-out. That happens only once.
     pub is_extended: bool,
     /// The participants of the open transaction.
     pub groups: Vec<RaftGroupId>,
@@ -25,7 +25,8 @@ pub struct IdState {
     pub unconfirmed: Vec<(RaftGroupId, Outcome)>,
 }
 
-/// Where an id stands. A decided transaction is complete, so Kafka's "Prepare" states don't exist.
+/// The phase of an id's transaction. Clients see a transaction as complete once it is decided, so
+/// Kafka's "Prepare" states don't exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
     Empty = 0,
@@ -37,7 +38,7 @@ pub enum Phase {
 /// Why the epoch rose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rise {
-    /// The producer asked for it.
+    /// The producer asked for a new epoch with InitProducerId.
     Init = 0,
     /// The producer ended a transaction.
     End = 1,
@@ -82,8 +83,8 @@ impl IdState {
         }
     }
 
-    /// Judges InitProducerId. The epoch is compared in every phase, so that a fenced instance
-    /// can't abort the transaction of its successor.
+    /// Checks InitProducerId, and tells a new request from a retry. The epoch is compared in every
+    /// phase, so that a fenced instance can't abort the transaction of its successor.
     pub(super) fn judge_init(&self, named: Option<Producer>) -> Result<Novelty, Fault> {
         match named {
             Some(named) if self.rise_from(named).is_some() => Ok(Novelty::Repeated),
@@ -92,7 +93,7 @@ impl IdState {
         }
     }
 
-    /// Judges EndTxn.
+    /// Checks EndTxn, and tells a new request from a retry.
     pub(super) fn judge_end(
         &self,
         named: Producer,
@@ -111,7 +112,8 @@ impl IdState {
             _ if self.phase == Phase::Ongoing => Ok(Novelty::New),
             Protocol::V1 => repeated,
             Protocol::V2 if commit => Err(Fault::WrongState),
-            // The client can't know whether a batch of it is still on its way.
+            // An abort is valid even without an open transaction, since the client can't know
+            // whether one of its batches is still on the way. The new epoch fences that batch.
             Protocol::V2 => Ok(Novelty::New),
         }
     }

@@ -16,19 +16,21 @@ use hutong_protocol::model::ids::{ConnectionId, PartitionKey, RaftGroupId};
 use hutong_protocol::model::position::Term;
 use hutong_protocol::model::time::{Now, Time, Wallclock};
 
-/// A transaction hangs if it is open in a group this long after its time-out.
+/// The metrics count a transaction as hanging if it is still open in a Raft group this long after
+/// its time-out.
 const HANGS_AFTER_MS: i64 = 10_000;
 
 /// The state that only the leader has. It lives for one term.
 #[derive(Debug)]
 pub struct Leader {
     pub(super) ids: BTreeMap<Rc<str>, LiveId>,
-    /// How many parts all ids have added.
+    /// How many partitions and offset stores the open transactions of all ids have added.
     pub(super) parts: usize,
     pub(super) participant: Participant,
     pub(super) outbox: Outbox,
     pub(super) timers: Timers,
-    /// The newest connection that was open while another node may have led.
+    /// The newest connection that was open while another node may have led. Requests over it, or
+    /// over older connections, may be stale.
     pub(super) older_connections: Option<ConnectionId>,
 }
 
@@ -42,7 +44,7 @@ pub struct Context<'a> {
     pub confirmed_at: Option<Time>,
     /// A producer with this epoch gets a new producer id in place of the next epoch.
     pub epoch_max: i16,
-    /// Takes an unused producer id, if one is at hand.
+    /// Takes an unused producer id, if one is available.
     pub producer_id: &'a mut dyn FnMut() -> Option<i64>,
     /// Whether the disk is too full to begin transactions.
     pub is_disk_full: bool,
@@ -55,7 +57,7 @@ pub struct Context<'a> {
 pub struct Numbers {
     /// The ids whose coordinator the group is.
     pub ids: u64,
-    /// How many transactions of the coordinator's ids are open.
+    /// How many transactions of this coordinator's ids are open.
     pub open: u64,
     pub oldest_open_ms: u64,
     /// The transactions of any coordinator that are open in this group well after their time-out.
@@ -65,7 +67,7 @@ pub struct Numbers {
     /// The aborted transactions that the group's partitions list for consumers.
     pub aborted_kept: u64,
     pub committed: u64,
-    /// This includes those that have timed out.
+    /// The aborted transactions, including those that have timed out.
     pub aborted: u64,
     pub timed_out: u64,
 }
@@ -98,7 +100,7 @@ impl Leader {
         leader
     }
 
-    /// The term in which it leads.
+    /// The Raft term for which this leader was made.
     pub fn term(&self) -> Term {
         self.outbox.own.term
     }
@@ -165,7 +167,8 @@ impl Leader {
         Some((batch, endings.drain(..count).map(|(_, ending)| ending).collect()))
     }
 
-    /// This batch and all earlier ones were applied. Their transactions are added to `counted`.
+    /// Runs the steps that waited for `batch` and all earlier batches, which are now applied. Adds
+    /// the transactions that these batches have ended to `counted`.
     pub fn applied(&mut self, batch: u64, counted: &mut Numbers) {
         while let Some(step) = self.outbox.next_step(batch) {
             match step {
@@ -194,7 +197,8 @@ impl Leader {
         std::mem::take(&mut self.outbox.own.messages)
     }
 
-    /// Adds the gauges to the counters. Only the partitions know `aborted_kept`.
+    /// Returns the counters in `counted` together with the present gauges. `aborted_kept` stays as
+    /// it is, since only the partitions know it.
     pub fn numbers(&self, store: &Store, counted: Numbers, now: Wallclock) -> Numbers {
         let states = || self.ids.values().map(|live| &live.state);
         let open = || states().filter(|state| state.phase == Phase::Ongoing);

@@ -20,7 +20,7 @@ pub struct Envelope {
     pub message: Message,
 }
 
-/// A producer's wish to write to parts of one group.
+/// A producer's request to write to partitions or offsets of one Raft group in its transaction.
 #[derive(Clone, Debug)]
 pub struct Enrolment<'a> {
     pub id: &'a str,
@@ -29,7 +29,8 @@ pub struct Enrolment<'a> {
     pub parts: &'a [Part],
 }
 
-/// The request for which a question was asked. Callers are only unique within a leader's term.
+/// Identifies the participant's request that a coordinator's reply is for. It includes the term,
+/// since a `Caller` is only unique within one leader's term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Asker {
     pub term: Term,
@@ -39,8 +40,8 @@ pub struct Asker {
 /// A message from one group's leader to another's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
-    /// To the coordinator: may the producer write here? `proven` is a term in which the coordinator
-    /// is known to have led since the sender does, or 0.
+    /// To the coordinator: may the producer write to the sender's Raft group? `proven` is a term in
+    /// which the coordinator is known to have led after the sender became leader, or 0.
     Enrol { caller: Caller, proven: Term, protocol: Protocol, parts: Vec<Part> },
     /// To the coordinator: a partition with records of this open transaction is moving here, so the
     /// outcome must come here, too. It is answered like `Enrol`, and begins no transaction.
@@ -53,13 +54,13 @@ pub enum Message {
     Refuse { asker: Asker, fault: Fault },
     /// To a participant: the transaction has ended.
     Outcome { number: u64, commit: bool },
-    /// To the coordinator: that outcome is durable here.
+    /// To the coordinator: the outcome of this transaction is durable in the sender's Raft group.
     Confirm { number: u64 },
     /// To the coordinator: this transaction is still open here. An operator may want to `abort` it.
     Remind { number: u64, abort: bool },
     /// To a participant: in which partitions does the open transaction have records?
     Describe { caller: Caller },
-    /// The answer to that.
+    /// To the coordinator: the answer to `Describe`.
     Partitions { asker: Asker, keys: Vec<PartitionKey> },
 }
 

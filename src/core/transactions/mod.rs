@@ -1,12 +1,16 @@
-//! Transactions: who decides their end, and how all groups learn it.
+//! Kafka's transactions, as a two-phase commit across Raft groups.
 //!
-//! A transactional id belongs to one Raft group, its *coordinator*. A group that has records or
-//! offsets of a transaction is a *participant*. The coordinator records each participant before
-//! that accepts any data. The end is one record at the coordinator, and then one record with
-//! markers at each participant.
+//! A transactional id belongs to one Raft group, its *coordinator*. A Raft group that has records
+//! or offsets of a transaction is a *participant*. A *part* is what a transaction writes to: a
+//! partition, or the consumer offsets that one Raft group stores. The coordinator records each
+//! participant before the participant accepts any data: it *admits* the participant. Participants
+//! don't vote. The coordinator decides the *outcome* in one record, and each participant then
+//! appends one record with the markers.
 //!
-//! Transactions have the shape of [`crate::replicated`], with a [`Store`] and a [`Leader`]. The
-//! leader reports nothing before it is applied.
+//! "Version 1" and "version 2" mean Kafka's `transaction.version`. Version 2 is KIP-890.
+//!
+//! Transactions are a replicated state machine ([`crate::replicated`]), with a [`Store`] and a
+//! [`Leader`]. The leader reports no decision before it is applied.
 //!
 //! - `words`: the small types that all others share
 //! - `id_state`: the state of a transactional id, and Kafka's rules for its requests

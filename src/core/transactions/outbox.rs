@@ -27,7 +27,7 @@ pub struct Ending {
 #[derive(Debug)]
 pub(super) enum Step {
     Send(RaftGroupId, Envelope),
-    /// Go on waiting, for the participants of this id's earlier transactions.
+    /// Make the request wait until the participants have confirmed this id's earlier transactions.
     Await(Rc<str>, Waiter),
     /// Count a transaction for the metrics.
     Count {
@@ -36,7 +36,8 @@ pub(super) enum Step {
     },
 }
 
-/// A caller that is answered once `groups` have confirmed all transactions up to `number`.
+/// A request that is answered once `groups` have confirmed the outcomes of all transactions up to
+/// `number`.
 #[derive(Debug)]
 pub(super) struct Waiter {
     pub caller: Caller,
@@ -46,7 +47,7 @@ pub(super) struct Waiter {
     pub until: Time,
 }
 
-/// The leader as other groups know it, with its messages and markers.
+/// The sending side of a leader: its Raft group and term, and its pending messages and markers.
 #[derive(Debug)]
 pub(super) struct Sender {
     pub group: RaftGroupId,
@@ -64,8 +65,9 @@ impl Outbox {
         batch.number
     }
 
-    /// Ends a transaction in this group. The coordinator's `decision` goes into the same batch,
-    /// because nothing else remembers that the coordinator itself still lacks the markers.
+    /// Ends a transaction in this Raft group, and returns the number of the batch. If this group is
+    /// also the coordinator, its `decision` goes into the same batch as the markers. The two must
+    /// commit together, because a coordinator doesn't track outcomes that it owes to itself.
     pub(super) fn end(&mut self, decision: Option<&Record>, ending: Ending) -> u64 {
         let batch = self.batch();
         let Outcome { producer, commit, .. } = ending.outcome;
@@ -77,7 +79,7 @@ impl Outbox {
         number
     }
 
-    /// Whether more messages may wait for batches.
+    /// Whether the number of answers and messages that wait for batches is below its limit.
     pub(super) fn has_room(&self) -> bool {
         self.waiting() < TRANSACTION_ANSWERS_WAITING_MAX
     }
@@ -98,7 +100,7 @@ impl Outbox {
         self.own.messages.push((to, envelope));
     }
 
-    /// Sends a message once this leader has proven to lead.
+    /// Sends a message once the next batch is applied, which proves that this leader isn't deposed.
     pub(super) fn then_send(
         &mut self,
         to: RaftGroupId,

@@ -1,10 +1,13 @@
-//! A group's part in transactions: it asks the coordinator before it accepts data, and writes the
-//! markers.
+//! The participant's side of a transaction: a Raft group asks the coordinator before it accepts
+//! data, and writes the markers.
 //!
-//! A participant remembers nothing of a transaction that has ended. Two rules keep an outdated
-//! admission from opening it again. An admission only counts as the answer to a question that is
-//! still open, and that question notes each outcome that comes meanwhile. And it must come from a
-//! leader that knows all earlier outcomes: see [`CoordinatorTerm`].
+//! A participant remembers nothing of a transaction that has ended. Two rules keep a delayed
+//! `Admit` message from opening such a transaction again:
+//!
+//! - The message only counts as the answer to a `Question` that is still open. The question notes
+//!   each outcome that arrives meanwhile.
+//! - The message must come from a coordinator's leader that knows all earlier outcomes. See
+//!   [`CoordinatorTerm`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
@@ -28,16 +31,17 @@ use hutong_protocol::model::time::{Now, Time};
 /// How long after its time-out the coordinator is reminded of an open transaction, and then how
 /// often.
 const REMIND_MS: u32 = 5000;
-/// For how long a group repeats its wish to inherit a transaction. A move asks anew after that.
+/// How long the target of a move repeats an `Inherit` message. After that, the move asks again.
 const INHERIT_WAIT_MS: u32 = 1000;
 
-/// Says for which transaction a queued batch was accepted. That may end while the batch waits.
+/// Says for which transaction a queued batch was accepted. The transaction may end while the batch
+/// waits, and then the batch is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pass(NonZeroU32);
 
 impl Pass {
     fn of(number: u64) -> Pass {
-        // A batch doesn't wait for four billion transactions of its producer.
+        // Wrapping is safe: a batch doesn't wait for four billion transactions of its producer.
         Pass(NonZeroU32::MIN.saturating_add((number % u64::from(u32::MAX)) as u32))
     }
 }
@@ -45,28 +49,30 @@ impl Pass {
 #[derive(Debug, Default)]
 pub(super) struct Participant {
     open: BTreeMap<i64, Open>,
-    /// The sum of all `Open::written`.
+    /// The total number of partitions in all `Open::written`.
     written: usize,
     /// The producers and partitions whose batch with sequence 0 was refused for now.
     expected: BTreeSet<(i64, PartitionKey)>,
-    /// By producer id.
+    /// The unanswered messages to coordinators, by producer id and request.
     questions: BTreeMap<(i64, Caller), Question>,
     coordinators: BTreeMap<RaftGroupId, CoordinatorTerm>,
-    /// When questions are repeated next.
+    /// When `look` must next repeat the unanswered messages.
     pub next_look: Option<Time>,
 }
 
 #[derive(Debug)]
 struct Open {
     opened: Opened,
-    /// The parts that the coordinator has confirmed to be added, for version 1.
+    /// The partitions and offsets that the coordinator has confirmed as added, in transaction
+    /// version 1.
     added: BTreeSet<Part>,
-    /// The partitions that have records of it.
+    /// The partitions that have records of this transaction.
     written: BTreeSet<PartitionKey>,
-    /// Whether a request of version 2 has come, so that its sequence numbers begin at 0.
+    /// Whether the producer uses transaction version 2. Then each transaction has its own epoch,
+    /// and its sequence numbers begin at 0.
     has_own_epoch: bool,
     remind_at: Time,
-    /// When the coordinator has last admitted it in this leader's term.
+    /// When the coordinator last admitted the transaction, within this leader's term.
     admitted_at: Option<Time>,
 }
 
@@ -77,7 +83,7 @@ struct Question {
     id: Rc<str>,
     producer: Producer,
     message: Message,
-    /// The producer's last transaction that has ended since the question was asked.
+    /// The number of the producer's last transaction that has ended since the question was asked.
     ended: u64,
     until: Time,
 }
@@ -88,13 +94,13 @@ impl Question {
     }
 }
 
-/// The highest term in which a coordinator was heard. Its leaders of lower terms may lack
-/// decisions.
+/// The highest term seen from a coordinator. Its leaders of lower terms may lack decisions, so
+/// their admissions don't count.
 #[derive(Clone, Copy, Debug)]
 struct CoordinatorTerm {
     term: Term,
-    /// True once no earlier leader of this group can have seen a higher coordinator term. For that
-    /// the coordinator commits an entry before it answers the first question.
+    /// True once no earlier leader of this Raft group can have seen a higher coordinator term. To
+    /// prove this, the coordinator commits an entry before it answers the first question.
     is_proven: bool,
 }
 
@@ -144,7 +150,8 @@ impl Participant {
         let all = (id, Caller(0))..=(id, Caller(u64::MAX));
         let answered = self.questions.extract_if(all, |_, question| {
             question.ended = question.ended.max(outcome.number);
-            // A request of version 1 must not wait its way into the next transaction.
+            // Refuse a waiting request of version 1, or it could be admitted to the producer's next
+            // transaction.
             matches!(question.message, Message::Enrol { protocol: Protocol::V1, .. })
                 || question.message == awaited
         });
@@ -167,13 +174,13 @@ impl Participant {
         known
     }
 
-    /// The term in which a coordinator is known to have led since this leader does, or 0.
+    /// The term in which a coordinator is known to have led after this leader took over, or 0.
     fn proven_term(&self, coordinator: RaftGroupId) -> Term {
         let known = self.coordinators.get(&coordinator).filter(|known| known.is_proven);
         known.map_or(Term(0), |known| known.term)
     }
 
-    /// Whether this very transaction of another group is open here, too.
+    /// Whether a transaction that is open in another Raft group is open here, too.
     fn has_open(&self, other: &Opened) -> bool {
         let own = self.open.get(&other.producer.id).map(|open| &open.opened);
         own.is_some_and(|own| (own.producer, own.number) == (other.producer, other.number))
@@ -194,7 +201,8 @@ impl Participant {
 }
 
 impl Leader {
-    /// The number and the pass of the open transaction, if it may write to these parts.
+    /// The number of the producer's open transaction and a `Pass` for its batches, if the
+    /// transaction is already admitted to these partitions or offsets.
     pub fn admitted(&mut self, enrolment: &Enrolment<'_>) -> Option<(u64, Pass)> {
         let open = self.participant.open.get_mut(&enrolment.producer.id)?;
         if open.opened.producer != enrolment.producer || *open.opened.id != *enrolment.id {
@@ -206,9 +214,9 @@ impl Leader {
         enrolment.parts.iter().all(is_added).then(|| (number, Pass::of(number)))
     }
 
-    /// Asks the coordinator to admit a producer. Returns true if that is done already, as it can be
-    /// if this group is the coordinator. Otherwise the caller gets an answer, unless `until` comes
-    /// first.
+    /// Asks the coordinator to admit a producer. Returns true if the producer is admitted at once,
+    /// which can happen if this Raft group is the coordinator. Otherwise the caller gets an answer
+    /// later, unless `until` comes first.
     pub(crate) fn enrol(
         &mut self,
         caller: Caller,
@@ -227,7 +235,8 @@ impl Leader {
             self.ask(caller, question, now.time);
             return false;
         }
-        // The data follows the coordinator's record in the same journal, so it needn't wait for it.
+        // This group is the coordinator. The producer's data follows the coordinator's record in
+        // the same journal, so the data needn't wait until that record is committed.
         match self.admit(coordinator, enrolment, now) {
             Ok(live) => {
                 let (id, since) = (live.id.clone(), now.wallclock);
@@ -279,15 +288,15 @@ impl Leader {
         let Some(open) = self.participant.open.get(&producer_id) else { return };
         let Opened { id, coordinator, producer, number, .. } = open.opened.clone();
         if coordinator != self.outbox.own.group {
-            // Without a proven term, the coordinator commits an entry before it answers.
+            // Claim no proven term, so that the coordinator must commit an entry before it answers.
             let message = Message::Inherit { caller, proven: Term(0), number };
             let until = now.after_ms(INHERIT_WAIT_MS);
             self.ask(caller, Question { coordinator, id, producer, message, ended: 0, until }, now);
         }
     }
 
-    /// Takes on the markers of these transactions in an arriving partition. Does nothing and
-    /// returns false unless they are all open in this group.
+    /// Makes this Raft group write the markers of these transactions in a partition that is moving
+    /// here. Does nothing and returns false unless they are all open in this group.
     pub(crate) fn inherit_all(&mut self, all: &[Opened], key: PartitionKey) -> bool {
         let has_all = all.iter().all(|other| self.participant.has_open(other));
         for other in all.iter().filter(|_| has_all) {
@@ -307,8 +316,9 @@ impl Leader {
         let known = self.participant.open.get(&producer_id);
         let known = known.map(|open| (open.opened.producer, open.opened.number));
         if known != Some((opened.producer, opened.number)) {
-            // The coordinator has told all outcomes that it knows. So another open transaction is
-            // left from journals that were restored from different moments.
+            // The coordinator has sent all outcomes that it knows. So if the producer still has
+            // another transaction open here, the journals were restored from different moments.
+            // Abort that transaction.
             let orphan =
                 known.map(|(producer, number)| Outcome { producer, number, commit: false });
             if let Some(ending) = orphan.and_then(|orphan| self.participant.close(orphan, Term(0)))
@@ -427,8 +437,9 @@ impl Leader {
             && (open.has_own_epoch || self.participant.expected.contains(&(producer_id, key))))
     }
 
-    /// Notes that a batch with sequence 0 must be sent again. The partition doesn't know its
-    /// producer yet, so it would let the next batch overtake it.
+    /// Notes that a batch with sequence 0 was refused for now, and will be sent again. The
+    /// partition doesn't know the producer yet, so without this note it would accept the second
+    /// batch first.
     pub(crate) fn expect_first_batch(&mut self, producer_id: i64, key: PartitionKey) {
         let expected = &mut self.participant.expected;
         if expected.len() >= EXPECTED_BATCHES_MAX {

@@ -15,7 +15,8 @@ use hutong_protocol::model::time::Wallclock;
 pub enum Record {
     /// At the coordinator: the new state of an id.
     Id { id: Rc<str>, state: IdState },
-    /// At the coordinator: a client of version 1 has added parts to its open transaction.
+    /// At the coordinator: a client of transaction version 1 has added partitions or offsets to its
+    /// open transaction.
     Added { id: Rc<str>, parts: Vec<Part> },
     /// At the coordinator: an unused id is forgotten.
     Expired { id: Rc<str> },

@@ -1,8 +1,9 @@
 //! Transactions in journals that end at different moments, as those of a backup do.
 //!
-//! A coordinator that is behind its participants would give out epochs and numbers that they have
-//! seen. So every id gets a producer id that nobody has had, and no transaction stays open. The
-//! result is an ordinary state: coordinators that owe outcomes to their participants.
+//! A coordinator whose journal ends before those of its participants would reuse epochs and
+//! transaction numbers that they have seen. So every transactional id gets a new producer id, and
+//! no transaction stays open. The result is an ordinary state: coordinators that owe outcomes to
+//! their participants.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -19,12 +20,12 @@ use hutong_protocol::model::ids::RaftGroupId;
 pub struct KnownEnds(BTreeMap<(i64, u64), bool>);
 
 impl KnownEnds {
-    /// Notes the ends in a group's checkpoint.
+    /// Notes the transaction outcomes in a Raft group's checkpoint.
     pub(crate) fn note_store(&mut self, store: &Store) {
         store.ids().for_each(|(_, stored)| self.note_state(&stored.state));
     }
 
-    /// Notes the ends in a record that is about to be applied to `store`.
+    /// Notes the transaction outcomes in a record that is about to be applied to `store`.
     pub(crate) fn note_record(&mut self, record: &Record, store: &Store) {
         match record {
             Record::Id { state, .. } => self.note_state(state),
@@ -48,20 +49,20 @@ impl KnownEnds {
         }
     }
 
-    /// The last node of a cluster may have a decision that the others have replaced. Then its
-    /// journals disagree, and the abort counts.
+    /// Notes an outcome. When a cluster is recovered from its last node, that node may have a
+    /// decision that the other nodes had replaced. Then its journals disagree, and the abort wins.
     fn note(&mut self, producer_id: i64, number: u64, commit: bool) {
         *self.0.entry((producer_id, number)).or_insert(commit) &= commit;
     }
 
-    /// How an open transaction ends.
+    /// The outcome for an open transaction: an abort, unless a journal shows that it has committed.
     pub(crate) fn outcome_of(&self, &Opened { producer, number, .. }: &Opened) -> Outcome {
         Outcome { producer, number, commit: self.0.get(&(producer.id, number)) == Some(&true) }
     }
 }
 
-/// Fences all producers, and ends their open transactions. Only those that are known to have
-/// committed do so. `stores` has all groups, and `new_id` takes an unused producer id.
+/// Fences all producers, and ends their open transactions. A transaction is aborted unless it is
+/// known to have committed. `stores` has all groups, and `new_id` takes an unused producer id.
 ///
 /// # Errors
 /// The error of `new_id`.

@@ -20,7 +20,8 @@ pub struct Store {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredId {
     pub state: IdState,
-    /// The parts that a client of version 1 has added to the open transaction.
+    /// The partitions and offsets that a client of transaction version 1 has added to the open
+    /// transaction.
     pub parts: Vec<Part>,
 }
 
@@ -57,7 +58,7 @@ impl Store {
         self.ids.get(id)
     }
 
-    /// All such ids, sorted.
+    /// All transactional ids whose coordinator this group is, sorted.
     pub fn ids(&self) -> impl Iterator<Item = (&Rc<str>, &StoredId)> {
         self.ids.iter()
     }

@@ -108,7 +108,8 @@ fn receive(leader: &mut Leader, envelope: Envelope) {
     leader.receive(envelope, &mut context);
 }
 
-/// Whether a transaction is open after the messages that come before and after a question.
+/// Whether a participant opens a transaction, if it gets the messages `before` and `after` around
+/// its question to the coordinator.
 fn opens(before: &[Envelope], after: &[Envelope]) -> bool {
     let mut leader = new_leader();
     before.iter().for_each(|envelope| receive(&mut leader, envelope.clone()));

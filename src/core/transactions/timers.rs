@@ -1,8 +1,8 @@
 //! The timers of a coordinator. It aborts overdue transactions, repeats outcomes, and forgets
 //! unused ids.
 //!
-//! A leader measures with the clock that never jumps. Only a new leader asks the wall clock how
-//! much time is left.
+//! A leader measures with the monotonic clock. Only a new leader asks the wall clock how much time
+//! is left.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -22,15 +22,16 @@ pub(super) const REPEAT_MS: u32 = 250;
 /// The time that a new leader gives an overdue transaction. Its client couldn't end it without a
 /// leader, and the wall clock may be wrong.
 const EXTENSION_MS: i64 = 3000;
-/// A new leader keeps an unused id at least this long, for the same reasons.
+/// A new leader keeps an unused id at least this long. The id's client couldn't use it without a
+/// leader, and the wall clock may be wrong.
 const ID_EXTENSION_MS: i64 = 600_000;
 
 /// The timers of the transactional ids. An id's timer is never later than its earliest deadline,
-/// but may be earlier, so that a producer in steady work seldom moves it.
+/// but may be earlier, so that the timer of a busy producer seldom has to be moved.
 #[derive(Debug, Default)]
 pub(super) struct Timers {
     due: BTreeSet<(Time, Rc<str>)>,
-    /// The setting for which the timers are set.
+    /// The value of `transactional.id.expiration.ms` with which the timers were set.
     id_expiration_ms: i64,
 }
 
@@ -38,10 +39,10 @@ pub(super) struct Timers {
 #[derive(Debug)]
 pub(super) struct Clock {
     started: Time,
-    /// The time that had passed before this leader's term.
+    /// The time that the id had spent in its phase before this leader's term.
     earlier_ms: i64,
     timer: Time,
-    /// The number of the last outcome that was owed when the timer last ran.
+    /// The transaction number of the newest unconfirmed outcome when the timer last ran.
     owed_then: u64,
 }
 
@@ -88,7 +89,8 @@ impl Leader {
             live.admissions.take_over(group, number, now.time);
         }
         live.clock.owed_then = state.number;
-        // If the clock was set back, each new leader would otherwise give the whole time again.
+        // If the wall clock was set back, record the earlier start time. Otherwise each new leader
+        // would grant the whole time-out again.
         live.has_news = state.since > now.wallclock;
         state.since = state.since.min(now.wallclock);
         live.clock.earlier_ms = now.wallclock.0 - state.since.0;
@@ -106,7 +108,7 @@ impl Leader {
         first.into_iter().chain(self.participant.next_look).min()
     }
 
-    /// Does what is due.
+    /// Runs the timers that are due, up to a limit for each turn.
     pub fn expire(&mut self, context: &mut Context<'_>) {
         let now = context.now.time;
         if self.timers.id_expiration_ms != context.id_expiration_ms {
@@ -133,7 +135,8 @@ impl Leader {
         live.drop_outcomes(&mut self.outbox, |to, _| (context.is_given_up)(to));
         let (is_open, owes) = (live.state.phase == Phase::Ongoing, live.state.unconfirmed.len());
         let is_durable = self.outbox.is_applied(live.recorded);
-        // The timer may run just after a decision. An outcome that is on its way isn't repeated.
+        // The timer may run just after a decision. Only repeat an outcome that was already owed at
+        // the timer's last run, or is older than `REPEAT_MS`. A newer one is still on its way.
         let newest = live.state.unconfirmed.last().map_or(0, |(_, outcome)| outcome.number);
         let owed_then = std::mem::replace(&mut live.clock.owed_then, newest);
         let old = if live.clock.started.after_ms(REPEAT_MS) <= now { newest } else { owed_then };

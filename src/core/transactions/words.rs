@@ -27,7 +27,7 @@ pub enum Protocol {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Part {
     Partition(FirstKey),
-    /// The offsets of the consumer groups that this group stores.
+    /// The offsets of the consumer groups that this Raft group stores.
     Offsets(RaftGroupId),
 }
 
@@ -36,7 +36,8 @@ pub enum Part {
 pub struct Outcome {
     /// The producer id, and the epoch for the markers.
     pub producer: Producer,
-    /// Counts the transactions of an id, since epochs can repeat.
+    /// The transaction's number among those of its id. Epochs can't tell transactions apart, since
+    /// several may share one.
     pub number: u64,
     pub commit: bool,
 }
@@ -56,7 +57,8 @@ pub enum Fault {
     TooMany = 5,
     /// Earlier work isn't finished. The client should ask again.
     Busy = 6,
-    /// A new leader doesn't know yet whether the client still uses this connection.
+    /// A new leader doesn't know yet whether the client still uses this connection, so the request
+    /// may be stale.
     Unproven = 7,
 }
 
