@@ -13,8 +13,8 @@ use hutong_protocol::limits::CONSUMER_GROUPS_MAX;
 use hutong_protocol::model::time::Time;
 
 impl Coordinator {
-    /// A member of the new protocol joins, stays, or leaves. The answer waits until the resulting
-    /// records are applied, and all earlier ones of the group.
+    /// Handles ConsumerGroupHeartbeat, by which a member of the new protocol joins, stays, or
+    /// leaves. The answer waits until its records and all earlier records of the group are applied.
     pub(crate) fn consumer_heartbeat(
         &mut self,
         context: Context<'_>,
@@ -38,7 +38,9 @@ impl Coordinator {
         }
     }
 
-    /// Asks the group. The outer error is that of a group that doesn't use the new protocol.
+    /// Passes a heartbeat to its consumer group. A joining member may first create the group, or
+    /// convert a classic one. The outer error means that no group of the new protocol took the
+    /// request.
     fn beat(
         &mut self,
         context: Context<'_>,
@@ -63,7 +65,8 @@ impl Coordinator {
         Ok(Outcome { records, answer: Ok(answer) })
     }
 
-    /// A member joins a group that has no members, and has none of the new protocol here.
+    /// Handles the first member of a group that is new or empty, and isn't live with the new
+    /// protocol.
     ///
     /// # Errors
     /// If the member can't join. Then nothing has changed.
@@ -123,7 +126,7 @@ impl Coordinator {
         self.groups.finish_event(id);
     }
 
-    /// Does everything that is due.
+    /// Runs the timers that are due in the consumer groups of both protocols.
     pub fn expire(&mut self, context: Context<'_>, env: &Env<'_>) {
         while let Some(id) = self.groups.next_due(env.now) {
             let Some(LiveGroup::Modern(group)) = self.groups.get_mut(&id) else {
@@ -142,7 +145,7 @@ impl Coordinator {
         }
     }
 
-    /// When something will be due next. It may be too early, but never too late.
+    /// When `expire` must be called next. The time may be too early, but never too late.
     pub fn next_deadline(&self) -> Option<Time> {
         self.groups.next_deadline()
     }

@@ -11,16 +11,17 @@ use super::registry::LiveGroup;
 const GROUP_NOT_FOUND_FROM: i16 = 9;
 
 impl Coordinator {
-    /// A member joins, for the first time or again.
+    /// Handles JoinGroup: a member joins, for the first time or again.
     pub fn join(&mut self, context: Context<'_>, env: &Env<'_>, join: Join) {
         match self.mixed(&join.group) {
             Some(_) => self.join_mixed(context, env, &join),
-            // A group of the new protocol without members starts again as a classic one.
+            // Not a mixed group. A group of the new protocol without members also comes here, and
+            // starts again as a classic one.
             None => self.classic().join(context, join),
         }
     }
 
-    /// A member asks for its assignment.
+    /// Handles SyncGroup: a member asks for its assignment.
     pub fn sync(&mut self, context: Context<'_>, env: &Env<'_>, sync: Sync) {
         let Some(group) = self.mixed(&sync.member.group) else {
             return self.classic().sync(context, sync);
@@ -120,7 +121,8 @@ impl Coordinator {
         }
     }
 
-    /// The group, if it uses the new protocol and has members.
+    /// The consumer group, if it uses the new protocol and has members. A classic member then makes
+    /// it a *mixed* group.
     fn mixed(&mut self, id: &str) -> Option<&mut ConsumerGroup> {
         match self.groups.get_mut(id) {
             Some(LiveGroup::Modern(group)) if !group.state().members().is_empty() => Some(group),

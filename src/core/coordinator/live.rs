@@ -23,16 +23,18 @@ use hutong_protocol::model::time::Time;
 pub struct Coordinator {
     pub(super) groups: Registry,
     pub(super) outbox: Outbox,
-    /// The last ids that were given to clients of the classic protocol, which must join with them,
-    /// and their groups.
+    /// The latest member ids that classic clients were told to join with (`MemberIdRequired`), each
+    /// with its consumer group, oldest first.
     given: VecDeque<(Rc<str>, String)>,
-    /// Whether this leader has looked for groups whose topics aren't recorded.
+    /// Whether this leader has searched for consumer groups whose topics aren't recorded in the
+    /// store yet.
     pub(crate) has_found_topics: bool,
     /// The batch with the last record that expires offsets, or 0.
     last_expiry: u64,
     /// Whether the last check has found that the stored groups take too much memory.
     pub(crate) is_too_large: bool,
-    /// Until when this leader doesn't look for idle groups to delete, since it has found too few.
+    /// Before this time, the leader doesn't look for idle groups to delete, since its last search
+    /// found too few.
     pub(crate) evicts_from: Time,
 }
 
@@ -62,9 +64,9 @@ impl Coordinator {
         coordinator
     }
 
-    /// The group with this id, if it has members. `None` if only its stored state counts. A classic
-    /// group also counts if it is just becoming empty, or if a client has only asked for a member
-    /// id.
+    /// The leader's working state of a consumer group that has members. `None` means that the
+    /// stored state applies. A classic group is also returned if it is just becoming empty, or if a
+    /// client has only asked for a member id.
     pub fn group(&self, id: &str) -> Option<&LiveGroup> {
         let group = self.groups.get(id)?;
         (matches!(group, LiveGroup::Classic(_)) || !group.is_empty()).then_some(group)
@@ -83,13 +85,13 @@ impl Coordinator {
         self.classic().reassign(context, id);
     }
 
-    /// The part that the classic protocol changes.
+    /// Borrows the fields that the classic protocol changes.
     pub(super) fn classic(&mut self) -> Classic<'_> {
         Classic { groups: &mut self.groups, outbox: &mut self.outbox, given: &mut self.given }
     }
 
-    /// Commits offsets. The caller is answered once they are recorded. It must have asked
-    /// `may_commit` before.
+    /// Commits offsets. The caller is answered once they are recorded. `may_commit` must have
+    /// allowed the commit.
     ///
     /// # Errors
     /// If the group is new and there are too many groups already.
@@ -146,13 +148,14 @@ impl Coordinator {
         Ok(())
     }
 
-    /// Records that offsets of a group are too old. If nothing else is left of the group, it goes,
-    /// too. Returns whether it is recorded.
+    /// Records that offsets of a group have expired. If nothing else is left of the group, the
+    /// record deletes the group, too. Returns false if the expiry has to wait for a later check.
     pub(crate) fn expire_offsets(&mut self, record: Record) -> bool {
-        // Whether this deletes a group without members turns out only when it is applied. A live
-        // group can't be right in both cases, so a later check does this, when the group's last
-        // record is applied. If a member joins in between, it continues with the stored state. That
-        // is right in both cases, since the records of a first member describe the whole group.
+        // Whether this record deletes a group without members is only known when it is applied. The
+        // leader's working state of such a group can't match both results. So wait for a later
+        // check, when the group's last record is applied and its working state is gone. If a member
+        // joins before this record is applied, it continues with the stored state. That is right in
+        // both cases, since the records of a first member describe the whole group.
         let is_settled = self.groups.get(record.group()).is_none_or(|live| !live.is_empty());
         if is_settled {
             self.last_expiry = self.outbox.propose(record, Then::Nothing);
@@ -160,7 +163,7 @@ impl Coordinator {
         is_settled
     }
 
-    /// Whether the store still has offsets whose expiry is decided.
+    /// Whether a record that expires offsets isn't applied yet.
     pub(crate) fn is_expiring(&self) -> bool {
         !self.outbox.is_applied(self.last_expiry)
     }
@@ -195,7 +198,8 @@ impl Coordinator {
         self.outbox.take_batch()
     }
 
-    /// This batch and all earlier ones were applied.
+    /// Notes that `batch` and all earlier batches are applied, and releases the answers and
+    /// assignments that waited for them.
     pub fn applied(&mut self, context: Context<'_>, batch: u64) {
         self.groups.applied(batch);
         while let Some(Assigned(group)) = self.outbox.next_step(batch) {

@@ -1,13 +1,14 @@
 //! Consumer groups: their members, who reads which partition, and the committed offsets.
 //!
-//! Consumer groups have the shape of [`crate::replicated`]: every replica has the [`Store`], and
-//! the leader a [`Coordinator`], which knows who waits for what, and until when.
+//! Consumer groups are a replicated state machine ([`crate::replicated`]). Every replica has the
+//! [`Store`]. The leader also has a [`Coordinator`], with the waiting requests and the deadlines.
+//! In this module, "group" alone means a consumer group. "The new protocol" is that of KIP-848.
 //!
 //! - `record`: the records about consumer groups in a journal
 //! - `store`: the result of all records that were applied
 //! - `live`: the leader's coordinator
-//! - `registry`: all live groups, each in the form of its protocol. Its comment explains how the
-//!   leader works ahead of the store
+//! - `registry`: the leader's working state of each *live* group, each in the form of its protocol.
+//!   Its comment explains how the leader works ahead of the store
 //! - `outbox`: the answers and records that were decided
 //! - `classic/`: the classic protocol, in which the members assign the partitions
 //! - `modern/`: the protocol of KIP-848, in which the coordinator assigns the partitions
@@ -19,7 +20,7 @@
 //! - `store/topics`: the topics that a group reads, and which of their partitions are new to it
 //! - `room`: limits how much memory all consumer groups may take
 //!
-//! These modules take events and the time. Callers are plain numbers to them. They hand out
+//! These modules take events and the time. They know a request only by its number, and hand out
 //! [`Record`]s to be appended. An answer that depends on a record is given once the record is
 //! applied.
 //!

@@ -6,7 +6,7 @@ use super::classic::Answer;
 use super::record::Record;
 use crate::replicated;
 
-/// An assignment of the classic group with this id is recorded.
+/// The step that follows once the assignment of the classic group with this id is applied.
 #[derive(Debug)]
 pub(crate) struct Assigned(pub Rc<str>);
 

@@ -11,7 +11,7 @@
 //! 3 classic state      state
 //! 4 group deleted
 //! 5 offsets expired    list of: partition key u32 | committed at i64
-//! 6 members changed    a batch, as `modern/record` draws it
+//! 6 members changed    a batch, as `modern/record` shows it
 //! 7 offsets staged     producer id i64 | number u64 | list of: partition key u32 | offset
 //! 8 topics begun       list of: key of partition 0 u32 | partitions i32
 //! 9 topics ended       list of: key of partition 0 u32 | ? partition i32
@@ -24,7 +24,7 @@
 //! ```
 //!
 //! Times are milliseconds since 1970, and timeouts are milliseconds. Later versions may add kinds
-//! of records, but must still read those drawn here.
+//! of records, but must still read those shown here.
 
 use std::time::Duration;
 
@@ -67,8 +67,8 @@ pub enum Record {
         /// The partitions.
         partitions: Vec<FirstKey>,
     },
-    /// These offsets are too old, and go unless they were committed again meanwhile. If nothing is
-    /// left of the group then, it goes, too.
+    /// These offsets have expired, and are deleted unless they were committed again meanwhile. If
+    /// nothing is left of the group then, the group is deleted, too.
     OffsetsExpired {
         /// The consumer group.
         group: String,
@@ -76,14 +76,14 @@ pub enum Record {
         offsets: Vec<(FirstKey, i64)>,
     },
     /// The group has begun to read topics. This changes nothing for a topic that it already reads,
-    /// or if the group doesn't exist. From level 6 on.
+    /// or if the group doesn't exist. From feature level 6 on.
     TopicsBegun {
         /// The consumer group.
         group: String,
         /// The key of each topic's partition 0, and how many partitions the topic has.
         topics: Vec<(FirstKey, i32)>,
     },
-    /// The group no longer reads topics, or some of their new partitions. From level 6 on.
+    /// The group no longer reads topics, or some of their new partitions. From feature level 6 on.
     TopicsEnded {
         /// The consumer group.
         group: String,
@@ -125,7 +125,7 @@ pub struct CommittedOffset {
     /// When the offset expires, if the consumer has set that, in milliseconds since 1970.
     pub expires_at: Option<i64>,
     /// The offset that a mirror has last committed for this consumer group and partition. In a
-    /// journal record, only a mirror's commit has it.
+    /// journal record, it is only set if a mirror makes the commit.
     pub copied: Option<i64>,
 }
 
@@ -138,7 +138,8 @@ pub struct ClassicState {
     pub protocol_type: String,
     /// The assignor that the members agreed on. `None` without members.
     pub protocol: Option<String>,
-    /// The member that assigns. `None` without members, or if they must join again first.
+    /// The member that computes the assignment. `None` without members, or if they must join again
+    /// first.
     pub leader: Option<String>,
     /// When the group entered this state, in milliseconds since 1970.
     pub changed_at: i64,
@@ -334,8 +335,8 @@ fn bytes(reader: &mut Reader<'_>) -> Result<Bytes, DecodeError> {
 }
 
 impl CommittedOffset {
-    /// When the offset expires, if it is idle `since` then and the cluster keeps offsets for
-    /// `retention_ms`. `None` if it stays.
+    /// When the offset expires, given that it has been idle from `since` on, and the cluster keeps
+    /// offsets for `retention_ms`. `None` if it never expires.
     pub(crate) fn expiry(&self, since: i64, retention_ms: Option<i64>) -> Option<i64> {
         self.expires_at.or(retention_ms.map(|ms| since.saturating_add(ms)))
     }

@@ -1,5 +1,5 @@
-//! The consumer groups that are live on the leader. Each id has one entry, whichever protocol the
-//! group uses.
+//! The leader's working state of its consumer groups, which are called *live* groups. Each group id
+//! has one entry, whichever protocol the group uses.
 //!
 //! # The leader works ahead of the store
 //!
@@ -7,15 +7,17 @@
 //! the group, which may even have members that have left. So an entry is what the store will be
 //! once all records so far are applied, and these rules keep it so:
 //!
-//! - Whoever looks for a group looks here first. The store only counts if there is no entry.
+//! - Every look-up of a group tries the registry first. The store only counts if there is no entry.
 //! - An entry without members stays until its last record is applied. Then it is forgotten, since
-//!   the store has the group's whole state. If that has happened already, it is forgotten at once.
-//! - A deleted group stays for as long. Its entry is a group that nobody has joined yet.
+//!   the store has the group's whole state. If the record is applied already, the entry is
+//!   forgotten at once.
+//! - A deleted group also keeps an entry until its deletion is applied. That entry is a group that
+//!   nobody has joined yet.
 //! - A group without members changes to the protocol of the next member, and begins anew. The same
 //!   happens in the store, where the first record of one protocol replaces the state of the other.
-//!   A classic group may go without such a record, because nobody has used the member ids that were
-//!   given to clients. So it keeps the state that its first record will replace
-//!   ([`ClassicGroup::past`]), and the next member of the new protocol continues with that.
+//!   A classic group may vanish without writing any record, if no client uses the member id that it
+//!   was given. So the entry keeps the state that its first record would replace
+//!   ([`ClassicGroup::past`]), and the next member of the new protocol continues with that state.
 //!
 //! # Timers
 //!
@@ -68,7 +70,8 @@ pub(crate) struct Registry {
     /// The ids of all groups, to go through them in order.
     ids: BTreeSet<Rc<str>>,
     timers: BTreeSet<(Time, Rc<str>)>,
-    /// Groups that had no members when this batch had their last record.
+    /// Groups without members, each with the batch of its last record. They can be forgotten once
+    /// that batch is applied.
     emptied: BTreeSet<(u64, Rc<str>)>,
     /// The number of the last batch that was applied.
     applied_batch: u64,
@@ -152,14 +155,15 @@ impl Registry {
         id
     }
 
-    /// A group without members is deleted by a record in this batch.
+    /// Notes that a record in `batch` deletes this group, which has no members. An empty entry
+    /// hides the stored group until the batch is applied.
     pub fn delete(&mut self, id: &str, batch: u64) {
         self.put(id, LiveGroup::Modern(ConsumerGroup::new()));
         self.recorded(id, batch);
         self.finish_event(id);
     }
 
-    /// A record in this batch describes the group's members.
+    /// Notes that `batch` has the latest record about the group's members.
     pub fn recorded(&mut self, id: &str, batch: u64) {
         if let Some(entry) = self.groups.get_mut(id) {
             entry.last_batch = batch;
@@ -171,7 +175,7 @@ impl Registry {
         self.groups.get(id).is_none_or(|entry| entry.last_batch <= self.applied_batch)
     }
 
-    /// All batches up to this one are applied.
+    /// Notes that all batches up to this one are applied, and forgets the empty groups that waited.
     pub fn applied(&mut self, batch: u64) {
         self.applied_batch = batch;
         while self.emptied.first().is_some_and(|(last, _)| *last <= batch)
@@ -181,8 +185,8 @@ impl Registry {
         }
     }
 
-    /// Ends each event of a group. Counts its memory. If it has no members, forgets it, or notes
-    /// that it can be forgotten later.
+    /// Must be called after each change of a group. Recounts the group's memory. If the group has
+    /// no members, forgets it, or notes that it can be forgotten later.
     pub(crate) fn finish_event(&mut self, id: &str) {
         let Some(entry) = self.groups.get_mut(id) else { return };
         let bytes = entry.group.held_bytes();

@@ -8,7 +8,8 @@ use super::classic::{Context, Join};
 use super::live::Coordinator;
 use super::modern::{ErrorKind, GroupError, Heartbeat};
 
-/// Whether a member may join, or take more memory than before. New members get half of the room.
+/// Whether a member may join, or take more memory than before. New members are refused at half of
+/// the limit, which leaves the other half for existing members.
 pub(super) fn has_room(context: Context<'_>, is_new: bool) -> bool {
     context.held_bytes < context.settings.held_bytes_max / if is_new { 2 } else { 1 }
 }

@@ -48,7 +48,8 @@ impl Coordinator {
         }
     }
 
-    /// Records staged offsets, and answers the caller then. It must have asked `may_stage` before.
+    /// Records offsets that wait for the end of a transaction, and answers the caller once the
+    /// record is applied. `may_stage` must have allowed them.
     ///
     /// # Errors
     /// If there are too many groups or staged offsets already.

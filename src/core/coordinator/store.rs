@@ -10,9 +10,9 @@
 //! format version u8 | groups u32, in the order of their ids, each:
 //!     id string | list of, by ascending key: partition key u32 | offset
 //!     kind of its members u8: 0 none, 1 classic, followed by a classic state, 2 new protocol,
-//!     followed by a list of byte strings: batches of records, as `modern/record` draws them
-//!     from format version 2 on: its staged offsets, as `staged` draws them
-//!     in format version 3: the topics that it reads, as `topics` draws them
+//!     followed by a list of byte strings: batches of records, as `modern/record` shows them
+//!     from format version 2 on: its staged offsets, as `staged` shows them
+//!     in format version 3: the topics that it reads, as `topics` shows them
 //! ```
 
 use std::collections::BTreeMap;
@@ -38,7 +38,8 @@ pub use topics::{ReadTopic, ReadTopics};
 /// The format of a store without staged offsets. Releases without transactions know no other.
 const PLAIN: u8 = 1;
 const WITH_STAGED: u8 = 2;
-/// The format of a store in which a group reads topics. There is none below level 6.
+/// The format of a store that records which topics a group reads. It isn't written below feature
+/// level 6.
 const WITH_TOPICS: u8 = 3;
 
 /// About how much memory a group takes without its id and offsets.
@@ -60,7 +61,7 @@ pub struct StoredGroup {
     pub offsets: BTreeMap<FirstKey, CommittedOffset>,
     /// The offsets that wait for the end of a transaction.
     pub staged: Staged,
-    /// The topics that the group reads. They alone don't keep the group.
+    /// The topics that the group reads. A group that has nothing but these is deleted.
     pub topics: ReadTopics,
     /// The consumer group's members, in the form of the protocol that it uses.
     pub members: Members,
@@ -88,8 +89,8 @@ impl StoredGroup {
         self.offsets.is_empty() && self.staged.is_empty() && self.member_count() == 0
     }
 
-    /// The consumer group's weight in a step of background work, which handles a limited number of
-    /// items. Four offsets weigh as much as one member.
+    /// The consumer group's weight in a time slice of maintenance, which handles a limited number
+    /// of items. Four offsets weigh as much as one member.
     pub(crate) fn items(&self) -> usize {
         1 + self.offsets.len() / 4 + self.member_count()
     }
@@ -272,7 +273,7 @@ impl Store {
             store.groups.insert(id, group);
         }
         reader.end()?;
-        // Equal stores must have equal bytes.
+        // Equal stores must have equal bytes, so refuse a newer format than the contents need.
         if format != store.format() {
             let what = if format == WITH_TOPICS { "topics" } else { "staged offsets" };
             return Err(DecodeError::Inconsistent(format!("the {what} are missing")));

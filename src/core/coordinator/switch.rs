@@ -19,7 +19,7 @@ use super::registry::LiveGroup;
 use hutong_protocol::limits::CONSUMER_GROUP_BYTES_MAX;
 
 impl Coordinator {
-    /// The first member of the new protocol joins a classic group.
+    /// Converts a classic group to the new protocol, because a first member of that protocol joins.
     ///
     /// # Errors
     /// If the group can't be switched or the member can't join. Then nothing has changed.
@@ -99,8 +99,8 @@ const CUSTOM_ASSIGNOR: &str = "is a classic group whose assignor adds data of it
      assignments, which the consumer protocol would lose: give its members one of the client's \
      standard assignors first, or stop them all";
 
-/// A classic group in the form that the new protocol takes over. The error says what the group is
-/// if it has no such form.
+/// Converts a classic group to the form that the new protocol takes over. If that is impossible,
+/// the error is the end of a message for the client that begins with "Group ID".
 fn to_switch(
     group: &classic::ClassicGroup,
     stored: Option<&ClassicState>,

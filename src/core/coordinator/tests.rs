@@ -57,14 +57,15 @@ impl Catalog {
     }
 }
 
-/// A coordinator with all that its shard gives it.
+/// A coordinator, with the store, settings, catalog and clock that its shard would give it.
 pub struct Host {
     pub coordinator: Coordinator,
     pub store: Store,
     pub settings: GroupSettings,
     pub catalog: Catalog,
     pub now: Time,
-    /// The amount of memory to pretend, if it isn't to be counted.
+    /// If set, the coordinator is told that its groups take this much memory, instead of the real
+    /// count.
     pub held_bytes: Option<usize>,
     /// The batches that were taken from the coordinator, oldest first.
     pub unapplied: Vec<Batch>,
@@ -134,7 +135,7 @@ pub fn apply(store: &mut Store, batch: &Batch) {
 #[derive(Default)]
 pub struct Callers<Who> {
     pub waiting: BTreeMap<Caller, Who>,
-    /// How many there have been.
+    /// How many requests there have been.
     pub count: u64,
 }
 

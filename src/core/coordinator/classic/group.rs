@@ -50,7 +50,7 @@ pub struct Member {
     pub session_timeout: Duration,
     /// How long a consumer group's member has to join again in a rebalance.
     pub rebalance_timeout: Duration,
-    /// The assignors it knows, with its metadata for each. The first one is its favourite.
+    /// The assignors that the member supports, each with its metadata. The preferred one is first.
     pub protocols: Vec<(String, Bytes)>,
     /// The assignment that the leader gave it in this generation.
     pub assignment: Bytes,
@@ -82,8 +82,8 @@ impl Member {
 /// How many bytes a member takes besides its strings. A record needs no more than this.
 const MEMBER_BYTES: usize = 40;
 
-/// The size of a member's metadata and names. Without the assignment, its part of the group's
-/// record isn't larger.
+/// The size of a member's metadata and names. It is an upper bound on the member's part of the
+/// group's record, not counting the assignment.
 pub(crate) fn said_bytes(names: [&str; 4], protocols: &[(String, Bytes)]) -> usize {
     let each = |(name, metadata): &(String, Bytes)| {
         size_of::<(String, Bytes)>() + name.len() + metadata.len()
@@ -102,7 +102,7 @@ pub struct ClassicGroup {
     pub protocol_type: String,
     /// The assignor chosen for this generation.
     pub protocol: Option<String>,
-    /// The member that assigns.
+    /// The id of the member that computes the assignment.
     pub leader: Option<String>,
     members: BTreeMap<String, Member>,
     /// The member id of each instance id.
@@ -119,7 +119,8 @@ pub struct ClassicGroup {
     assignment_bytes: usize,
     /// When the rebalance continues without the members that haven't joined.
     pub join_deadline: Option<Time>,
-    /// How much longer the first rebalance of an empty group may be delayed.
+    /// How much longer the first rebalance of an empty group may be delayed to wait for more
+    /// members.
     pub first_wait_left: Option<Duration>,
     /// Whether a member has joined since the first rebalance was last delayed.
     pub newcomers: bool,
@@ -129,8 +130,8 @@ pub struct ClassicGroup {
     pub storing: bool,
     /// When the group entered this state, in milliseconds since 1970.
     pub changed_at: i64,
-    /// The state of the new protocol, without members, that the group's first record will replace.
-    /// `None` if there is no such state, or once there is such a record.
+    /// If this empty group used the new protocol before: that state, which the first classic record
+    /// will replace. `None` if there is no such state, or once that record is written.
     pub past: Option<Box<ModernState>>,
 }
 
@@ -211,13 +212,13 @@ impl ClassicGroup {
         self.members.get(id)
     }
 
-    /// A member, to be changed. The counted fields must not be changed here: what it waits for, its
-    /// protocols and its assignment.
+    /// A member, to be changed. Don't change its `joining`, `protocols` or `assignment` through
+    /// this reference, since the group keeps totals of them.
     pub(crate) fn member_mut(&mut self, id: &str) -> Option<&mut Member> {
         self.members.get_mut(id)
     }
 
-    /// All members, to be changed with the same exceptions.
+    /// All members, to be changed. The limits of `member_mut` apply.
     pub(crate) fn members_mut(&mut self) -> impl Iterator<Item = (&String, &mut Member)> {
         self.members.iter_mut()
     }
@@ -331,7 +332,8 @@ impl ClassicGroup {
         self.joining
     }
 
-    /// Whether all members have joined the rebalance, and no given id is still unused.
+    /// Whether all members have joined the rebalance, and no client still has to join with an id
+    /// that it was given.
     pub fn all_joined(&self) -> bool {
         self.joining == self.members.len() && self.pending.is_empty()
     }
@@ -405,7 +407,8 @@ impl ClassicGroup {
         votes.into_iter().find(|(_, count)| *count == most).map(|(name, _)| name.to_owned())
     }
 
-    /// Whether the group has no members, and no given id is still unused.
+    /// Whether the group has no members, and no client still has to join with an id that it was
+    /// given.
     pub fn is_empty(&self) -> bool {
         self.state == State::Empty && self.pending.is_empty()
     }

@@ -32,8 +32,8 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// A member is alive. Its session timeout starts again, unless it is waiting for an answer.
-    /// That moves its deadline to a later time, so the group's timer can stay as it is.
+    /// Restarts a member's session timeout, unless the member is waiting for an answer. This only
+    /// moves its deadline to a later time, so the group's timer can stay as it is.
     pub(super) fn beat(&mut self, now: Time, member_id: &str) {
         let Some(member) = self.member_mut(member_id) else { return };
         if member.joining.is_none() && member.syncing.is_none() {

@@ -14,7 +14,8 @@ use hutong_protocol::limits::{CONSUMER_GROUP_BYTES_MAX, GIVEN_MEMBER_IDS_MAX};
 const NEWCOMER_TIMEOUT: Duration = Duration::from_secs(300);
 
 impl Classic<'_> {
-    /// A member joins. It is answered when the rebalance is complete, or at once.
+    /// Handles JoinGroup. The answer comes when the rebalance is complete, or at once if the
+    /// request is refused or needs no rebalance.
     pub fn join(&mut self, context: Context<'_>, join: Join) {
         let (caller, member_id) = (join.caller, join.member_id.clone());
         if let Err(fault) = self.try_join(context, join) {
@@ -24,8 +25,8 @@ impl Classic<'_> {
         self.forget_oldest_given(context);
     }
 
-    /// Forgets the oldest unused ids, so that they don't fill the memory or take the places of real
-    /// members.
+    /// Forgets the oldest member ids that were given to clients but never used, so that they don't
+    /// fill the memory or take the places of real members.
     fn forget_oldest_given(&mut self, context: Context<'_>) {
         while self.given.len() > GIVEN_MEMBER_IDS_MAX
             && let Some((id, member_id)) = self.given.pop_front()
@@ -115,8 +116,9 @@ impl Classic<'_> {
         let same = member.protocols == join.protocols;
         match group.state {
             State::Empty => return Err(Fault::UnknownMember),
-            // In the first case the member may have missed the answer. In the second, any member
-            // but the leader has no reason to join again.
+            // A member that repeats its join while the rebalance completes may have missed the
+            // answer. In a stable group, only the leader starts a rebalance by joining with
+            // unchanged metadata.
             State::CompletingRebalance if same => self.tell_again(id, &join),
             State::Stable if same && !leads => self.tell_again(id, &join),
             _ => self.update_member(context, id, join),
@@ -170,7 +172,7 @@ impl Classic<'_> {
         member.session_timeout = join.session_timeout;
         member.rebalance_timeout = join.rebalance_timeout;
         member.deadline = None;
-        // If a member has two requests waiting, its client has given up the older one.
+        // If a member has two requests waiting, its client no longer waits for the older one.
         let refused = Joined::refused(Fault::UnknownMember, member_id.to_owned());
         self.answer(before, || Answer::Join(refused));
     }

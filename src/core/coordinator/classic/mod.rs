@@ -1,4 +1,5 @@
-//! The protocol of groups whose members assign the partitions, on the leader of their Raft group.
+//! Kafka's classic rebalance protocol (JoinGroup, SyncGroup, Heartbeat), in which the members
+//! assign the partitions. It runs on the leader of their Raft group.
 //!
 //! Members join, one of them assigns, and all ask for their assignments. After that only heartbeats
 //! arrive until a member joins or leaves. States and errors are exactly those of Kafka, since its
@@ -10,7 +11,7 @@
 //! - `group`: the state of one consumer group
 //! - `join`, `rebalance`, `sync`: the steps from a new member to new assignments
 //! - `heartbeat`: heartbeats, members that leave, and which members may commit offsets
-//! - `timers`: what happens when time passes
+//! - `timers`: the timeouts of sessions and rebalances
 
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -37,7 +38,7 @@ pub use words::{
     Answer, Caller, Fault, GroupSettings, Join, Joined, JoinedMember, MemberRef, Sync, Synced,
 };
 
-/// The time, the settings and the state that an event is judged by.
+/// The time, the settings and the stored state that the coordinator needs to handle an event.
 #[derive(Clone, Copy)]
 pub struct Context<'a> {
     pub now: Now,
@@ -51,7 +52,8 @@ pub struct Context<'a> {
 pub struct Classic<'a> {
     pub(super) groups: &'a mut Registry,
     pub(super) outbox: &'a mut Outbox,
-    /// The last ids that were given to clients that must join with them, and their groups.
+    /// The latest member ids that clients were told to join with (`MemberIdRequired`), each with
+    /// its consumer group, oldest first.
     pub(super) given: &'a mut VecDeque<(Rc<str>, String)>,
 }
 
@@ -74,8 +76,8 @@ impl Classic<'_> {
         self.groups.finish_event(&id);
     }
 
-    /// The group is about to continue with the new protocol. Members with a waiting request must
-    /// join again.
+    /// Answers all waiting JoinGroup and SyncGroup requests with `RebalanceInProgress`, because the
+    /// group is about to change to the new protocol.
     pub fn let_go(&mut self, id: &str) {
         let Some(LiveGroup::Classic(group)) = self.groups.get_mut(id) else { return };
         for (member_id, member) in group.members_mut() {
@@ -90,14 +92,15 @@ impl Classic<'_> {
         }
     }
 
-    /// A group that is here, with the shared copy of its id.
+    /// Looks up a live classic group, and the shared copy of its id.
     fn find(&self, id: &str) -> Result<(Rc<str>, &ClassicGroup), Fault> {
         let id = self.groups.id(id).ok_or(Fault::UnknownMember)?;
         let group = self.groups.classic(&id).ok_or(Fault::UnknownMember)?;
         Ok((id, group))
     }
 
-    /// The group to join. If it isn't here, it is made from what is left of it, or new.
+    /// Returns the id of the classic group to join. If that group isn't live, makes it from its
+    /// earlier state, or as a new group.
     fn find_or_make(&mut self, context: Context<'_>, id: &str) -> Result<Rc<str>, Fault> {
         let stored = context.store.group(id);
         let (classic, modern) = match self.groups.get(id) {
@@ -113,7 +116,7 @@ impl Classic<'_> {
         Ok(self.groups.put(id, LiveGroup::Classic(group)))
     }
 
-    /// A group that was just looked up.
+    /// The live classic group with this id. Panics if there is none, so look it up first.
     fn at(&mut self, id: &str) -> &mut ClassicGroup {
         match self.groups.get_mut(id) {
             Some(LiveGroup::Classic(group)) => group,

@@ -85,7 +85,8 @@ impl Classic<'_> {
         }
     }
 
-    /// The time to join is up.
+    /// Handles the end of the time to join. Completes the rebalance, unless it is an empty group's
+    /// first one and new members are still arriving.
     pub(super) fn join_time_is_up(&mut self, context: Context<'_>, id: &Rc<str>) {
         let delay = context.settings.initial_rebalance_delay;
         let group = self.at(id);
@@ -128,7 +129,8 @@ impl Classic<'_> {
         let leader = group.leader.clone().filter(|leader| joined(group, leader));
         let first = || group.members().keys().find(|id| joined(group, id)).cloned();
         let Some(leader) = leader.or_else(first) else {
-            // Only static members are left, and all of them are away. They may still return.
+            // Only static members are left, and none of them has joined. They may still return, so
+            // wait longer.
             let until = context.now.time + group.rebalance_timeout().max(RETRY_MIN);
             group.join_deadline = Some(until);
             return self.groups.wake_at(id, until);

@@ -15,7 +15,7 @@ use crate::coordinator::room::has_room;
 use hutong_protocol::limits::CONSUMER_GROUP_BYTES_MAX;
 
 impl Classic<'_> {
-    /// A member asks for its assignment. It is answered once the leader's assignment is recorded.
+    /// Handles SyncGroup. The answer waits until the leader's assignment is recorded.
     pub fn sync(&mut self, context: Context<'_>, sync: Sync) {
         let caller = sync.caller;
         let id = sync.member.group.clone();
@@ -113,11 +113,12 @@ impl Classic<'_> {
         self.prepare_rebalance(context, id);
     }
 
-    /// An assignment of the group is recorded. If it is that of this generation, the members that
-    /// wait get it.
+    /// Called when a record with the group's assignment is applied. If the assignment is that of
+    /// the present generation, answers the members that wait for it.
     pub fn assigned(&mut self, context: Context<'_>, id: &str) {
         let now = context.now.time;
-        // The group may have been deleted and made anew meanwhile, with the same generations.
+        // The applied record may be of a group that was deleted and made anew since, with the same
+        // generation. So only continue once the group's latest record is applied.
         let is_applied = self.groups.is_applied(id);
         let Some(LiveGroup::Classic(group)) = self.groups.get_mut(id) else { return };
         if !(group.storing && is_applied) {

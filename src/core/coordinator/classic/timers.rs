@@ -6,7 +6,7 @@ use super::group::State;
 use super::{Classic, Context};
 
 impl Classic<'_> {
-    /// Does everything that is due in a group.
+    /// Handles the expired deadlines of a group, and sets its timer again.
     pub fn expire(&mut self, context: Context<'_>, id: &Rc<str>) {
         self.expire_group(context, id);
         self.groups.schedule(id);

@@ -19,7 +19,8 @@ pub struct GroupSettings {
     pub session_timeout_max: Duration,
     /// `group.max.size`: the most members of a group.
     pub members_max: usize,
-    /// The memory for the members of all groups of this coordinator, and for staged offsets.
+    /// The limit on the memory for the members of all groups of this coordinator.
+    /// `staged_bytes_max` is the limit for staged offsets.
     pub held_bytes_max: usize,
     pub staged_bytes_max: usize,
 }
@@ -53,7 +54,7 @@ pub enum Fault {
     AssignmentTooLarge,
     /// The member's epoch is outdated.
     StaleEpoch,
-    /// The coordinator hasn't loaded everything it needs yet.
+    /// The coordinator can't handle the request yet, and the client should retry.
     Loading,
     /// The member must use another version of the request.
     UnsupportedVersion,
@@ -96,11 +97,12 @@ pub struct Join {
     pub session_timeout: Duration,
     pub rebalance_timeout: Duration,
     pub protocol_type: String,
-    /// The protocols with the member's metadata. The first one is its favourite.
+    /// The protocols with the member's metadata. The first one is the preferred one.
     pub protocols: Vec<(String, Bytes)>,
-    /// Whether the client understands that it gets an id first and must join again with it.
+    /// Whether the client supports `MemberIdRequired`: it first gets an id, and joins again with
+    /// it.
     pub takes_id_first: bool,
-    /// Whether the client understands that it leads but needn't assign.
+    /// Whether the client can be told that it is the leader, but should skip the assignment.
     pub skips_assignment: bool,
     /// The id that the member gets if it has none.
     pub new_member_id: String,
@@ -130,7 +132,7 @@ pub struct MemberRef {
 /// The answer to a member that joins.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Joined {
-    /// Why the member was refused. Then only the member id is valid besides this.
+    /// Why the member was refused. If this is set, `member_id` is the only other valid field.
     pub fault: Option<Fault>,
     pub member_id: String,
     pub generation: i32,

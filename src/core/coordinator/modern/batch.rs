@@ -35,7 +35,7 @@ pub fn fits<T>(id: &str, outcome: &Outcome<T>) -> bool {
     bytes.len() <= CONSUMER_GROUP_BATCH_BYTES_MAX
 }
 
-/// The error if they aren't.
+/// The error for a request whose records are too large to be written together.
 pub fn too_large() -> GroupError {
     let message = format!(
         "What the group's members are assigned would take more than the \

@@ -10,8 +10,8 @@
 //! **To the classic protocol.** This is possible when a member of the new protocol has left or was
 //! removed and [`ConsumerGroup::can_downgrade`] is true. The caller may call
 //! [`ConsumerGroup::to_classic`], make a stable classic group from the result, and begin a
-//! rebalance there. The record of the classic group replaces the whole new one, including the
-//! removal.
+//! rebalance there. The record of the classic group replaces the whole state of the new protocol,
+//! so the member's removal needs no record of its own.
 //!
 //! A batch must fit into a journal entry. If it doesn't, the caller refuses to switch.
 
@@ -53,12 +53,12 @@ pub struct SwitchedMember {
     pub client_host: Rc<str>,
     /// The rack in its subscription.
     pub rack_id: Option<Rc<str>>,
-    /// In milliseconds.
+    /// The member's session timeout, in milliseconds.
     pub session_timeout_ms: i32,
-    /// In milliseconds.
+    /// The member's rebalance timeout, in milliseconds.
     pub rebalance_timeout_ms: i32,
-    /// The assignors that a classic consumer supports, with their metadata. The first one is its
-    /// favourite.
+    /// The assignors that a classic consumer supports, with their metadata. The first one is the
+    /// preferred one.
     pub protocols: Vec<(String, Vec<u8>)>,
     /// The topics of its subscription for the protocol in use.
     pub topics: Vec<String>,
@@ -79,7 +79,7 @@ impl ConsumerGroup {
     ///
     /// # Errors
     /// If the group has too many members, or a member has partitions of an unknown topic. If the
-    /// topic was deleted, that ends with the members' next rebalance.
+    /// topic was deleted, the error lasts until the members' next rebalance.
     pub(crate) fn from_classic(
         classic: &SwitchedGroup,
         env: &Env<'_>,
@@ -147,7 +147,7 @@ impl ConsumerGroup {
     }
 
     /// Turns the group into a classic one, if that is possible. The record of the classic group
-    /// replaces this one.
+    /// replaces this group's state.
     ///
     /// The generation is the highest epoch of any member. So members with that epoch are told to
     /// join again, and keep their partitions until then. Later epochs, which only members that have

@@ -104,8 +104,8 @@ pub struct Readers<'a> {
 }
 
 impl Readers<'_> {
-    /// Whether a member may read this topic. Once the expressions have cost too much work, every
-    /// topic counts as read, which keeps its offsets.
+    /// Whether a member may subscribe to this topic. Once the regular expressions have used up
+    /// `WORK_MAX`, the answer is yes for every topic, so that its offsets are kept.
     pub fn may_read(&mut self, topic: &str) -> bool {
         let is_named = self.state.subscriptions().any(|subscription| {
             subscription.names.binary_search_by(|name| name.as_str().cmp(topic)).is_ok()

@@ -25,7 +25,7 @@ const VERSION_MAX: i16 = 3;
 
 const NO_USER_DATA: [u8; 4] = (-1i32).to_be_bytes();
 
-/// A consumer's subscription, as its metadata states it.
+/// A consumer's subscription, as parsed from its classic protocol metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Said<'a> {
     /// The version of the metadata.
@@ -50,7 +50,7 @@ pub fn subscription(metadata: &[u8]) -> Option<Said<'_>> {
     Some(said)
 }
 
-/// The assignment that a classic leader has made for a member.
+/// The parsed assignment that a classic group's leader has made for a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Given<'a> {
     /// The partitions, by the names of their topics.
@@ -75,7 +75,8 @@ pub fn assignment(bytes: &[u8]) -> Option<Given<'_>> {
 pub struct Known {
     /// The partitions that exist, with the ids of their topics.
     pub partitions: Partitions,
-    /// Whether there are others. These were deleted, or this node's catalog is outdated.
+    /// Whether any named partition doesn't exist. It was deleted, or this node's catalog is
+    /// outdated.
     pub lacks_some: bool,
 }
 
@@ -109,8 +110,8 @@ fn encode_assignment(version: i16, partitions: &[(impl AsRef<str>, Vec<i32>)]) -
     out.into()
 }
 
-/// A subscription with only the topics that are `shown`. It has no user data, in which assignors
-/// also name topics. Bytes that aren't a subscription give none.
+/// Encodes a subscription again with only the topics that are `shown`. Drops the user data, in
+/// which assignors also name topics. Returns empty bytes if `metadata` isn't a subscription.
 pub(crate) fn subscription_within(metadata: &[u8], shown: &dyn Fn(&str) -> bool) -> Bytes {
     let Some(mut said) = subscription(metadata) else { return Bytes::new() };
     said.topics.retain(|topic| shown(topic));
@@ -131,7 +132,7 @@ pub(crate) fn subscription_within(metadata: &[u8], shown: &dyn Fn(&str) -> bool)
     out.into()
 }
 
-/// The same for an assignment.
+/// Encodes an assignment again with only the topics that are `shown`, and without user data.
 pub(crate) fn assignment_within(bytes: &[u8], shown: &dyn Fn(&str) -> bool) -> Bytes {
     let Some((version, mut given)) = Reader(bytes).i16().zip(assignment(bytes)) else {
         return Bytes::new();

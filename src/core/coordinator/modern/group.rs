@@ -39,8 +39,8 @@ impl ConsumerGroup {
         ConsumerGroup::default()
     }
 
-    /// A group that this shard leads from now on. Each member gets a whole session timeout to
-    /// report.
+    /// Makes a group from its applied state, when this shard becomes the leader. Each member gets a
+    /// whole session timeout to send its next heartbeat.
     pub fn take_over(state: ModernState, env: &Env<'_>) -> Self {
         let mut group = ConsumerGroup { state, ..ConsumerGroup::default() };
         let members: Vec<_> = group.state.members().keys().cloned().collect();
@@ -57,9 +57,9 @@ impl ConsumerGroup {
         let session = env.now + session_timeout(member, env);
         self.timers.session(id, session);
         if member.is_classic() {
-            // Without a deadline, a member that never asks for its assignment would keep its
-            // partitions for ever.
-            // One that waits for others' partitions is never asked to join, so it needs none.
+            // Without a deadline, a classic member that never joins again would keep its partitions
+            // for ever. One that only waits for others' partitions isn't asked to join, so it needs
+            // no deadline.
             let must_join = current.state == MemberState::UnrevokedPartitions;
             if current.epoch < self.state.epoch() || must_join {
                 self.timers.join(id, rebalance);
@@ -79,8 +79,8 @@ impl ConsumerGroup {
         self.timers.next().min(self.pace.due().unwrap_or(Time::NEVER))
     }
 
-    /// Removes members whose time is up, and computes targets that had to wait. Returns who was
-    /// removed and why, for the log.
+    /// Removes members whose deadlines have passed, and computes target assignments that `Pace` has
+    /// delayed. Returns the removed members with the reasons, for the log.
     pub fn expire(&mut self, env: &Env<'_>) -> Outcome<Vec<(Rc<str>, Fenced)>> {
         let state = &self.state;
         let epoch = |id: &str| state.members().get(id).map(|member| member.current.epoch);
@@ -128,7 +128,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Checks that there is room for `id`. There is if it is a member already or replaces one.
+    /// Checks that the group has room for the member `id`. An existing member always has room, and
+    /// so does one that replaces a static member.
     pub(super) fn check_room(
         &self,
         id: &str,

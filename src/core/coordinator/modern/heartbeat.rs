@@ -16,7 +16,8 @@ use super::record::ModernRecord;
 use super::request::{Env, ErrorKind, GroupError, Heartbeat, HeartbeatAnswer, Outcome};
 use hutong_protocol::limits::MEMBER_STRING_BYTES_MAX;
 
-/// How much later than the targets are computed a member should ask for them.
+/// The time allowed for committing new target assignments. A member that waits for them is told to
+/// send its next heartbeat this long after they are due to be computed.
 const TARGETS_COMMIT: Duration = Duration::from_millis(5);
 
 type Answer = Result<HeartbeatAnswer, GroupError>;
@@ -69,7 +70,7 @@ impl ConsumerGroup {
         let profile = updated_profile(old, request);
         self.check_new_subscription(old, &profile)?;
 
-        // Nothing is refused from here on.
+        // All checks are done, so the group may be changed from here on.
         if let Membership::InsteadOf(old) = &place {
             self.replace(old, &id, records);
         }
@@ -291,8 +292,8 @@ fn updated_profile(old: Option<&Profile>, request: &Heartbeat<'_>) -> Profile {
         let cut = cut(text);
         old.filter(|old| ***old == *cut).cloned().unwrap_or_else(|| Rc::from(cut))
     };
-    // A request to join states everything. Without an assignor it asks for the default, even if
-    // the static member that it replaces has asked for another one.
+    // A request to join has all fields. So if it names no assignor, it asks for the default, even
+    // if the static member that it replaces asked for another one.
     let voter = old.filter(|_| request.member_epoch != JOIN_EPOCH);
     Profile {
         instance_id: text(request.instance_id, old.and_then(|old| old.instance_id.as_ref())),
@@ -328,7 +329,7 @@ fn updated_subscription(
     Rc::new(Subscription::new(names, request.subscribed_topic_regex.or(old_regex)))
 }
 
-/// The beginning of a client id or host, as long as is stored.
+/// Shortens a client id or host to the longest length that is stored.
 pub(super) fn cut(text: &str) -> &str {
     &text[..text.floor_char_boundary(MEMBER_STRING_BYTES_MAX)]
 }

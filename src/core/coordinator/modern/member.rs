@@ -44,7 +44,7 @@ pub struct ClassicMember {
     /// The member's session timeout, which classic members choose themselves.
     pub session_timeout_ms: i32,
     /// The assignors that a classic consumer supports, with their metadata, in case its consumer
-    /// group becomes a classic one again. The first one is its favourite.
+    /// group becomes a classic one again. The first one is the preferred one.
     pub protocols: Vec<(String, Vec<u8>)>,
 }
 

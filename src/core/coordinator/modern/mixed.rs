@@ -4,7 +4,8 @@
 //! For such a member, the epoch is its generation. Whenever it has something to release, or can get
 //! partitions that have become free, its heartbeat is answered with REBALANCE_IN_PROGRESS. So it
 //! joins again. A JoinGroup is answered at once, since no member has to wait for others. The answer
-//! names no leader, so the client asks for its assignment with a SyncGroup that has none.
+//! names no leader, so no client computes assignments, and each only asks for its own with
+//! SyncGroup.
 
 use std::rc::Rc;
 
@@ -25,7 +26,7 @@ use super::embedded::CONSUMER as PROTOCOL_TYPE;
 /// MEMBER_ID_REQUIRED.
 #[derive(Clone, Debug, Default)]
 pub struct ClassicJoin<'a> {
-    /// The member's id. If the request has none, the caller has drawn one.
+    /// The member's id. If the request has none, the caller has generated one.
     pub member_id: &'a str,
     /// Whether the request has no member id.
     pub has_no_id: bool,
@@ -35,14 +36,14 @@ pub struct ClassicJoin<'a> {
     pub client_id: &'a str,
     /// The address it connects from.
     pub client_host: &'a str,
-    /// In milliseconds.
+    /// The member's session timeout, in milliseconds.
     pub session_timeout_ms: i32,
-    /// In milliseconds.
+    /// The member's rebalance timeout, in milliseconds.
     pub rebalance_timeout_ms: i32,
     /// Must be "consumer".
     pub protocol_type: &'a str,
-    /// The assignors that a classic consumer supports, with their metadata. The first one is its
-    /// favourite.
+    /// The assignors that a classic consumer supports, with their metadata. The first one is the
+    /// preferred one.
     pub protocols: Vec<(&'a str, &'a [u8])>,
     /// The topics in the first protocol's metadata (ConsumerProtocolSubscription).
     pub topics: Vec<&'a str>,

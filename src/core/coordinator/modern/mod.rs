@@ -1,22 +1,23 @@
-//! The consumer groups of KIP-848. Members state what they want and own, and the coordinator
-//! decides what they get. This is a state machine: requests, the time and the topics go in, and
-//! records and answers come out.
+//! The consumer groups of KIP-848. Members state their subscriptions and the partitions that they
+//! own. The coordinator computes a *target* assignment for each member, and moves the member
+//! towards it, one heartbeat at a time. This is a state machine: requests, the time and the topics
+//! go in, and records and answers come out.
 //!
 //! # How the leader works ahead of what is committed
 //!
 //! The shard that leads a group works with a [`ConsumerGroup`]. Each call applies its records to
 //! the group at once and returns them in an [`Outcome`]. The caller must
 //!
-//! 1. append the records to the journal as one batch (`encode_batch`), in
-//!    the order of the calls, and each of them once.
+//! 1. append the records to the journal as one batch (`encode_batch`), in the order of the calls,
+//!    and each of them once.
 //! 2. hold the answer until that batch and all earlier batches of the group are committed. An
 //!    answer without records may depend on the group's last batch, so it waits for that one. So a
 //!    client never hears of a state that may still be lost. This includes errors.
 //! 3. not apply the batch again when it is committed. Followers and restarts do that
 //!    ([`ModernState::apply`](state::ModernState::apply)).
-//! 4. drop the group when the lead is lost or an append fails. The answers that were held are
-//!    dropped, too, and the clients ask the new leader. The group is then built again from what is
-//!    committed.
+//! 4. drop the group when the shard loses the leadership or an append fails. The answers that were
+//!    held are dropped, too, and the clients ask the new leader. The group is then built again from
+//!    what is committed.
 //!
 //! A shard that begins to lead calls [`ConsumerGroup::take_over`] with the applied state. Timers
 //! aren't part of that, so every member gets a whole session timeout again. The topics that match

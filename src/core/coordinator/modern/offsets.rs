@@ -35,8 +35,9 @@ impl ModernState {
 
     /// Whether `epoch` is the member's previous one, and the member holds all these partitions.
     ///
-    /// An epoch rises in the background, and a producer that is refused must abort. It needn't in
-    /// this case: a partition takes two epochs to go to another member and come back.
+    /// A member's epoch rises in the background, and a producer whose offsets are refused must
+    /// abort its transaction. Here it is safe to accept the old epoch: the partitions had no other
+    /// owner meanwhile, since a partition takes two epochs to go to another member and come back.
     pub(crate) fn has_kept(
         &self,
         member: &str,

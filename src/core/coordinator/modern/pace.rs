@@ -1,4 +1,5 @@
-//! Decides how soon a consumer group's target assignments may be computed again.
+//! Limits how often a consumer group's target assignments are computed. This is a leaky bucket:
+//! each computation adds a pause, and the next one waits while the pauses left exceed an allowance.
 //!
 //! Computing targets takes longer the larger the group is. When a thousand members join or leave,
 //! each of them needs new targets. But the shard has other clients as well, so a group may spend
@@ -16,14 +17,16 @@ const PAUSE_OF_EACH: Duration = Duration::from_micros(5);
 /// The longest pause, which is Kafka's for all groups. Without a limit it could become much longer,
 /// since members may subscribe to the same partitions in thousands of different ways.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// Pauses up to this total are skipped. So a hundred members can join a group of a hundred
-/// partitions in a moment, and the first change of a large group doesn't wait.
+/// The burst allowance: a computation only waits if more than this is left of the pauses. So a
+/// hundred members can join a group of a hundred partitions in a moment, and the first change of a
+/// large group doesn't wait.
 const FORGIVEN: Duration = Duration::from_millis(100);
 
-/// The pauses of a group. Only the leader has them, and each new leader starts without any.
+/// The rate limiter of one group. Only the leader has it, and each new leader starts without
+/// pauses.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Pace {
-    /// The end of all pauses so far.
+    /// When the pauses of all computations so far will have passed, one after the other.
     end: Time,
     waits: bool,
 }
@@ -35,7 +38,7 @@ impl Pace {
         !self.waits
     }
 
-    /// Targets were computed for this many members and partitions.
+    /// Adds the pause for a computation of targets with this many members and partitions.
     pub(super) fn assigned(&mut self, members: usize, partitions: usize, now: Time) {
         let count = u32::try_from(members + partitions).unwrap_or(u32::MAX);
         self.end = self.end.max(now) + (PAUSE_OF_EACH * count).min(PAUSE_MAX);

@@ -24,19 +24,20 @@ const NEVER_FAILS: &str = "the automaton is built to start anchored, and never t
 
 /// A regular expression that must match whole names.
 ///
-/// Its automaton is built while it runs. Most expressions soon have all the states that they need,
-/// and then cost one lookup for each byte. Some need a new state for nearly each byte.
+/// It is a lazy DFA, whose states are built while it runs. Most expressions soon have all the
+/// states that they need, and then cost one lookup for each byte. Some need a new state for nearly
+/// each byte.
 #[derive(Debug)]
 pub struct Pattern {
     automaton: DFA,
     states: Cache,
-    /// The size of the largest state so far. No transition takes much longer to compute than that.
+    /// The size of the largest state so far. It stands for the cost of computing one transition.
     state_bytes: usize,
     work: usize,
 }
 
 impl Pattern {
-    /// Compiles an expression. An error is the end of a sentence.
+    /// Compiles an expression. An error is a clause that the caller puts at the end of its message.
     pub(crate) fn compile(text: &str) -> Result<Pattern, String> {
         if text.len() > TOPIC_REGEX_BYTES_MAX {
             let bytes = text.len();

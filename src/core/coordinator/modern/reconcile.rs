@@ -1,3 +1,5 @@
+//! The reconciliation of KIP-848.
+//!
 //! Finds a member's next step towards its target. It releases partitions first, and then gets those
 //! that are free.
 //!
@@ -14,7 +16,7 @@
 use super::member::{Current, MemberState};
 use super::partitions::{Partitions, TopicPartition};
 
-/// A member's goal.
+/// The target assignment that a member should reach, and the epoch of that target.
 pub(super) struct Goal<'a> {
     pub(super) epoch: i32,
     pub(super) target: &'a Partitions,
@@ -36,8 +38,8 @@ pub(super) fn reconcile(
         // The member keeps the partitions that it must release as long as it names them, or doesn't
         // say what it owns.
         MemberState::UnrevokedPartitions if still_has(owned, &current.pending) => current.clone(),
-        // This step releases the pending partitions. If the target gives them back to this member,
-        // it can have them at once.
+        // The member has released its pending partitions. If the target gives them back to this
+        // member, it can have them at once.
         MemberState::UnrevokedPartitions => {
             let is_free = |partition: &_| current.pending.contains(partition) || is_free(partition);
             step(current, current.epoch + 1, goal, owned, is_free)

@@ -10,7 +10,7 @@ use super::record::ModernRecord;
 use super::topics::Topics;
 use hutong_protocol::model::time::Time;
 
-/// The environment of a call.
+/// The inputs of a call besides its request: the time, the topics and the settings.
 #[derive(Clone, Copy)]
 pub struct Env<'a> {
     /// The current time.
@@ -64,7 +64,7 @@ impl Default for Settings {
 #[derive(Clone, Debug, Default)]
 pub struct Heartbeat<'a> {
     /// The id that the client has made. In version 0 it may be empty when joining, and then the
-    /// caller draws one.
+    /// caller generates one.
     pub member_id: &'a str,
     /// The member's epoch, or 0 to join, -1 to leave, and -2 for a static member that leaves for a
     /// while.

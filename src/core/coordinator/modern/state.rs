@@ -75,7 +75,7 @@ impl ModernState {
         self.assignment_epoch
     }
 
-    /// The hash of the topics and the assignor of [`ModernState::epoch`].
+    /// The hash of the subscribed topics and the assignor, as of [`ModernState::epoch`].
     pub fn topics_hash(&self) -> u64 {
         self.topics_hash
     }
@@ -144,8 +144,8 @@ impl ModernState {
         self.members.values().all(|member| member.current.is_reconciled_to(epoch))
     }
 
-    /// Applies the change that a record describes. This never fails. If the record is about
-    /// something that doesn't exist, that is created, or was removed already.
+    /// Applies the change that a record describes. This never fails: a record about an unknown
+    /// member either creates the member or changes nothing.
     pub fn apply(&mut self, record: &ModernRecord) {
         match record {
             ModernRecord::Group { epoch, topics_hash } => {
@@ -229,7 +229,7 @@ impl ModernState {
         self.held_bytes += partitions.len() * partition_bytes;
     }
 
-    /// Only for members. A record about one that never joined changes nothing.
+    /// Sets a member's partitions and epoch. Does nothing if there is no such member.
     fn set_current(&mut self, id: &Rc<str>, current: Current) {
         let Some((id, member)) = self.members.get_key_value(id) else { return };
         let id = id.clone();

@@ -22,7 +22,8 @@ pub enum Fenced {
 #[derive(Clone, Debug, Default)]
 struct Deadlines {
     session: Option<Time>,
-    /// With the epoch for which it holds. It is void once the member has another epoch.
+    /// The deadline for releasing partitions, with the member epoch in which it was set. It is void
+    /// once the member has another epoch.
     rebalance: Option<(Time, i32)>,
     join: Option<Time>,
     sync: Option<Time>,
@@ -69,18 +70,18 @@ impl Timers {
         self.set(member, at, |deadlines| deadlines.session = Some(at));
     }
 
-    /// Starts the deadline, or stops it with `None`.
+    /// Sets the deadline for releasing partitions, or clears it with `None`.
     pub(super) fn rebalance(&mut self, member: &Rc<str>, at: Option<(Time, i32)>) {
         let time = at.map_or(Time::NEVER, |(time, _)| time);
         self.set(member, time, |deadlines| deadlines.rebalance = at);
     }
 
-    /// Starts the deadline, unless it is already running.
+    /// Sets the deadline by which a classic member must join again, unless it has one already.
     pub(super) fn join(&mut self, member: &Rc<str>, at: Time) {
         self.set(member, at, |deadlines| _ = deadlines.join.get_or_insert(at));
     }
 
-    /// The member has joined, and must ask for its assignment in time.
+    /// Notes that a classic member has joined, and must send SyncGroup by the time `sync`.
     pub(super) fn joined(&mut self, member: &Rc<str>, sync: Time) {
         self.set(member, sync, |deadlines| (deadlines.join, deadlines.sync) = (None, Some(sync)));
     }
@@ -89,7 +90,7 @@ impl Timers {
         self.set(member, Time::NEVER, |deadlines| deadlines.sync = None);
     }
 
-    /// A classic member now uses the new protocol.
+    /// Clears the deadlines of the classic protocol, because the member uses the new one.
     pub(super) fn no_longer_classic(&mut self, member: &Rc<str>) {
         self.set(member, Time::NEVER, |deadlines| (deadlines.join, deadlines.sync) = (None, None));
     }

@@ -23,7 +23,8 @@ pub trait Topics {
     /// Calls `see` with every topic's name, in any order.
     fn each_name(&self, see: &mut dyn FnMut(&str));
     /// Whether `each_name` can be used now. With ACLs, expressions only match the topics that a
-    /// member may see, as in Kafka. So they are only matched for a member's request.
+    /// member may see, as in Kafka. So they can only be matched while a member's request is
+    /// handled.
     fn can_list(&self) -> bool {
         true
     }
@@ -33,13 +34,14 @@ pub trait Topics {
 /// Kafka. Each time, all topics are compared. A new expression is matched at once.
 const REGEX_REFRESH: Duration = Duration::from_secs(10);
 
-/// The topics of all subscriptions when they were last looked up. This isn't part of the group's
-/// state. It follows from the state and the catalog, so a new leader can find it again.
+/// The topics that all subscriptions resolved to when they were last looked up. This isn't part of
+/// the group's replicated state. It follows from that state and the catalog, so a new leader can
+/// compute it again.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Resolution {
     /// The version of the catalog in which plain names were last looked up.
     seen: Option<u64>,
-    /// The version for which expressions were last matched.
+    /// The version of the catalog against which the expressions were last matched.
     regexes_seen: Option<u64>,
     regexes_at: Time,
     regexes: BTreeMap<String, Matches>,
@@ -117,7 +119,8 @@ impl Resolution {
             if regexes.contains_key(regex) {
                 continue;
             }
-            // Each expression gets some work, so that a costly one doesn't starve the others.
+            // Each expression gets a minimum budget, so that a costly one doesn't starve the
+            // others.
             let work_max = WORK_MAX.saturating_sub(work).max(WORK_MAX / CONSUMER_GROUP_REGEXES_MAX);
             let known = self.regexes.remove(regex);
             let begins = all_again || known.is_none();

@@ -1,5 +1,5 @@
-//! Encodes the consumer groups for a checkpoint in several steps. The result is the store as it was
-//! at the first step.
+//! Encodes the consumer groups for a checkpoint in several time slices, with copy-on-write: a group
+//! is saved before it changes. The result is the store as it was when the encoding began.
 
 use std::collections::BTreeMap;
 

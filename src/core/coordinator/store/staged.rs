@@ -22,7 +22,8 @@ const OFFSET_BYTES: usize = 160;
 /// The staged offsets of a group, each with its producer id, oldest first. No list is empty.
 pub type Staged = BTreeMap<FirstKey, Vec<(i64, CommittedOffset)>>;
 
-/// Where each producer has staged offsets, so that the end of a transaction searches nothing.
+/// The partitions for which each producer has staged offsets. With this index, the end of a
+/// transaction needn't search all groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Index {
     /// The partitions, by producer id and consumer group. No set is empty.
@@ -38,7 +39,7 @@ impl CommittedOffset {
 }
 
 impl Index {
-    /// Returns whether the producer had no offset for this partition yet.
+    /// Indexes a staged offset. Returns whether the producer had none for this partition yet.
     fn add(&mut self, id: &str, key: FirstKey, staged: &(i64, CommittedOffset)) -> bool {
         let keys = self.places.entry((staged.0, id.to_owned())).or_default();
         self.bytes += staged.1.staged_bytes() + if keys.is_empty() { id.len() } else { 0 };
@@ -158,7 +159,7 @@ impl Store {
 
     /// Drops what any producer has staged for these partitions of a group.
     pub(super) fn unstage(&mut self, id: &str, keys: impl Iterator<Item = FirstKey>) {
-        // Plain commits come this way, and shouldn't pay for a second search of their group.
+        // Every commit outside a transaction calls this. Spare it a second look-up of its group.
         if self.index.places.is_empty() {
             return;
         }

@@ -12,8 +12,9 @@ use super::StoredGroup;
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list};
 use hutong_protocol::model::ids::FirstKey;
 
-/// The topics that a group reads, by the key of each one's partition 0. Unlike a topic's id, a key
-/// shows whether a catalog has deleted the topic or has yet to hear of it.
+/// The topics that a group reads, by the key of each one's partition 0. Keys are given out in
+/// order, so unlike a topic's id, a key shows whether a catalog has deleted the topic or doesn't
+/// know it yet.
 pub type ReadTopics = BTreeMap<FirstKey, ReadTopic>;
 
 /// A topic that a group reads.
@@ -26,7 +27,8 @@ pub struct ReadTopic {
 }
 
 impl ReadTopic {
-    /// Whether the group begins this partition at its first record, unless it has an offset there.
+    /// Whether the group starts to read this partition at its first record, if it has no offset
+    /// there.
     pub fn is_new(&self, partition: i32) -> bool {
         partition >= self.partitions && !self.dropped.contains(&partition)
     }

@@ -68,8 +68,8 @@ struct World {
     callers: Callers<usize>,
     /// All assignments that were ever told, by generation and partition.
     owners: BTreeMap<(u64, i32, u8), String>,
-    /// How many leaders there have been. A new leader may use a generation again that it doesn't
-    /// know of.
+    /// How many leaders there have been. A new leader may reuse a generation that was never
+    /// recorded.
     leaders: u64,
 }
 

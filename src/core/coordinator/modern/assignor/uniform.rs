@@ -1,6 +1,7 @@
-//! The uniform assignor: equal shares with few moves. All members keep their partitions first. Free
-//! partitions go to the members with the fewest. Then single partitions move from members with the
-//! most to those with the fewest, until no move helps.
+//! The uniform assignor: a sticky assignment, balanced by a greedy local search. It aims at equal
+//! shares with few moves. All members keep their partitions first. Free partitions go to the
+//! members with the fewest. Then single partitions move from members with the most to those with
+//! the fewest, until no move helps.
 //!
 //! If all members have the same subscription, their shares differ by at most one, and no assignment
 //! with such shares moves fewer partitions. Otherwise the result is one where moving any partition
@@ -18,7 +19,7 @@ const PASSES_MAX: usize = 32;
 
 pub(super) fn assign(plan: &Plan<'_>) -> Vec<Partitions> {
     let mut classes = classes(plan);
-    // Classes with few subscribers have little choice, so they come first.
+    // Topic classes with few subscribers leave little choice, so they are assigned first.
     classes.sort_by_key(|class| class.subscribers.len());
     let mut shares = Shares {
         loads: vec![0; plan.members.len()],

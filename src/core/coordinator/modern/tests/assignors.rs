@@ -49,7 +49,8 @@ fn uniform_moves_as_few_as_it_can() {
 
 #[test]
 fn uniform_makes_up_for_subscriptions_that_differ() {
-    // The first member can't have any other topic, so the second one leaves it this whole topic.
+    // The first member can't have any other topic, so it gets all of topic 1 from the second
+    // member.
     let subscriptions: [&[_]; 2] = [&[(1, 2)], &[(1, 2), (2, 4)]];
     let found = assign(Assignor::Uniform, &subscriptions, &[(None, 0, ""), (None, 1, "1:0-1")]);
     assert_eq!(found, all(&["1:0-1", "2:0-3"]));

@@ -77,7 +77,7 @@ fn a_member_of_the_classic_protocol_waits_for_targets_as_well() {
     };
     let joined = rig.classic_join(join).expect("it may join");
     let generation = joined.generation;
-    // The member isn't told to hurry until there is something for it.
+    // The member isn't asked to join again until its new target is computed.
     assert_eq!(rig.classic_sync("old", generation), Ok(Partitions::EMPTY));
     assert_eq!(rig.classic_beat("old", generation), Ok(()));
     rig.after(1);

@@ -19,7 +19,7 @@ fn a_lost_answer_is_told_again() {
     assert_eq!((again.member_epoch, again.assignment), (2, Some(parts("1:0-1"))));
     // A request with partitions that the member can't own is no retry.
     assert_eq!(rig.refused(full("1:0-2")), ErrorKind::FencedMemberEpoch);
-    // Neither is a request that doesn't state what the member owns.
+    // A request that doesn't state what the member owns is no retry either.
     assert_eq!(rig.refused(staying("one", 1)), ErrorKind::FencedMemberEpoch);
 }
 

@@ -10,7 +10,7 @@ fn the_first_member_gets_everything_at_once() {
     assert_eq!((answer.member_epoch, answer.heartbeat_interval), (1, Duration::from_secs(5)));
     assert_eq!(answer.assignment, Some(parts("1:0-2 2:0")));
     assert_eq!(rig.state(), GroupState::Stable);
-    // If a heartbeat has no news, nothing is recorded, and the assignment isn't sent again.
+    // If a heartbeat reports no change, nothing is recorded, and the assignment isn't sent again.
     let batches = rig.batches;
     let answer = rig.has("one", 1, "1:0-2 2:0");
     assert_eq!((answer.member_epoch, answer.assignment), (1, None));

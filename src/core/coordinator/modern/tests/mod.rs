@@ -82,7 +82,7 @@ impl Rig {
         self.beat(Heartbeat { owned, ..staying(member, epoch) }).expect("it may stay")
     }
 
-    /// A heartbeat without news.
+    /// A heartbeat that reports no change.
     fn stays(&mut self, member: &str, epoch: i32) -> HeartbeatAnswer {
         self.beat(staying(member, epoch)).expect("it may stay")
     }

@@ -148,7 +148,7 @@ impl World {
         let epoch = if for_a_while && instance.is_some() { -2 } else { -1 };
         if is_in {
             let request = Heartbeat { instance_id: instance.as_deref(), ..staying(&id, epoch) };
-            // The commit is refused if the member was removed meanwhile.
+            // The request to leave is refused if the member was removed meanwhile.
             let _ = self.rig.beat(request);
         }
     }

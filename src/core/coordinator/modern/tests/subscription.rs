@@ -67,7 +67,7 @@ fn an_expression_means_whole_names() {
         rig.beat(Heartbeat { subscribed_topic_regex: Some(r"\Qa1\E.?"), ..staying("one", 1) });
     assert_eq!(one.expect("it may").assignment, Some(parts("1:0")), "first it gives up");
     assert_eq!(rig.has("one", 1, "1:0").assignment, Some(parts("1:0 4:0")));
-    // With names as well, and then with names only.
+    // The member subscribes by names as well as by the expression, and then by names only.
     let names = Some(vec!["ba1"]);
     let one = rig.beat(Heartbeat { subscribed_topic_names: names, ..staying("one", 2) });
     assert_eq!(one.expect("it may").assignment, Some(parts("1:0 3:0 4:0")));
