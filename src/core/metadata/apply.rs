@@ -275,7 +275,7 @@ impl Catalog {
         }
         let groups = layout.groups.iter().zip(&self.layout.groups).zip(&self.loads);
         for ((next, now), partitions) in groups {
-            // The group may have got a partition after it was found to be empty.
+            // Refuse to abandon a group that has got a partition since the layout was planned.
             let goes = next.nodes.is_empty() && *partitions > 0;
             if goes || now.nodes.is_empty() && !next.nodes.is_empty() {
                 return Err(CatalogError::LayoutChanged);
@@ -284,8 +284,9 @@ impl Catalog {
         layout.check().map_err(CatalogError::InvalidLayout)
     }
 
-    /// A level that is already reached is always accepted. A higher one is refused if the layout
-    /// has changed since its nodes were checked.
+    /// Checks a command that raises the feature level. A level that is already reached is always
+    /// accepted. A higher one is refused if the layout has changed since `epoch`, when its nodes
+    /// were checked for support of that level.
     fn checked_level(&self, to: FeatureLevel, epoch: u64) -> Result<(), CatalogError> {
         match to <= self.level || epoch == self.layout.epoch {
             true => Ok(()),
@@ -307,8 +308,8 @@ impl Catalog {
         Ok(Applied::TopicDeleted { id: *id, name: topic.name.to_string(), keys })
     }
 
-    /// Forgets all else that the catalog knows of a topic which is gone for good. Returns the keys
-    /// of its partitions, and then those of their copies.
+    /// Removes a permanently deleted topic from the rest of the catalog: share groups, trash and
+    /// moves. Returns the keys of its partitions, and then those of their moves' copies.
     pub(super) fn forget_topic(&mut self, topic: &Topic) -> Vec<PartitionKey> {
         self.share_groups.forget_topic(topic.id);
         self.trash.forget(&topic.id);
@@ -319,7 +320,7 @@ impl Catalog {
     }
 
     /// Assigns keys to new partitions in these groups. `checked_room` has made sure that there are
-    /// enough, and that the partitions fit once the trash has made room.
+    /// enough keys, and that the partitions fit once topics in the trash are purged to make room.
     pub(super) fn give_keys(&mut self, groups: Vec<RaftGroupId>) -> Vec<PartitionPlacement> {
         self.make_room(groups.len());
         let mut key = self.next_key;
@@ -382,7 +383,9 @@ impl Catalog {
         Ok(NewTopic { count, copies, layout, candidates, config })
     }
 
-    /// Also returns the group of each new partition, and the layout with the groups that are new.
+    /// Checks a command that creates partitions in the groups that an operator has chosen. Returns
+    /// the checked creation, the group of each new partition, and the new layout if groups are
+    /// added.
     fn checked_assignment<'a>(
         &self,
         creation: &'a Command,
@@ -490,7 +493,8 @@ impl Catalog {
         Err(CatalogError::InvalidPartitions(refusal))
     }
 
-    /// Returns the number of the partition that a topic gets in a group.
+    /// Checks that a topic can get one more partition, in this group. Returns the partition's
+    /// number.
     fn checked_partition_in(&self, id: &TopicId, group: RaftGroupId) -> Result<i32, CatalogError> {
         let partitions = &self.checked_topic(id)?.partitions;
         let is_held =
@@ -552,7 +556,7 @@ impl Catalog {
         legacy::may_spare_catalog(self.level) && self.layout.spares_catalog()
     }
 
-    /// The number of replicas of a topic that names none.
+    /// The number of replicas for a topic that is created without a replication factor.
     pub(crate) fn copies_default(&self) -> usize {
         self.layout.copies_default(self.spares_catalog())
     }

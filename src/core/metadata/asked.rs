@@ -1,8 +1,8 @@
 //! Checks clients' changes of settings, and turns them into the changes of a command.
 //!
-//! What the catalog accepts at a level of the cluster never changes. Otherwise, nodes of different
-//! releases would end up with different catalogs. So stricter checks are made here, before a change
-//! becomes a command.
+//! The set of commands that the catalog accepts at a feature level never changes. Otherwise, nodes
+//! of different releases would end up with different catalogs. So stricter checks are made here,
+//! before a change becomes a command.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,8 +37,8 @@ impl Asked {
         let asked = Asked::sort(topic_settings::TABLES, changes)?;
         if asked.changes.iter().any(|(name, _)| name == MIN_LAG_MS || name == MAX_LAG_MS) {
             // `min.compaction.lag.ms` and `max.compaction.lag.ms` are checked before the command is
-            // made. The catalog can't refuse them: it accepted any values while they had no effect,
-            // and must accept those for ever.
+            // made. The catalog itself can't refuse lags that contradict each other: it accepted
+            // any values while they had no effect, and must accept those for ever.
             all.check_lags(&config.changed(&asked.changes, false, all)?.raw)?;
         }
         Ok(asked)
@@ -68,7 +68,8 @@ impl Asked {
                 let cure = cure.unwrap_or_default();
                 return Err(ConfigError(format!("Configuration {name} is read-only{cure}")));
             }
-            // As with Kafka: a topic may do without old records, but not all topics by one change.
+            // As in Kafka, a retention of 0 is only allowed for a single topic. As the default, it
+            // would empty all topics at once.
             if name == "log.retention.ms"
                 && matches!(change, ConfigChange::Set(value) if value.trim().parse() == Ok(0))
             {

@@ -1,8 +1,9 @@
 //! The *assignment* of a partition: the list of brokers that an operator has named for it.
 //!
 //! The brokers of a node share its disk, and a Raft group decides on which of them its replicas
-//! run. But Kafka's tools only take a reassignment for done if they get their own list back. So the
-//! catalog keeps the list, and `shard/cluster/replicas` names and orders the real replicas by it.
+//! run. But Kafka's tools only consider a reassignment complete if they get their own list back. So
+//! the catalog keeps the list, and `shard/cluster/replicas` names and orders the real replicas by
+//! it.
 
 use std::collections::BTreeMap;
 
@@ -18,8 +19,8 @@ pub struct Assignment {
     brokers: Vec<i32>,
 }
 
-/// The assignments by the keys of their partitions. That of an unfinished move is under the key of
-/// the copy, so it comes into force when the move finishes.
+/// The assignments by the keys of their partitions. The assignment that an unfinished move aims at
+/// is under the key of the copy, so it comes into force when the move finishes.
 pub(super) type Assignments = BTreeMap<PartitionKey, Assignment>;
 
 impl Assignment {
@@ -60,7 +61,7 @@ impl Catalog {
         self.assignments.get(&key)
     }
 
-    /// Appends the section with the assignments. `snapshot` has its drawing.
+    /// Appends the section with the assignments. `snapshot` shows its format.
     pub(super) fn encode_assignments(&self, out: &mut Vec<u8>) {
         put_list(out, &self.assignments, |out, (key, assignment)| {
             out.extend(key.0.to_le_bytes());
@@ -68,13 +69,13 @@ impl Catalog {
         });
     }
 
-    /// Reads the section with the assignments, and with `rest` the catalog behind it.
+    /// Reads the section with the assignments. `rest` reads the catalog from the bytes that follow.
     pub(super) fn decode_assignments(
         bytes: &[u8],
         rest: impl FnOnce(&[u8]) -> Result<Catalog, DecodeError>,
     ) -> Result<Catalog, DecodeError> {
         let reader = &mut Reader::new(bytes);
-        // A moving partition may have two.
+        // A moving partition may have two assignments: its own, and that of its copy.
         let all: Vec<_> = read_list(reader, 2 * PARTITIONS_MAX, |reader| {
             Ok((PartitionKey(reader.u32()?), Assignment::decode(reader)?))
         })?;

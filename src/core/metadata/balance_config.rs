@@ -62,7 +62,7 @@ impl Default for BalanceConfig {
 }
 
 impl BalanceConfig {
-    /// Takes the value of a setting, if it is one of these.
+    /// Stores a setting's value if it is a setting for balancing. Ignores any other setting.
     pub(super) fn set(&mut self, name: &str, value: Value<'_>) {
         match (name, value) {
             (BALANCE, Value::Text(name)) => {
@@ -75,7 +75,7 @@ impl BalanceConfig {
         }
     }
 
-    /// The mode of a cluster that was formed at this level.
+    /// The mode in force. Its default depends on the feature level at which the cluster was formed.
     pub(crate) fn mode(&self, formed_level: FeatureLevel) -> BalanceMode {
         let is_old = legacy::has_older_defaults(formed_level);
         self.mode.unwrap_or(if is_old { BalanceMode::Off } else { BalanceMode::Leaders })

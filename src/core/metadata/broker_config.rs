@@ -44,7 +44,7 @@ const CONSUMER_ASSIGNORS: &str = "group.consumer.assignors";
 const CONSUMER_MIGRATION: &str = "group.consumer.migration.policy";
 const OFFSETS_RETENTION: &str = "offsets.retention.minutes";
 /// The largest `offsets.retention.minutes`, which stands for no limit. Tools that write a value
-/// back only accept Kafka's range, so it isn't -1.
+/// back only accept Kafka's range, so -1 can't stand for no limit.
 const OFFSETS_STAY: i64 = i32::MAX as i64;
 /// Kafka's default of `offsets.retention.minutes`. It holds below `FeatureLevel::SAFE_DEFAULTS`.
 const OFFSETS_WEEK: i64 = 7 * 24 * 60;
@@ -64,7 +64,7 @@ const MIGRATIONS: &[&str] = &["bidirectional", "upgrade", "downgrade", "disabled
 const AT_START: Rule = Rule::ReadOnly { why: "It is set when the broker is started" };
 const PER_TOPIC: Rule = Rule::ReadOnly { why: "Set it for each topic instead" };
 
-/// The settings that brokers have at a level of their cluster.
+/// The settings that brokers have at this feature level.
 fn at(level: FeatureLevel) -> Tables<'static> {
     if level < FeatureLevel::FLOOR {
         legacy::settings::of_brokers(level)
@@ -75,8 +75,8 @@ fn at(level: FeatureLevel) -> Tables<'static> {
     }
 }
 
-/// The tables of broker settings. The first table that has a setting counts. The very first one
-/// needs [`FeatureLevel::TRASH`].
+/// The tables of broker settings. If several tables have a setting, the earliest counts. The table
+/// at index 0 needs [`FeatureLevel::TRASH`].
 pub(super) const TABLES: Tables<'static> = &[
     TRASH_SETTINGS,
     ALL_DEFAULT_SIZES,
@@ -131,7 +131,7 @@ const GROWTH_SETTINGS: &[Setting] = &[boolean(ADDS_GROUPS, true).about(
      node runs with --groups.",
 )];
 
-/// The broker settings that every release knows, in the order in which they are described.
+/// The broker settings that every release knows, in the order in which DescribeConfigs lists them.
 pub(super) const BROKER_SETTINGS: &[Setting] = &[
     Setting {
         name: NUM_PARTITIONS,
@@ -217,7 +217,8 @@ pub struct ConsumerGroupConfig {
     pub consumer_assignors: &'static str,
     /// `group.consumer.migration.policy`: bidirectional, upgrade, downgrade or disabled.
     pub consumer_migration: &'static str,
-    /// `offsets.retention.minutes`, whatever the level. See [`BrokerConfig::offsets_retention_ms`].
+    /// `offsets.retention.minutes`, regardless of the feature level. See
+    /// [`BrokerConfig::offsets_retention_ms`].
     pub offsets_retention_minutes: i64,
 }
 
@@ -276,7 +277,7 @@ pub struct BrokerConfig {
 }
 
 impl BrokerConfig {
-    /// Reads the settings in `raw`, at a level of the cluster.
+    /// Reads the settings in `raw`, as they are defined at this feature level.
     ///
     /// Refuses unknown and read-only settings, and invalid values.
     pub(crate) fn from_map(
@@ -312,8 +313,8 @@ impl BrokerConfig {
     }
 
     /// Returns these settings with the changes of a command, like
-    /// [`TopicConfig::changed`](super::TopicConfig::changed). `replace_all` spares the values of
-    /// the nodes' options.
+    /// [`TopicConfig::changed`](super::TopicConfig::changed). `replace_all` doesn't reset the
+    /// values that come from the nodes' options.
     pub fn changed(
         &self,
         changes: &[(String, ConfigChange)],
@@ -329,14 +330,15 @@ impl BrokerConfig {
         Ok(config)
     }
 
-    /// Makes those of the changes that contradict no other setting, and returns them. So one
-    /// option that a command's value rules out doesn't keep the others from counting.
+    /// Applies those changes that contradict no other setting, and returns them with the new
+    /// settings. So if one of a node's options conflicts with a value that a command has set, its
+    /// other options still take effect.
     pub(super) fn with_fitting(
         mut self,
         mut changes: Vec<(String, ConfigChange)>,
         level: FeatureLevel,
     ) -> (BrokerConfig, Vec<(String, ConfigChange)>) {
-        // Some changes only fit together.
+        // Try all changes at once first, since some are only valid together.
         if let Ok(config) = self.with_changes(&self.raw, &changes, level) {
             return (config, changes);
         }
@@ -347,7 +349,7 @@ impl BrokerConfig {
         (self, changes)
     }
 
-    /// Returns the settings `kept` with changes, if they fit together.
+    /// Applies changes to the settings in `kept`, and checks that the results are consistent.
     fn with_changes(
         &self,
         kept: &BTreeMap<String, String>,
@@ -356,7 +358,8 @@ impl BrokerConfig {
     ) -> Result<BrokerConfig, ConfigError> {
         let raw = change_settings(at(level), kept, changes, false)?;
         let mut config = BrokerConfig::from_map(&raw, level)?;
-        // A feature is no setting, so it stays even if all settings are replaced.
+        // `transaction.version` is a feature and not a setting, so it stays even if all settings
+        // are replaced.
         config.transactions.version = self.transactions.version;
         config.transactions.version_changes = self.transactions.version_changes;
         config.origins = self.origins.clone();
@@ -366,8 +369,8 @@ impl BrokerConfig {
         Ok(config)
     }
 
-    /// For how long idle consumer groups keep their offsets at a level of the cluster. `None` if
-    /// there is no limit.
+    /// For how long idle consumer groups keep their offsets at this feature level. `None` if there
+    /// is no limit.
     pub fn offsets_retention_ms(&self, level: FeatureLevel) -> Option<i64> {
         let has_week =
             level < FeatureLevel::SAFE_DEFAULTS && !self.raw.contains_key(OFFSETS_RETENTION);
@@ -386,7 +389,8 @@ impl BrokerConfig {
         self.origins.of(name) == Origin::Options
     }
 
-    /// Corrects the source of a topic's setting whose default comes from the nodes' options.
+    /// Reports a topic setting's default as `ConfigSource::Static` if it comes from the nodes'
+    /// options.
     pub(crate) fn with_origin(&self, mut of_topic: DescribedConfig) -> DescribedConfig {
         if default_of_all(of_topic.name).is_some_and(|name| self.is_from_options(name)) {
             let below = of_topic.below.iter_mut().map(|(source, _)| source);

@@ -13,7 +13,7 @@ pub struct BrokerFacts {
     pub advertised_listeners: String,
     /// The data directory.
     pub data_directory: String,
-    /// The number of partitions of a topic that is created without one.
+    /// The number of partitions of a topic that is created without a partition count.
     pub num_partitions: i32,
     /// Whether a topic is created when a client asks for one that doesn't exist.
     pub auto_create_topics: bool,
@@ -28,13 +28,13 @@ pub struct BrokerFacts {
     pub rack: String,
     /// How long an idle connection stays open, unless that is for ever.
     pub connections_max_idle_ms: Option<u64>,
-    /// The number of replicas of a topic that is created without one.
+    /// The number of replicas of a topic that is created without a replication factor.
     pub replicas_of_topics: usize,
     /// How many groups keep offsets and transactions.
     pub coordinators: u32,
     /// The fewest replicas of any group that keeps offsets and transactions.
     pub replicas_of_coordinators: usize,
-    /// Whether the cluster is below the level of the safe defaults.
+    /// Whether the cluster's feature level is below `FeatureLevel::SAFE_DEFAULTS`.
     pub has_old_defaults: bool,
 }
 
@@ -51,7 +51,7 @@ const RETENTION_HOURS: &str = "log.retention.hours";
 const REQUEST_BYTES: &str = "socket.request.max.bytes";
 const IDLE_MS: &str = "connections.max.idle.ms";
 
-/// The broker settings that no command stores. So they are the same at each level of a cluster.
+/// The broker settings that no command stores. So this table needn't depend on the feature level.
 const FACTS: &[Setting] = &[
     number(TOPIC_REPLICAS, "How many replicas a topic gets when its creator doesn't say."),
     number(TOPIC_MAJORITY, "A majority of those replicas: so many must run to commit a record."),

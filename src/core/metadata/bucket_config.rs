@@ -46,7 +46,7 @@ pub(super) const TIERING_DEFAULTS: &[Setting] = &[
     Setting { name: "log.local.retention.bytes", ..TIERING_SETTINGS[2] },
 ];
 
-/// The cluster's settings for the bucket that are no defaults of topic settings.
+/// The cluster's settings for the bucket that aren't defaults of topic settings.
 pub(super) const BUCKET_SETTINGS: &[Setting] = &[
     int(PACK_MS, BucketConfig::DEFAULT.pack_ms, 1).about(
         "How long settled records wait for a full pack. A partition with less than 256 KiB waits \

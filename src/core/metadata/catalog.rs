@@ -220,8 +220,9 @@ impl Catalog {
         self.stored_partition(key).map(|(topic, number)| topic.partitions[number as usize])
     }
 
-    /// Whether a key's partition was deleted for good, or has moved on to another key. If it isn't
-    /// in the catalog, it may also be one that is still to come, or the copy of a moving partition.
+    /// Whether the partition with this key was deleted for good, or has moved and so has another
+    /// key. A key that isn't in a topic doesn't prove this: it may not be given out yet, or may
+    /// belong to the copy of a moving partition.
     pub fn was_deleted(&self, key: PartitionKey) -> bool {
         key.0 < self.next_key
             && !self.by_key.contains_key(&key)
@@ -229,8 +230,9 @@ impl Catalog {
             && self.move_to(key).is_none()
     }
 
-    /// Never gives out this producer id or this partition key, nor any lower one. Only the catalog
-    /// of a node that begins as a cluster of its own may be changed without a command.
+    /// Advances the counters, so that neither this producer id nor this partition key nor any lower
+    /// one is given out again. This bypasses the commands, which is only allowed on a node that
+    /// starts a new cluster from existing data.
     pub fn pass(&mut self, producer_id: Option<i64>, key: Option<PartitionKey>) {
         let next_producer_id = producer_id.map_or(0, |id| id.saturating_add(1));
         self.next_producer_id = self.next_producer_id.max(next_producer_id);
@@ -262,7 +264,7 @@ impl Catalog {
         &self.layout
     }
 
-    /// The cluster's level, which decides what its nodes may write and send.
+    /// The cluster's feature level, which decides what its nodes may write and send.
     pub fn level(&self) -> FeatureLevel {
         self.level
     }
@@ -395,7 +397,7 @@ impl Catalog {
         Some(&self.group_counts[*self.by_id.get(id)? as usize])
     }
 
-    /// The same for the topic of the partition with this key.
+    /// The counts by group, to be changed, for the topic of the partition with this key.
     pub(super) fn group_counts_mut(&mut self, key: PartitionKey) -> Option<&mut GroupCounts> {
         let &(slot, _) = self.by_key.get(&key)?;
         Some(&mut self.group_counts[slot as usize])
@@ -428,14 +430,16 @@ impl Catalog {
         self.trash.topics_mut().for_each(set);
     }
 
-    /// Replaces the settings of an existing topic. The topics for its dead letters follow.
+    /// Replaces the settings of an existing topic, and updates the dead-letter topics that take
+    /// their retention from it.
     pub(super) fn configure(&mut self, id: &TopicId, config: TopicConfig) {
         let followers = self.letter_followers(Some(id));
         self.put_config(id, config);
         self.let_follow(followers);
     }
 
-    /// Gives topics for dead letters the settings that their sources now ask for.
+    /// Updates the settings of dead-letter topics from those of their source topics. `followers`
+    /// has pairs of a dead-letter topic and its source.
     fn let_follow(&mut self, followers: Vec<(TopicId, TopicId)>) {
         for (id, source) in followers {
             if let Some(config) = self.following(&id, &source) {

@@ -35,9 +35,9 @@ const FORMAT_VERSION: u8 = 1;
 /// How many producer ids one command may allocate.
 pub(crate) const PRODUCER_IDS_PER_BLOCK_MAX: u32 = 1_000_000;
 
-/// A cluster's producer ids begin at a random number in this range. Kafka and
-/// earlier levels count from 0, and never come that far. JSON's numbers are exact up to twice the
-/// end of the range.
+/// A cluster's producer ids begin at a random number in this range. Kafka and clusters at earlier
+/// feature levels count from 0, and never reach the range. Its end is half of the largest integer
+/// that JSON's numbers hold exactly.
 pub(crate) const OWN_PRODUCER_IDS: std::ops::Range<i64> = 1 << 40..1 << 52;
 
 /// The nodes that were unreachable when the command was made. New partitions avoid groups that need
@@ -70,7 +70,7 @@ pub enum Command {
         /// The topic.
         id: TopicId,
         /// The latest term of each group, which tells how high the topic's leader epochs are. The
-        /// list is empty below level 5.
+        /// list is empty below feature level 5.
         terms: Terms,
     },
     /// Puts a topic into the trash, restores one, or purges some.
@@ -101,7 +101,7 @@ pub enum Command {
         /// started.
         replace_all: bool,
     },
-    /// Notes the settings of the cluster that a node was started with, from level 6 on.
+    /// Records the cluster settings that a node was started with. From feature level 6 on.
     NoteOptions {
         /// The node.
         node: NodeId,
@@ -124,7 +124,7 @@ pub enum Command {
         /// The change to the share group.
         change: ShareChange,
     },
-    /// Gives a topic for dead letters a partition in a group, unless it has one there.
+    /// Gives a dead-letter topic a partition in a Raft group, unless it has one there.
     AddPartitionIn {
         /// The topic.
         id: TopicId,
@@ -154,7 +154,8 @@ pub enum Command {
         /// The new layout. Its epoch must follow that of the current one.
         layout: Box<Layout>,
     },
-    /// Raises the cluster's level. The data directories of all nodes must be marked for it.
+    /// Raises the cluster's feature level. The data directories of all nodes must be marked for
+    /// that level first.
     RaiseLevel {
         /// The new level.
         to: FeatureLevel,
@@ -168,7 +169,7 @@ pub enum Command {
     SetTransactionVersion(i16),
     /// Begins or ends the move of a partition to another group.
     Move(MoveChange),
-    /// Creates partitions where a client wants them, and pins them.
+    /// Creates partitions where a client wants them, and pins them, so that no plan moves them.
     Assigned {
         /// `CreateTopic` or `CreatePartitions`.
         creation: Box<Command>,
@@ -177,14 +178,14 @@ pub enum Command {
     },
 }
 
-/// Creates the automatic topic for a share group and a source, unless they have one.
+/// Creates the dead-letter topic for a share group and a source topic, unless they have one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewLetterTopic {
     /// The topic's random id.
     pub id: TopicId,
     /// The id of the share group.
     pub share_group: String,
-    /// The topic whose records become the letters.
+    /// The topic whose failed records become the dead letters.
     pub source: TopicId,
     /// The Raft group of the topic's first partition.
     pub group: RaftGroupId,
@@ -209,7 +210,8 @@ impl NewLetterTopic {
 }
 
 impl Command {
-    /// The command without the places that it may assign to new partitions.
+    /// The inner command of `Assigned`, without its targets. Any other command is returned as it
+    /// is.
     pub fn unassigned(&self) -> &Command {
         if let Command::Assigned { creation, .. } = self { creation } else { self }
     }

@@ -2,11 +2,11 @@
 //! which the partition gets when it is created.
 //!
 //! Clients remember epochs by the topic's name, and ignore a leader with a lower one. A topic that
-//! takes the name of a deleted one lies in other groups, whose terms may be lower. So each deletion
-//! raises a *floor* above the epochs of its partitions, and new partitions begin at that floor. One
-//! floor serves all names, so no deleted name has to be remembered. A partition that moves to
-//! another group raises the floor in the same way, and begins at it there. So does one that comes
-//! back from the trash.
+//! takes the name of a deleted one may lie in other groups, whose terms may be lower. So the
+//! catalog keeps an *epoch floor*, the lowest epoch for new partitions. Each deletion of a topic
+//! raises it above the epochs of the deleted partitions. One floor serves all names, so no deleted
+//! name has to be remembered. A partition that moves to another group raises the floor in the same
+//! way, and begins at it there. So does one that comes back from the trash.
 
 use super::placement::PartitionPlacement;
 use hutong_protocol::limits::GROUPS_MAX;
@@ -14,9 +14,9 @@ use hutong_protocol::model::codec::{DecodeError, Reader, put_list};
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::position::Term;
 
-/// By how many terms a Raft group may be ahead of the term that the command to delete a topic has
-/// for it. Elections can follow, and nodes go on telling clients the topic's leader epochs until
-/// they have applied the deletion.
+/// A safety margin: how far a Raft group's term may be ahead of the term in the command that
+/// deletes a topic. Elections can follow the command, and nodes keep telling clients the topic's
+/// leader epochs until they have applied the deletion.
 const TERMS_AHEAD: u32 = 100;
 /// By how many terms a Raft group is assumed to be ahead of the highest known term, if the command
 /// to delete a topic has no term for that group.
@@ -40,8 +40,8 @@ impl PartitionPlacement {
         self.epoch_base.wrapping_add(term.0 as i32)
     }
 
-    /// The term of one of the partition's leader epochs. The epochs of an earlier topic get term 0,
-    /// which is before all records.
+    /// The Raft term of one of the partition's leader epochs. An epoch of an earlier topic with the
+    /// same name gives term 0, which is before all records.
     pub(crate) fn term_of(&self, epoch: i32) -> Option<Term> {
         (epoch >= 0).then(|| Term((epoch - self.epoch_base).max(0) as u64))
     }
@@ -88,7 +88,7 @@ impl EpochFloor {
         self.floor.saturating_sub(term_in(&self.terms, group)) as i32
     }
 
-    /// Whether a partition's leader epochs can be this far above its group's terms.
+    /// Whether `base` is a possible epoch base for a partition: from 0 up to the epoch floor.
     pub(super) fn allows(&self, base: i32) -> bool {
         u32::try_from(base).is_ok_and(|base| base <= self.floor)
     }

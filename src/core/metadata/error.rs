@@ -41,14 +41,16 @@ pub enum CatalogError {
     /// All topics together would have too many partitions.
     #[error("{0}")]
     TooManyPartitions(String),
-    /// The catalog has no leader, or has lost it while it handled the command. The catalog shows
-    /// whether the command was carried out. Applying a command never returns this.
+    /// The catalog's Raft group has no leader, or lost it while the command was handled. Only a
+    /// look at the catalog shows whether the command was carried out. Applying a command never
+    /// returns this.
     #[error("The cluster has no controller at the moment. Try again.")]
     NoLeader,
-    /// Somebody else has changed the layout in the meantime.
+    /// Another command has changed the layout in the meantime.
     #[error("The nodes of the cluster were {} just now. Try again.", super::layout::OVERTAKEN)]
     LayoutChanged,
-    /// Not all nodes support the level that was asked for. Applying a command never returns this.
+    /// Not all nodes support the feature level that was asked for. Applying a command never returns
+    /// this.
     #[error("{0}")]
     HeldUp(String),
     /// The layout is invalid or too large.

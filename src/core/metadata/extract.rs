@@ -1,5 +1,5 @@
-//! Changes the catalog of a backup for a node that only serves some of its topics. No command does
-//! this, so it is only for a node that begins as a cluster of its own.
+//! Changes the catalog of a backup for a node that only serves some of its topics. This bypasses
+//! the commands, which is only allowed on a node that starts a new cluster from existing data.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -14,8 +14,9 @@ use hutong_protocol::security::scram::Credential;
 use hutong_protocol::security::secret::Secret;
 
 impl Catalog {
-    /// Deletes all topics but those in `names`, whatever protects them. These become live under
-    /// those names, with their offsets and queues, and get the `settings`.
+    /// Deletes all topics but those in `names`, even topics that are protected from deletion. The
+    /// kept topics become live under the given names, with their offsets and queues, and get the
+    /// `settings`.
     ///
     /// # Errors
     /// If a name or a setting is invalid. The catalog must not be used then.
@@ -37,7 +38,8 @@ impl Catalog {
             self.checked_name(name)?;
             let set = settings.iter().cloned();
             let mut changes = Vec::from_iter(set.map(|(key, to)| (key, ConfigChange::Set(to))));
-            // A mirror's copy has no retention, which would hide its expired records.
+            // Make a mirror's copy a normal topic. A copy has no retention, so its expired records
+            // wouldn't be found when the restore counts them.
             if topic.config.is_mirror {
                 changes.push((MIRROR_SOURCE.to_owned(), ConfigChange::Delete));
             }
@@ -48,8 +50,8 @@ impl Catalog {
         Ok(())
     }
 
-    /// Removes all users, ACLs and quotas, and gives all rights to one new user. `random` is for
-    /// the decoys of unknown users.
+    /// Removes all users, ACLs and quotas, and gives all rights to one new user. `random` is the
+    /// secret from which fake credentials for unknown user names are derived.
     ///
     /// # Errors
     /// If the name or the credential is invalid.

@@ -1,6 +1,6 @@
-//! The settings of the cluster that a node is started with, which are also called its *options*:
-//! how it gives them to the cluster, and what it says of those that don't count. `node_options` has
-//! the rules by which they count.
+//! The cluster settings that a node is started with, which are also called its *options*. This file
+//! makes the command that passes them to the cluster, and the warnings about options that don't
+//! take effect. `node_options` has the rules for which value wins.
 
 use super::asked::Asked;
 use super::broker_config::{BrokerConfig, TABLES};
@@ -20,7 +20,7 @@ pub use super::other_names::instead;
 /// The command by which a node gives its options to the cluster.
 pub(crate) struct Offer {
     pub command: Command,
-    /// Whether the cluster will keep anything that its present settings delete.
+    /// Whether the command makes the cluster keep any data that its present settings would delete.
     pub keeps_more: bool,
 }
 
@@ -34,7 +34,7 @@ pub fn decides_deletions(name: &str) -> bool {
     Keeping::of(name).is_some()
 }
 
-/// The advice for a user who has written a name of a setting that doesn't exist.
+/// A hint for a user who has given the name of a setting that doesn't exist.
 pub fn cure(name: &str) -> Option<String> {
     other_names::cure(TABLES, name)
 }
@@ -46,7 +46,7 @@ pub fn check(settings: &FirstSettings) -> Result<(), ConfigError> {
     BrokerConfig::default().changed(&asked.changes, false, FeatureLevel::NEWEST).map(drop)
 }
 
-/// The options with their settings, and with their values in the form in which they are stored.
+/// Each known option's definition, with its value in the form in which it is stored.
 fn each(options: &FirstSettings) -> impl Iterator<Item = (&'static Setting, String)> {
     options.iter().filter_map(|(name, value)| {
         find(TABLES, name).ok().map(|setting| (setting, setting.stored(value)))
@@ -54,7 +54,8 @@ fn each(options: &FirstSettings) -> impl Iterator<Item = (&'static Setting, Stri
 }
 
 impl Catalog {
-    /// What a node must propose for its options. `None` if the catalog lacks nothing.
+    /// The command that a node must propose so that the catalog has its options. `None` if no
+    /// command is needed, or the catalog would refuse it.
     pub(crate) fn offer(&self, node: NodeId, options: &FirstSettings) -> Option<Offer> {
         let config = &self.broker_config;
         let (command, next) = if self.level >= FeatureLevel::SAFE_DEFAULTS {
@@ -79,8 +80,9 @@ impl Catalog {
         Some(Offer { command, keeps_more })
     }
 
-    /// The changes that options may make while the catalog knows no origins: they set what has no
-    /// value, and replace what keeps less.
+    /// The changes that options may make below feature level 6, where the catalog doesn't know who
+    /// has set a value. An option may fill a setting that has no value, or replace a value that
+    /// keeps less data.
     fn safe_changes(&self, options: &FirstSettings) -> Vec<(String, ConfigChange)> {
         let is_safe = |(setting, value): &(&Setting, String)| {
             self.broker_config.raw.get(setting.name).is_none_or(|present| {
@@ -92,8 +94,8 @@ impl Catalog {
         safe.map(|(setting, value)| (setting.name.to_owned(), ConfigChange::Set(value))).collect()
     }
 
-    /// The warnings for a node whose options the catalog has: one for each option that doesn't
-    /// count, and for each value that outlasts its option.
+    /// The warnings for a node once the catalog has its options. There is one for each option that
+    /// doesn't take effect, and one for each value that stays although its option was removed.
     pub(crate) fn warnings_of_options(&self, options: &FirstSettings) -> Vec<String> {
         let config = &self.broker_config;
         let unheeded = each(options).filter_map(|(setting, value)| {
@@ -122,7 +124,7 @@ impl Catalog {
         unheeded.chain(outlasting).collect()
     }
 
-    /// The end of the warning about an option that doesn't count: the cause and the cure.
+    /// The end of the warning about an option that doesn't take effect: the cause, and what to do.
     fn why_unheeded(&self, setting: &Setting, value: &str) -> String {
         const SET: &str = "'hutong cluster config set' changes it";
         const UNSET: &str = "'hutong cluster config unset' lets the option count";

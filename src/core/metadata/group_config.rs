@@ -1,7 +1,8 @@
-//! The settings of single groups of any kind. They may come before their group, and outlive it.
+//! The settings of single consumer groups and share groups. They may be set before their group
+//! exists, and stay after it is deleted.
 //!
-//! A setting that a consumer group doesn't have is that of the brokers, whose name begins with
-//! `group.`.
+//! If a consumer group has no value for a setting, the broker setting with the same name after
+//! `group.` applies.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -22,7 +23,7 @@ const HEARTBEAT: &str = "consumer.heartbeat.interval.ms";
 const ASSIGNED_BY_SHARD: &str = "Accepted for compatibility, without effect: a shard computes \
      assignments as often as its time allows.";
 
-/// The settings of a group, in the order in which they are described.
+/// The settings of a group, in the order in which DescribeConfigs lists them.
 pub(super) const GROUP_SETTINGS: Tables<'static> = &[CONSUMER_SETTINGS, SHARE_SETTINGS];
 
 const CONSUMER_SETTINGS: &[Setting] = &[
@@ -40,7 +41,8 @@ type Own = BTreeMap<String, String>;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupConfigs {
     groups: BTreeMap<String, Own>,
-    /// The parsed settings of these groups, and those of all others.
+    /// The parsed share group settings of these groups. `default_share` applies to all other
+    /// groups.
     shares: BTreeMap<String, Rc<ShareConfig>>,
     default_share: Rc<ShareConfig>,
 }
@@ -58,8 +60,8 @@ impl GroupConfigs {
 
     /// The settings that hold for a group, where `all` are those of the brokers.
     ///
-    /// The brokers' settings may have changed since the group's were checked. They win then, but
-    /// never so that members are told to be silent for longer than their session.
+    /// The brokers' settings may have changed since the group's were checked. Then the brokers'
+    /// bounds win, and the heartbeat interval is shortened if it isn't below the session timeout.
     pub(crate) fn of(&self, id: &str, all: ConsumerGroupConfig) -> ConsumerGroupConfig {
         let Some(own) = self.groups.get(id) else { return all };
         let bounded = |ms: i64| ms.min(all.session_timeout_ms_max).max(all.session_timeout_ms_min);
@@ -145,7 +147,8 @@ impl GroupConfigs {
         });
     }
 
-    /// Reads what `encode` wrote. The timing isn't checked: the brokers' may have changed since.
+    /// Reads what `encode` wrote. It doesn't call `check_timing`, since the brokers' bounds may
+    /// have changed after the settings were accepted.
     pub(super) fn decode(reader: &mut Reader<'_>) -> Result<GroupConfigs, DecodeError> {
         let mut all = GroupConfigs::default();
         for _ in 0..reader.count("groups with settings", CONFIGURED_GROUPS_MAX)? {
@@ -184,8 +187,8 @@ fn checked(id: &str, mut own: Own) -> Result<Own, ConfigError> {
     Ok(own)
 }
 
-/// Refuses a session that a classic member couldn't ask for either, and a heartbeat that would come
-/// after the session's end.
+/// Refuses a session timeout outside the bounds that also hold for classic members, and a heartbeat
+/// interval that isn't shorter than the session timeout.
 fn check_timing(own: &Own, all: &ConsumerGroupConfig) -> Result<(), ConfigError> {
     let (min, max) = (all.session_timeout_ms_min, all.session_timeout_ms_max);
     let session = number(own, SESSION);

@@ -31,7 +31,8 @@ impl GroupCounts {
         self.change(group, -1, -1);
     }
 
-    /// A partition that was to end up in the group `from` will now end up in `to`.
+    /// Notes that a partition will end up in the group `to` instead of `from`, since a move has
+    /// begun or ended.
     pub fn redirect(&mut self, from: RaftGroupId, to: RaftGroupId) {
         self.change(from, 0, -1);
         self.change(to, 0, 1);

@@ -1,28 +1,29 @@
-//! Compares two values of a broker setting by how much they keep.
+//! Compares two values of a broker setting by how much data they keep from deletion.
 //!
-//! The catalog applies commands by these rules, so they can only change with a new level.
+//! The catalog applies commands by these rules, so they can only change with a new feature level.
 
 use std::collections::BTreeSet;
 
 use super::setting::list_items;
 use super::topic_settings::COMPACT;
 
-/// Which values of a setting keep more.
+/// The kind of a setting that decides about deletions. It says which of two values keeps more data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Keeping {
     /// A higher limit keeps more. A negative number is no limit.
     Limit,
-    /// A deadline for erasing. Nothing may delay it, so the earlier one takes the place of the
-    /// value that keeps more.
+    /// A deadline for erasing data. Nothing may delay it, so here the shorter deadline wins a
+    /// comparison.
     Deadline,
     /// `true` keeps more.
     Switch,
-    /// A cleanup policy. Each of its items deletes records that the other item keeps.
+    /// A cleanup policy. `compact` and `delete` each remove records that the other keeps, so a
+    /// policy with fewer items keeps more.
     Policy,
 }
 
 impl Keeping {
-    /// `None` if the setting doesn't decide about deletions.
+    /// The kind of the setting with this name. `None` if it doesn't decide about deletions.
     pub(super) fn of(name: &str) -> Option<Keeping> {
         Some(match name {
             "log.retention.ms"
@@ -57,8 +58,8 @@ impl Keeping {
         }
     }
 
-    /// Whether `new` is safe in the place of a value that somebody may have chosen. It must keep
-    /// as much, and must not end compaction, which erases values by a deadline.
+    /// Whether `new` may safely replace `old`, which a user may have chosen on purpose. `new` must
+    /// keep at least as much data, and must not end compaction, which erases values by a deadline.
     pub(super) fn may_replace(self, new: &str, old: &str) -> bool {
         let compacts = |policy| self == Keeping::Policy && items(policy).contains(COMPACT);
         self.covers(new, old) && compacts(new) == compacts(old)
@@ -69,7 +70,8 @@ impl Keeping {
         match (self.covers(one, other), self.covers(other, one)) {
             (true, _) => one.to_owned(),
             (_, true) => other.to_owned(),
-            // These are the policies `compact` and `delete`. The empty policy deletes nothing.
+            // Neither value covers the other, so they are the policies `compact` and `delete`. The
+            // empty policy deletes nothing.
             _ => String::new(),
         }
     }

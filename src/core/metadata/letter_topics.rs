@@ -1,11 +1,13 @@
-//! The topics for dead letters: which one a queue uses, and how the catalog makes one.
+//! Dead-letter topics: which one a queue uses, and how the catalog makes one.
 //!
-//! The *source* of a letter is the topic of its record. A share group that names no topic gets an
+//! A dead letter (*letter*) is a record that a queue has stopped retrying. Its *source* is the
+//! topic that the record came from. A share group that names no dead-letter topic gets an
 //! *automatic topic* for each of its sources, since sources differ in their readers and in how long
-//! their records may be kept. An automatic topic *follows* its source: it has the source's own
-//! retention, size and deadline, and otherwise keeps its letters for ever.
+//! their records may be kept. An automatic topic *follows* its source: it has the limits of age and
+//! size that are set on the source itself, and the source's compaction deadline. Otherwise it keeps
+//! its letters for ever.
 //!
-//! All that is known of such a topic is in its settings, so that a mirror copies it.
+//! All state of such a topic is in its settings, so that a mirror copies it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -31,7 +33,8 @@ use hutong_protocol::model::letters::{
 };
 use hutong_protocol::model::release::FeatureLevel;
 
-/// How many characters of a group's id and of a source's name a numbered name has at most.
+/// A generated name with a number uses at most this many characters of the share group's id, and as
+/// many of the source topic's name.
 const NAME_PART_CHARS: usize = 100;
 
 const TOPICS_SETTING: Setting = Setting {
@@ -45,15 +48,16 @@ const TOPICS_SETTING: Setting = Setting {
 pub(crate) enum Destination<'a> {
     /// Into this topic.
     Topic(&'a Topic),
-    /// Into a named topic, once this command has added their source to the topic's list.
+    /// Into the topic that the share group names, once this command has added the source topic to
+    /// that topic's list of sources.
     Unlisted(Command),
     /// Into an automatic topic that doesn't exist yet.
     Missing,
-    /// Nowhere, until an operator takes this step.
+    /// Nowhere, until an operator does what the text says.
     Blocked(String),
 }
 
-/// What bounds the life of letters. `None` sets no bound.
+/// The limits on how long dead letters are kept. `None` means no limit.
 #[derive(Clone, Copy, Debug)]
 struct Bounds {
     retention_ms: Option<i64>,
@@ -62,8 +66,9 @@ struct Bounds {
 }
 
 impl Bounds {
-    /// The bounds that a topic has of its own, apart from these settings. A deadline also counts if
-    /// it is the cluster's, since it is a promise to erase.
+    /// The limits that are set on the topic itself, ignoring the settings named in `but`. A
+    /// compaction deadline also counts if it is the cluster's default, since it is a promise to
+    /// erase.
     fn of(config: &TopicConfig, but: &BTreeSet<&str>) -> Bounds {
         let own = |name| config.raw.get(name).filter(|_| !but.contains(name));
         Bounds {
@@ -79,9 +84,9 @@ impl Bounds {
 
     /// The settings of an automatic topic with these bounds. `None` stands for the default.
     ///
-    /// Only compacted topics are erased from the disk by a deadline. So the letters of a source
-    /// with a deadline lie in such a topic, in which compaction may touch no letter before
-    /// retention is due for it.
+    /// Only compacted topics are erased from the disk by a deadline. So if the source has a
+    /// deadline, its letters go into a compacted topic. That topic's minimum lag keeps compaction
+    /// from removing a letter before retention is due for it.
     fn settings(self, may_compact: bool) -> [(&'static str, Option<String>); CHOSEN.len()] {
         let ms = self.retention_ms.into_iter().chain(self.deadline_ms).min().unwrap_or(-1);
         let bytes = self.retention_bytes.map_or("-1".to_owned(), |bytes| bytes.to_string());
@@ -98,7 +103,8 @@ impl Bounds {
         ]
     }
 
-    /// Puts the settings for these bounds into `raw`, apart from the `overrides`.
+    /// Puts the settings for these limits into `raw`, except the `overrides` that a user has set.
+    /// `tiers` says whether the topic has tiered storage, which rules out compaction.
     fn fill(self, raw: &mut BTreeMap<String, String>, overrides: &BTreeSet<&str>, tiers: bool) {
         let is_timed_by_user =
             [RETENTION_MS, MIN_LAG_MS, MAX_LAG_MS].iter().any(|name| overrides.contains(name));
@@ -135,8 +141,8 @@ impl Topic {
         self.name.starts_with(PREFIX) && self.config.raw.get(GROUP).is_some_and(|id| !id.is_empty())
     }
 
-    /// Whether the topic's retention is the deadline by which its letters' values must be erased,
-    /// if it has these settings.
+    /// Whether this is an automatic dead-letter topic whose retention, with these settings, is a
+    /// deadline for erasing values.
     pub(super) fn erases_letters(&self, config: &TopicConfig) -> bool {
         config.deadline_ms().is_some() && self.is_automatic()
     }
@@ -160,8 +166,9 @@ impl Topic {
         }
     }
 
-    /// Whether this is an automatic topic that follows `source`. It doesn't follow a later topic of
-    /// the same name that has other bounds, since its letters are from the earlier one.
+    /// Whether this is an automatic topic that takes its limits from `source`. That isn't so if
+    /// `source` is a later topic of the same name with other limits, since the letters are from the
+    /// earlier one.
     pub(crate) fn follows(&self, source: &Topic) -> bool {
         self.is_automatic() && self.letter_sources().next() == Some(&*source.name) && {
             let overrides = self.overrides();
@@ -196,7 +203,8 @@ impl Catalog {
         }
     }
 
-    /// `None` if the topic's list of sources has no room for this one.
+    /// The destination for a share group that names its dead-letter topic. `None` if that topic's
+    /// list of sources has no room for `source`.
     fn named_destination(&self, name: &str, source: &Topic) -> Option<Destination<'_>> {
         let Some(topic) = self.topic(name.as_bytes()) else {
             let cure = format!("create topic {name} with {TAKES_LETTERS}=true");
@@ -205,7 +213,8 @@ impl Catalog {
         if let Some(cure) = topic.refuses_letters() {
             return Some(Destination::Blocked(cure));
         }
-        // The letter of a letter has a copy of the first job, so it needs that job's rights, too.
+        // If `source` is a dead-letter topic itself, its letters contain records of the original
+        // topics. Reading them needs the rights for those topics, so list them, too.
         let needed = [&*source.name].into_iter().chain(source.letter_sources());
         let needed = needed.filter(|name| topic.letter_sources().all(|listed| listed != *name));
         let unlisted = Vec::from_iter(needed).join(",");
@@ -291,7 +300,8 @@ impl Catalog {
         let named = BTreeSet::from_iter(named);
         let plain =
             [format!("{PREFIX}{share_group}"), format!("{PREFIX}{share_group}.{}", source.name)];
-        // A standby leaves the plain names to the topics that its mirror may bring.
+        // If the source is a mirror's copy, avoid the names without a number. The mirror may still
+        // bring topics with those names from the other cluster.
         let plain = plain.into_iter().filter(|_| !source.config.is_mirror);
         let stem = format!("{PREFIX}{}.{}", name_part(share_group), name_part(&source.name));
         let mut names = plain.chain((1_u32..).map(|number| format!("{stem}.{number}")));
@@ -303,8 +313,9 @@ impl Catalog {
         names.find(is_free).expect("there are more numbers than topics")
     }
 
-    /// Completes the settings `next` that these changes have given a topic. Its list of sources
-    /// keeps its items, and an automatic topic keeps the settings that nobody has set.
+    /// Completes the new settings `next` of a dead-letter topic after a user's changes. No source
+    /// is dropped from its list. An automatic topic keeps the cluster's values for the settings
+    /// that no user has overridden.
     pub(super) fn keep_letter_settings(
         &self,
         topic: &Topic,
@@ -316,12 +327,12 @@ impl Catalog {
             return Ok(next);
         }
         let (mut raw, mut seen) = (next.raw.clone(), BTreeSet::new());
-        // A tool may send back the list that it has read.
+        // A tool may send back the list that it has read, with the placeholder for hidden topics.
         let added = next.items(SOURCES).filter(|name| *name != HIDDEN);
         let sources = topic.letter_sources().chain(added);
         let sources = Vec::from_iter(sources.filter(|name| seen.insert(*name)));
         raw.insert(SOURCES.to_owned(), sources.join(","));
-        // A mirror sets all settings as they are in the other cluster.
+        // Leave a mirror's copy alone: the mirror sets all its settings as in the other cluster.
         if topic.is_automatic() && !topic.config.is_mirror {
             let bounds = self
                 .followed_by(topic)
@@ -342,9 +353,9 @@ impl Catalog {
         TopicConfig::from_map(&raw, self.for_all_topics())
     }
 
-    /// The source that a topic follows. A promotion changes the bounds of a copy, and must not
-    /// delete letters, so no copy follows or is followed. Either topic may be in the trash, where a
-    /// deadline for erasing still holds.
+    /// The source topic from which an automatic topic takes its limits. A mirror's copy neither
+    /// takes nor gives limits, because its promotion changes them, and that must not delete
+    /// letters. Either topic may be in the trash, where a deadline for erasing still holds.
     fn followed_by(&self, topic: &Topic) -> Option<&Topic> {
         let name = topic.letter_sources().next()?;
         let deleted = self.trash.named_from(name).take_while(|source| *source.name == *name);
@@ -354,7 +365,8 @@ impl Catalog {
         })
     }
 
-    /// The automatic topics that follow this source, or any source, each with that source.
+    /// Pairs of an automatic topic and the source from which it takes its limits. `of` selects one
+    /// source, and `None` selects all.
     pub(super) fn letter_followers(&self, of: Option<&TopicId>) -> Vec<(TopicId, TopicId)> {
         let name = of.and_then(|id| self.topic_by_id(id)).map(|source| &*source.name);
         let deleted = self.trash.named_from(PREFIX).take_while(|it| it.name.starts_with(PREFIX));
@@ -372,7 +384,8 @@ impl Catalog {
     }
 }
 
-/// A group's id as the value of a setting, which loses spaces at its ends.
+/// Escapes a share group's id for use as the value of a setting, since values are trimmed of
+/// spaces.
 fn group_mark(id: &str) -> String {
     id.as_bytes().escape_ascii().to_string().replace(' ', "\\x20")
 }

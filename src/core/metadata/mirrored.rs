@@ -1,6 +1,6 @@
-//! The catalog's memory of mirrors, so that no mirror undoes a deletion: the promoted topics, and a
-//! *receipt* for each ACL and quota that was copied. A receipt is a hash, and only mirrors know
-//! what it stands for.
+//! The catalog's state for mirrors, which keeps a mirror from undoing a deletion: the promoted
+//! topics, and a *fingerprint* for each ACL and quota that was copied. A fingerprint is a hash that
+//! only mirrors can interpret.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,8 +16,8 @@ use hutong_protocol::model::codec::{DecodeError, Reader, put_list, put_text, rea
 pub(crate) struct Mirrored {
     /// The topics that were promoted from mirrored copies, by their names.
     promoted: BTreeMap<String, Promotion>,
-    /// The hashes (receipts) of the ACLs and quotas that mirrors have copied, each after the key of
-    /// its list. A source cluster has one list for ACLs, and one for quotas.
+    /// The fingerprints of the ACLs and quotas that mirrors have copied, as pairs of a list's key
+    /// and a hash. A source cluster has one list for ACLs, and one for quotas.
     receipts: BTreeSet<(u64, u64)>,
 }
 
@@ -30,8 +30,8 @@ struct Promotion {
     origin: String,
 }
 
-/// A change of one list of receipts, which are the hashes of the ACLs or quotas that a mirror has
-/// copied.
+/// A change of one list of fingerprints, which are the hashes of the ACLs or quotas that a mirror
+/// has copied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReceiptChange {
     pub list: u64,
@@ -127,7 +127,7 @@ impl ReceiptChange {
         });
     }
 
-    /// Reads a change of receipts from a command or from a request.
+    /// Reads a change of fingerprints from a command or from a request.
     pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<ReceiptChange, DecodeError> {
         let list = reader.u64()?;
         let receipts = read_list(reader, ACLS_PER_CHANGE_MAX, |reader| {

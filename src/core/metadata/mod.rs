@@ -1,16 +1,16 @@
 //! The replicated catalog: topics, their partitions and settings, broker settings, producer ids,
 //! users, ACLs and quotas.
 //!
-//! The catalog is a deterministic state machine. [`Command`]s are entries of group 0's journal.
-//! Every shard applies them in order to its own [`Catalog`], so catalogs with an equal
+//! The catalog is a deterministic state machine. [`Command`]s are entries of Raft group 0's
+//! journal. Every shard applies them in order to its own [`Catalog`], so catalogs with an equal
 //! [`Catalog::version`] are equal. Nothing here does I/O, reads a clock, uses random numbers or
 //! iterates over a hash map. Random parts of a command, such as topic ids, are chosen before the
-//! command is made.
+//! command is made. In this module, "group" alone means a Raft group.
 //!
 //! Later releases must keep to one rule: a command or setting that was accepted once must be
 //! accepted forever. Otherwise, replicas of different releases would end up with different
 //! catalogs, and old snapshots would be unreadable. If a release accepts more than before, it must
-//! wait for the cluster's level ([`Catalog::level`]).
+//! wait for the cluster's feature level ([`Catalog::level`]).
 //!
 //! - `catalog`: the state and its lookups
 //! - `command`, `apply`: the commands, and the code that checks them and carries them out
@@ -47,17 +47,17 @@
 //! - `without_effect`: Kafka's settings that are accepted but have no effect, and that the first
 //!   release didn't know
 //! - `asked`: translates clients' changes of settings into commands
-//! - `resets`: what the old request AlterConfigs puts at risk by resetting settings
-//! - `other_names`: what a user may have meant by an unknown setting
+//! - `resets`: warns when the old request AlterConfigs resets settings that protect records
+//! - `other_names`: suggestions for an unknown setting's name
 //! - `first_settings`: the settings of the cluster that a node is started with
 //! - `origins`: where the values of broker settings come from
 //! - `node_options`: which value counts if nodes were started with a setting
-//! - `keeping`: which of two values of a setting keeps more
+//! - `keeping`: which of two values of a setting deletes less
 //! - `name`: Kafka's rules for topic names
 //! - `access/`: users, ACLs, quotas and their settings: the state, its changes, and their bytes
 //! - `mirrored`: the promoted topics, and which ACLs and quotas were copied
 //! - `extract`: changes the catalog of a backup from which only some topics are read
-//! - `words`: commands in words, for the audit log
+//! - `words`: describes commands as text, for the audit log
 
 pub mod access;
 mod apply;
@@ -163,18 +163,18 @@ pub enum Applied {
     },
     /// A topic has gone into the trash.
     TopicTrashed {
-        /// How many milliseconds it stays there.
+        /// How many milliseconds the topic stays in the trash.
         ms: i64,
         /// The keys of its partitions.
         keys: Vec<PartitionKey>,
-        /// The keys of the copies that its moves had begun. They are never used again.
+        /// The keys of the copies made by the topic's unfinished moves. They are never used again.
         copies: Vec<PartitionKey>,
     },
     /// A topic has come back from the trash.
     TopicRestored {
         /// The keys of its partitions, and of those of the topic that it has replaced.
         keys: Vec<PartitionKey>,
-        /// The keys of the copies that the replaced topic's moves had begun.
+        /// The keys of the copies made by the replaced topic's unfinished moves.
         copies: Vec<PartitionKey>,
     },
     /// Topics in the trash were purged.
@@ -188,7 +188,7 @@ pub enum Applied {
         /// The keys of the new partitions, from partition `first`.
         keys: Vec<PartitionKey>,
     },
-    /// A move has begun, ended, or given an attempt up.
+    /// A move has begun, ended, or abandoned an attempt.
     MoveChanged {
         /// The key of a new copy.
         added: Option<PartitionKey>,
@@ -216,7 +216,7 @@ pub enum Applied {
     },
     /// The layout has changed.
     LayoutChanged,
-    /// The cluster is at the level that was asked for, or at a later one.
+    /// The cluster is at the feature level that was asked for, or at a later one.
     LevelRaised,
     /// Users, ACLs, quotas or their settings have changed.
     AccessChanged,

@@ -19,8 +19,8 @@ use hutong_protocol::model::release::FeatureLevel;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Target {
     Group(RaftGroupId),
-    /// A group on just these nodes. The first of them should lead it, if possible on `shard`. It
-    /// stands for a list of brokers below `FeatureLevel::ASSIGNMENTS`.
+    /// A group on exactly these nodes. The first of them should lead it, if possible on `shard`.
+    /// Below `FeatureLevel::ASSIGNMENTS`, this is used in place of `Brokers`.
     Nodes {
         nodes: Vec<NodeId>,
         shard: ShardId,
@@ -39,7 +39,7 @@ pub enum Target {
 type Resolved = (RaftGroupId, Option<Layout>);
 
 impl Catalog {
-    /// The group that a target stands for. It is the partition's own if that will do.
+    /// The group that a target stands for. The partition's present group is preferred if it fits.
     pub(super) fn resolve(
         &self,
         topic: &Topic,
@@ -181,7 +181,9 @@ impl<'a> Choice<'a> {
         group.0 > 0 || self.own.contains(&group) || !self.catalog.spares_catalog()
     }
 
-    /// Staying is best, and then going on with a move. Otherwise the topic is spread as a new one.
+    /// The sort key of a candidate group, lowest first. The partition's present group is best, and
+    /// then the target of its unfinished move. Other groups rank as for a new partition: by the
+    /// topic's partitions in them, and then by all their partitions.
     fn rank(&self, group: RaftGroupId) -> (usize, u32, u32, RaftGroupId) {
         let own = self.own.iter().position(|own| *own == group).unwrap_or(self.own.len());
         let count = self.counts.get(group.0 as usize).copied().unwrap_or(0);

@@ -27,20 +27,23 @@ pub struct Move {
     /// The key of the copy.
     pub copy: PartitionKey,
     pub target: RaftGroupId,
-    /// Counts the seals from 1. Only the present attempt can finish the move.
+    /// The number of the present attempt to fence the source and hand over, from 1. Only that
+    /// attempt can finish the move.
     pub attempt: u32,
     /// Whether the partition is pinned once the move has finished.
     pub pins: bool,
 }
 
-/// The facts with which a source group's leader asks to finish a move.
+/// The terms and the log index that a source group's leader sends with its command to finish a
+/// move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Handover {
-    /// The term of the source group, above whose leader epoch the next one must lie.
+    /// The source group's term. The partition's next leader epoch must be above the epoch of this
+    /// term.
     pub source_term: Term,
     /// The term in which the target group has adopted the copy.
     pub target_term: Term,
-    /// An entry of the target group by which it has adopted the copy.
+    /// The index of an entry in the target group's log, at or after its adoption of the copy.
     pub arrived: LogIndex,
 }
 
@@ -53,7 +56,7 @@ pub enum MoveChange {
     Begin { id: TopicId, partition: i32, target: Target, pins: bool },
     /// Makes the copy the partition.
     Finish { copy: PartitionKey, attempt: u32, handover: Handover },
-    /// Gives an attempt up, so that the source may lift its seal. The copy stays.
+    /// Abandons an attempt, so that the source may lift its fence. The copy stays.
     Reopen { copy: PartitionKey, attempt: u32 },
     /// Deletes the copy.
     Cancel { copy: PartitionKey, why: Cancellation },
@@ -103,7 +106,7 @@ impl Catalog {
         self.moves.cancelled.iter().map(|(key, why)| (*key, *why))
     }
 
-    /// Why no plan may move a partition, if there is a reason.
+    /// Why the balancer's plans must not move a partition, or `None` if they may.
     pub(crate) fn stay_of(&self, topic: &Topic, placement: &PartitionPlacement) -> Option<Stay> {
         let is_pinned = match self.move_from(placement.key) {
             Some(moving) => moving.pins,
@@ -136,10 +139,10 @@ impl Catalog {
         self.move_from(placement.key).map_or(placement.group, |moving| moving.target)
     }
 
-    /// Checks that a layout gives up no group to which a partition is moving.
+    /// Checks that the layout `next` abandons no group to which a partition is moving.
     ///
     /// # Errors
-    /// A sentence with the cure.
+    /// A message that tells the operator what to do.
     pub(crate) fn check_targets_stay(&self, next: &Layout) -> Result<(), String> {
         let stranded = self.moves().find(|moving| next.is_given_up(moving.target));
         let Some(Move { from, target, .. }) = stranded else { return Ok(()) };
@@ -156,8 +159,9 @@ impl Catalog {
         self.moves.present_keys.get(&key).copied().unwrap_or(PartitionKey(key.0))
     }
 
-    /// Cancels all moves, and forgets from which entries on moved partitions are whole. Only the
-    /// catalog of a node that begins as a cluster of its own may be changed without a command.
+    /// Cancels all moves, and clears the log index at which each moved partition arrived. This
+    /// bypasses the commands, which is only allowed on a node that starts a new cluster from
+    /// existing data.
     pub fn abandon_moves(&mut self) {
         for copy in Vec::from_iter(self.moves.unfinished.keys().copied()) {
             self.cancel(copy, Cancellation::Restored);
@@ -198,7 +202,7 @@ impl Catalog {
         })
     }
 
-    /// A partition for which another move may begin.
+    /// Looks up a partition, and checks that the cluster's limits allow a new move for it.
     fn movable(
         &self,
         id: &TopicId,
@@ -261,7 +265,7 @@ impl Catalog {
         Ok((added, deleted))
     }
 
-    /// Returns the key that the partition had.
+    /// Finishes a move: the copy becomes the partition. Returns the partition's old key.
     fn finish(&mut self, copy: PartitionKey, handover: Handover) -> Option<PartitionKey> {
         let Move { from, target, pins, .. } = self.end_move(copy)?;
         let old = self.placement(from)?;
@@ -279,7 +283,7 @@ impl Catalog {
         Some(from)
     }
 
-    /// Returns the key of the copy.
+    /// Cancels a move, and remembers why. Returns the key of the copy.
     fn cancel(&mut self, copy: PartitionKey, why: Cancellation) -> Option<PartitionKey> {
         let from = self.drop_copy(copy)?.from;
         let first_key = self.placement(from)?.first_key;
@@ -290,7 +294,8 @@ impl Catalog {
         Some(copy)
     }
 
-    /// A copy counts as a partition of its group, so that the group isn't given up.
+    /// Adds an unfinished move. The copy counts as a partition of the target group, so that this
+    /// group isn't removed as empty.
     fn insert_move(&mut self, moving: Move) {
         self.loads[moving.target.0 as usize] += 1;
         if let Some(source) = self.placement(moving.from)
@@ -343,7 +348,7 @@ impl Catalog {
         self.moves != Moves::default()
     }
 
-    /// Appends the section about moves. `snapshot` has its drawing.
+    /// Appends the section about moves. `snapshot` shows its format.
     pub(super) fn encode_moves(&self, out: &mut Vec<u8>) {
         put_list(out, &self.moves.present_keys, |out, (first_key, key)| {
             out.extend([first_key.0, key.0].map(u32::to_le_bytes).as_flattened());
@@ -361,8 +366,8 @@ impl Catalog {
         put_list(out, &self.moves.pinned, |out, first_key| out.extend(first_key.0.to_le_bytes()));
     }
 
-    /// Reads the section about moves, and with `rest` the catalog behind it. That catalog has each
-    /// partition under its first key.
+    /// Reads the section about moves. `rest` reads the catalog from the bytes that follow, where
+    /// each partition has its first key.
     pub(super) fn decode_moves(
         bytes: &[u8],
         rest: impl FnOnce(&[u8]) -> Result<Catalog, DecodeError>,

@@ -1,15 +1,16 @@
 //! Decides which value of a broker setting the nodes' options lead to.
 //!
-//! A node's *options* are the settings of the cluster that it was started with. From level 6 on,
-//! the catalog has those of each node, until the node tells others or is removed. So a node that
-//! is down still counts. The rules, of which the first that applies counts:
+//! A node's *options* are the cluster settings that it was started with. From feature level 6 on,
+//! the catalog stores those of each node, until the node reports others or is removed. So a node
+//! that is down still counts. The first of these rules that applies decides:
 //!
 //! 1. A value that a command has set stays.
-//! 2. A value of unknown origin only gives way to an option that keeps as much, or that is equal.
-//! 3. Of a setting that decides about deletions, the option that keeps most counts (`keeping`). A
-//!    node without the option stands for the present value, unless the cluster has no topic yet.
-//! 4. Any other setting keeps its value as long as a node has it.
-//! 5. After an option was removed, the default counts, unless it keeps less.
+//! 2. A value of unknown origin is only replaced by an option that keeps at least as much data, or
+//!    that is equal.
+//! 3. If the setting decides about deletions, the option that keeps the most data wins (`keeping`).
+//!    A node without the option votes for the present value, unless the cluster has no topic yet.
+//! 4. Any other setting keeps its value as long as any node has that value as its option.
+//! 5. After an option was removed, the default applies, unless it keeps less data.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +28,8 @@ use hutong_protocol::model::ids::NodeId;
 use hutong_protocol::model::release::FeatureLevel;
 
 impl Catalog {
-    /// Reads the origins, and with `rest` the catalog behind them.
+    /// Reads the origins of the broker settings. `rest` reads the catalog from the bytes that
+    /// follow.
     pub(super) fn decode_origins(
         bytes: &[u8],
         rest: fn(&[u8]) -> Result<Catalog, DecodeError>,
@@ -73,21 +75,22 @@ impl Catalog {
         Ok(BrokerConfig::from_map(options, self.level).map(drop)?)
     }
 
-    /// The broker settings after a node has told its options, which must have been checked.
+    /// The broker settings after a node has reported its options, which must have been checked.
     pub(super) fn with_options(&self, node: NodeId, options: &FirstSettings) -> BrokerConfig {
         let mut config = self.broker_config.clone();
         let before = match options.is_empty() {
             true => config.origins.options.remove(&node),
             false => config.origins.options.insert(node, options.clone()),
         };
-        // A node gives `hutong.journals.per.node` by itself, and only at its first start.
+        // A node sets `hutong.journals.per.node` automatically, and only at its first start. So its
+        // absence at a later start isn't a removal.
         let is_removed = |name: &String| !options.contains_key(name) && name != JOURNALS_PER_NODE;
         let removed = before.unwrap_or_default().into_keys().filter(is_removed);
         self.following_options(config, &removed.collect())
     }
 
-    /// Lets the options of the nodes that are left count, after the layout has changed. A value
-    /// that only a removed node has asked for stays.
+    /// Applies the options of the remaining nodes after the layout has changed. A value that only a
+    /// removed node has asked for stays.
     pub(super) fn follow_nodes(&mut self) {
         if self.broker_config.origins.options.is_empty() {
             return;

@@ -1,5 +1,5 @@
-//! Where the values of the broker settings come from, and which options each node has told.
-//! `node_options` has the rules by which they count.
+//! Where the values of the broker settings come from, and which options each node has reported.
+//! `node_options` has the rules for which value wins.
 
 use std::collections::BTreeMap;
 
@@ -9,15 +9,15 @@ use super::setting::{ConfigChange, Setting};
 use hutong_protocol::model::codec::put_list;
 use hutong_protocol::model::ids::NodeId;
 
-/// Values by the names of their settings.
+/// The cluster settings that a node was started with: values by the names of their settings.
 pub type FirstSettings = BTreeMap<String, String>;
 
-/// Who has set the value of a broker setting.
+/// The origin of a broker setting's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Origin {
     Command,
     Options,
-    /// The value was set below level 6, or by the options of a cluster that was backed up.
+    /// The value was set below feature level 6, or by the options of a cluster that was backed up.
     Unknown,
 }
 
@@ -28,9 +28,9 @@ pub(super) const OPTIONS: &str = "options";
 /// The origins of the values in `BrokerConfig::raw`, and the options of the nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Origins {
-    /// It only has settings that have a value, and never [`Origin::Unknown`].
+    /// The origin of each setting that has a value. It never contains [`Origin::Unknown`].
     pub(super) known: BTreeMap<String, Origin>,
-    /// It only has nodes that have options.
+    /// The options of each node. A node without options has no entry.
     pub(super) options: BTreeMap<NodeId, FirstSettings>,
 }
 
@@ -55,7 +55,7 @@ impl Origins {
         self.known.retain(|name, _| values.contains_key(name));
     }
 
-    /// Whether these are the options that a node has last told.
+    /// Whether these are the options that a node has last reported.
     pub(super) fn has_options(&self, node: NodeId, options: &FirstSettings) -> bool {
         self.options.get(&node).map_or(options.is_empty(), |told| told == options)
     }

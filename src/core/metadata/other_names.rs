@@ -4,7 +4,7 @@ use super::setting::{Tables, find};
 use super::topic_settings::{default_of_all, stands_for};
 use hutong_protocol::model::words::nearest;
 
-/// Names of Kafka's `server.properties`, each with what stands for it here.
+/// Names from Kafka's `server.properties`, each with a hint at its counterpart in Hutong.
 const OF_KAFKA: [(&[&str], &str); 19] = [
     (&["log.dirs", "log.dir"], "here it is the option data-dir"),
     (&["broker.id"], "here it is the option node-id"),
@@ -35,7 +35,7 @@ const OF_KAFKA: [(&[&str], &str); 19] = [
 
 /// The advice for a setting of Kafka's brokers that has another name in Hutong.
 pub fn instead(name: &str) -> Option<&'static str> {
-    // Kafka's names for a single listener end in the general ones.
+    // Match these names anywhere, since Kafka puts a prefix before them for a single listener.
     let is_match = |known: &&str| match known.ends_with('.') || known.starts_with("sasl.") {
         true => name.contains(known),
         false => name == *known,

@@ -22,7 +22,7 @@ pub struct PartitionPlacement {
     pub epoch_base: i32,
     /// The key that the partition had before any move.
     pub first_key: FirstKey,
-    /// The entry of `group` from which on it has the whole partition. It is 0 unless the partition
+    /// The log index from which on `group` has the whole partition. It is 0 unless the partition
     /// has moved there.
     pub arrived: LogIndex,
 }
@@ -59,16 +59,16 @@ pub const REPLICAS_DEFAULT: usize = 3;
 pub const JOURNALS_PER_NODE: &str = "hutong.journals.per.node";
 /// The setting that says whether the cluster adds Raft groups for new shards.
 pub const ADDS_GROUPS: &str = "hutong.raft.groups.auto";
-/// However slow its disk is, each node leads at least this many Raft groups with partitions. So a
-/// cluster of twice the nodes still has one to lead for each.
+/// However slow its disk is, each node leads at least this many Raft groups with partitions. So if
+/// the cluster grows to twice as many nodes, each node still has one group to lead.
 pub const LED_MIN: usize = 2;
 
 /// Chooses the groups for `count` more partitions of a topic. `on` has the groups of its existing
 /// partitions.
 ///
-/// The topic is spread over as many of the `candidates` as possible. Each partition goes to the
-/// group with the fewest partitions of this topic. Among equal groups, the one with the fewest
-/// partitions in total is chosen.
+/// This is greedy least-loaded placement. The topic is spread over as many of the `candidates` as
+/// possible. Each partition goes to the group with the fewest partitions of this topic. Among equal
+/// groups, the one with the fewest partitions in total is chosen.
 ///
 /// `loads` has the number of partitions in each group. `candidates` must be in ascending order.
 pub fn place(

@@ -1,5 +1,6 @@
-//! Plans the moves of partitions that relieve overloaded shards, for the balancer. It is the remedy
-//! for busy partitions that share a Raft group, which no other leader separates.
+//! Plans the moves of partitions that relieve overloaded shards, for the balancer. It greedily
+//! moves busy partitions to the least loaded shard. This helps where busy partitions share a Raft
+//! group, so that moving the group's leader can't separate them.
 //!
 //! The plan is only a proposal, so its results may change from release to release.
 
@@ -15,9 +16,10 @@ use hutong_protocol::model::ids::RaftGroupId;
 #[cfg(test)]
 mod tests;
 
-/// A shard's moves must together take this share of its traffic, or they aren't worth their copies.
+/// The moves off a shard must together take this share of its traffic, or they aren't worth the
+/// copying.
 const WORTHWHILE_PERCENT: u64 = 5;
-/// One plan has at most this many moves. The next one goes by what they have achieved.
+/// One plan has at most this many moves. The next plan is based on the traffic after them.
 const MOVES_PER_PLAN_MAX: usize = 64;
 
 /// A move that relieves a shard.
@@ -39,7 +41,7 @@ pub(crate) struct Measured<'a> {
     pub overloads: &'a [Overload],
     pub loads: &'a Loads,
     pub busiest: &'a [PartitionLoad],
-    /// Whether a group's replicas are fit to take a copy.
+    /// Whether a group's replicas are healthy enough to be the target of a move.
     pub may_take: &'a dyn Fn(RaftGroupId) -> bool,
 }
 
@@ -61,15 +63,15 @@ impl Catalog {
         all
     }
 
-    /// The partitions that may leave a shard, each without a target yet. Those come first that have
-    /// the least to copy for their traffic, and then the busiest.
+    /// The partitions that may move off a shard, each without a target yet. They are sorted by how
+    /// little there is to copy for their traffic, and then with the busiest first.
     fn candidates(&self, cause: Overload, measured: &Measured<'_>) -> Vec<Relief<'_>> {
         let candidate = |load: &PartitionLoad| {
             let (topic, partition) = self.live_partition(load.key)?;
             let placement = &topic.partitions[partition as usize];
             let from = placement.group;
-            // A copy isn't compacted, so a move may make a deadline late. And a move that was
-            // cancelled would be cancelled again.
+            // A move's copy isn't compacted, so a move could miss a compaction deadline. And a move
+            // that was cancelled would be cancelled again.
             let may_move = measured.layout.leading_shard(from) == Some(cause.shard)
                 && self.stay_of(topic, placement).is_none()
                 && !topic.config.compaction.is_some_and(|rules| rules.has_deadline())
@@ -102,8 +104,8 @@ impl Catalog {
         let led = led.filter_map(|group| Some((layout.leading_shard(group)?, group)));
         let (shard, to) =
             led.min_by_key(|(shard, group)| (of(shard), loads.of(*group).bytes_per_second))?;
-        // The peak must fall by half of what moves. So no partition swings back, and one that alone
-        // fills a shard stays.
+        // Hysteresis: the higher of the two shards' loads must fall by at least half of the moved
+        // traffic. So no partition moves back later, and one that fills a shard by itself stays.
         let (source, target) = (of(&cause.shard), of(&shard));
         if source < cause.average + moved / 2 || target + moved + moved / 2 > source {
             return None;

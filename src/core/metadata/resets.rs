@@ -1,9 +1,9 @@
-//! What the old request AlterConfigs puts at risk, since it resets the settings that it doesn't
-//! name.
+//! Finds the topics that the old request AlterConfigs puts at risk. That request resets all
+//! settings that it doesn't name, which may delete records.
 //!
 //! A change is compared with the same change without its resets. So a setting that the request
-//! names is always obeyed. Only the shards that hold a topic's partitions know whether a risk
-//! comes true (`clients/admin/resets`).
+//! names is always obeyed. Only the shards that hold a topic's partitions know whether records
+//! would really be lost (`clients/admin/resets`).
 
 use super::catalog::{Catalog, Topic};
 use super::command::Command;
@@ -19,7 +19,7 @@ pub(crate) enum Risk {
     AllowsDeletion,
     /// Any record may be deleted, as when compaction begins.
     AnyRecord,
-    /// The records are deleted that the first rules keep, and the second ones don't.
+    /// Retention deletes the records that the first rules keep and the second rules don't.
     Retention([RetentionRules; 2]),
 }
 
@@ -47,7 +47,8 @@ impl Catalog {
             return Vec::new();
         }
         let Some(after) = self.outcome(command, &[]) else { return Vec::new() };
-        // If the named settings contradict the others, the present rules are all that is known.
+        // The baseline is the same command without its resets. If the catalog would refuse that,
+        // because the named settings contradict the others, use the present rules.
         let before = self.outcome(command, &resets).unwrap_or_else(|| {
             let is_held = self.broker_config.holds_retention;
             Box::new(move |topic| Some(Rules { config: topic.config.clone(), is_held }))
@@ -67,12 +68,12 @@ impl Catalog {
                 .is_some_and(|(before, after)| self.risk(topic, &before, after).is_some())
         };
         let risky = Vec::from_iter(resets.iter().filter(protects));
-        // Some settings only protect records together.
+        // If no single reset causes the risk, several do together. Then name them all.
         let risky = if risky.is_empty() { resets.iter().collect() } else { risky };
         risky.into_iter().map(|(name, value)| format!("{name}={value}")).collect()
     }
 
-    /// The settings that a command resets without naming them, with their present values.
+    /// The settings that a command resets because it doesn't name them, with their present values.
     fn resets(&self, command: &Command) -> Vec<(String, String)> {
         let (present, changes) = match command {
             Command::AlterTopicConfig { id, changes, .. } => {
@@ -89,7 +90,7 @@ impl Catalog {
         present.into_iter().flatten().filter(|(name, _)| is_unnamed(name)).collect()
     }
 
-    /// The outcome of a command that also names the settings in `kept`.
+    /// The topics' rules after a command, if the command also set the settings in `kept`.
     fn outcome(&self, command: &Command, kept: &[(String, String)]) -> Outcome<'_> {
         let kept = kept.iter().cloned().map(|(name, value)| (name, ConfigChange::Set(value)));
         match command {
@@ -123,8 +124,8 @@ impl Catalog {
             (old, Some(new)) if new.may_keep_less_than(old) => return Some(Risk::AnyRecord),
             _ => {}
         }
-        // Nobody has asked for the resets. So a record counts as lost even if a restore or a jump
-        // of the clock spares it for a while.
+        // The client didn't ask for the resets. So a record counts as lost even if a restore or a
+        // clock jump delays its deletion for a while.
         let rules @ [before, after] = [before, after].map(|Rules { config, is_held }| {
             let rules = RetentionRules::new(topic, config, self.level, *is_held);
             RetentionRules { has_deadline: true, ..rules }

@@ -1,7 +1,7 @@
-//! What the settings of a topic and of the cluster say about retention, in one value.
+//! The retention rules that follow from the settings of a topic and of the cluster, in one value.
 //!
-//! `shard/log/retention` deletes by these rules. It also foresees what other rules would delete, so
-//! nodes send them to each other.
+//! `shard/log/retention` deletes by these rules. It also predicts what changed rules would delete.
+//! Nodes send rules to each other for that purpose.
 
 use super::catalog::{Catalog, Topic};
 use super::command::Command;
@@ -19,18 +19,19 @@ pub(crate) struct RetentionRules {
     pub waiting: Waiting,
     /// Whether records are deleted once all queues have finished them.
     pub drops_finished: bool,
-    /// Whether the limit of age holds in spite of a hold, a restore or a jump of the clock.
+    /// Whether the age limit applies even during `hutong.retention.hold`, and after a restore or a
+    /// clock jump.
     pub has_deadline: bool,
 }
 
-/// The age and the size beyond which records go. `None` is no limit.
+/// The age and the size beyond which records are deleted. `None` means no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Limit {
     pub ms: Option<i64>,
     pub bytes: Option<u64>,
 }
 
-/// Which limits wait for the unfinished jobs of queues. A later one keeps more.
+/// Which limits don't delete records that a queue hasn't finished. A later variant keeps more.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Waiting {
     #[default]
@@ -45,8 +46,9 @@ impl Catalog {
         RetentionRules::new(topic, &topic.config, self.level, self.broker_config.holds_retention)
     }
 
-    /// A copy of the catalog after these changes of settings, from which their rules can be read.
-    /// It may lack the topics whose settings stay as they are. Refused commands change nothing.
+    /// A copy of the catalog with these changes of settings applied, from which the resulting
+    /// retention rules can be read. It may lack the topics whose settings stay as they are. Refused
+    /// commands change nothing.
     pub(crate) fn after(&self, commands: &[&Command]) -> Catalog {
         let of_topic = |command: &&Command| match command {
             Command::AlterTopicConfig { id, .. } => Some(*id),
@@ -60,8 +62,8 @@ impl Catalog {
         copy
     }
 
-    /// A catalog with only these topics, and those whose settings depend on theirs or decide them.
-    /// A whole copy would hold a shard up for long if the cluster has many topics.
+    /// A partial copy of the catalog: these topics, their dead-letter topics, and their sources. A
+    /// whole copy would block the shard for long if the cluster has many topics.
     fn excerpt(&self, ids: &[TopicId]) -> Catalog {
         let mut excerpt = Catalog::with_layout(self.layout.clone());
         (excerpt.level, excerpt.broker_config) = (self.level, self.broker_config.clone());
@@ -105,7 +107,8 @@ impl RetentionRules {
         level: FeatureLevel,
         is_held: bool,
     ) -> RetentionRules {
-        // Letters have copies of values that must be erased, and nothing may delay that.
+        // Dead letters may contain values that must be erased by a deadline, and nothing may delay
+        // that.
         let has_deadline = topic.erases_letters(config);
         if is_held && !has_deadline {
             return RetentionRules::default();

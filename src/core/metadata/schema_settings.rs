@@ -29,7 +29,7 @@ pub(super) const SCHEMA_SETTINGS: &[Setting] = &[
     ),
 ];
 
-/// Whether a setting is one of these.
+/// Whether a setting is one of `SCHEMA_SETTINGS`.
 pub(super) fn is_of_schemas(name: &str) -> bool {
     find(&[SCHEMA_SETTINGS], name).is_ok()
 }
@@ -46,16 +46,16 @@ pub struct SchemaSettings {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct FieldSettings {
     depth: Option<CheckDepth>,
-    /// It is empty for the usual subject.
+    /// The subject to check against. Empty for the default, `TOPIC-key` or `TOPIC-value`.
     subject: Box<str>,
 }
 
 /// How much of a key or a value is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CheckDepth {
-    /// It must name a version of the subject.
+    /// The key or value must name a version of the subject.
     Id,
-    /// It must also fit that version's schema.
+    /// The key or value must also fit that version's schema.
     Content,
 }
 
@@ -66,7 +66,7 @@ pub struct FieldCheck {
     pub depth: CheckDepth,
 }
 
-/// All that the verdict on a batch depends on, apart from the registry.
+/// The settings that decide whether a batch passes its schema check, beside the registry's state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecordChecks {
     pub key: Option<FieldCheck>,
@@ -91,7 +91,7 @@ impl SchemaSettings {
         }
     }
 
-    /// Whether these settings may keep a producer's batch out.
+    /// Whether a producer's batch may be refused because of these settings.
     pub(super) fn may_refuse(&self) -> bool {
         self.is_marked || self.key.depth.is_some() || self.value.depth.is_some()
     }

@@ -22,8 +22,8 @@ impl Topic {
             && fits_registry(self.partitions.len(), &self.config)
     }
 
-    /// Refuses what would take the registry's topic away or spoil it. `action` continues the words
-    /// "so it can't".
+    /// Refuses an action if this is the schema registry's topic, which must not be deleted or
+    /// spoiled. `action` follows the words "so it can't" in the error.
     pub(super) fn check_unprotected(&self, action: &str) -> Result<(), String> {
         if !self.is_registry() {
             return Ok(());
@@ -35,10 +35,11 @@ impl Topic {
         ))
     }
 
-    /// Refuses to give the topic the settings `next` if the registry would lose it unawares, or
-    /// would get a topic that doesn't keep its records.
+    /// Refuses the new settings `next` if they would take the topic from the registry by accident,
+    /// or would give the registry a topic that doesn't keep its records.
     pub(super) fn check_registry_settings(&self, next: &TopicConfig) -> Result<(), CatalogError> {
-        // A tool that sets all settings anew leaves the mark out. Only `false` is a decision.
+        // A tool that replaces all settings omits `hutong.registry`. So only an explicit `false`
+        // takes the topic from the registry.
         let is_given_up = next.raw.contains_key(REGISTRY_MARK) && !next.schemas.is_marked;
         let stays = next.schemas.is_marked && !next.is_mirror && fits_registry(1, next);
         if !is_given_up && !stays {
@@ -53,7 +54,8 @@ fn claims_registry(name: &str, config: &TopicConfig) -> bool {
     config.schemas.is_marked && !config.is_mirror && name == SCHEMAS_TOPIC
 }
 
-/// The policy must be the topic's own, since the cluster's default can change.
+/// Whether a topic can hold the registry: it has one partition, and is only compacted. The policy
+/// must be set on the topic itself, since the cluster's default can change.
 fn fits_registry(partitions: usize, config: &TopicConfig) -> bool {
     partitions == 1 && config.is_only_compacted && config.raw.contains_key(CLEANUP_POLICY)
 }
@@ -76,7 +78,8 @@ pub(super) fn check_registry_shape(
     }))
 }
 
-/// Names the cure if a setting about schemas is used below its level, at which it is unknown.
+/// Refuses a setting about schemas below the feature level that has it. The error says how to
+/// upgrade, instead of calling the setting unknown.
 pub(super) fn check_schemas_level<'a>(
     mut names: impl Iterator<Item = &'a String>,
     level: FeatureLevel,
@@ -95,7 +98,7 @@ impl Catalog {
     /// The command that makes the registry's topic.
     ///
     /// # Errors
-    /// Why the registry can't have a new topic, with the cure.
+    /// Why the registry can't have a new topic, and what to do about it.
     pub(crate) fn registry_creation(&self, id: TopicId, down: Down) -> Result<Command, String> {
         if self.level < FeatureLevel::SCHEMAS {
             return Err(format!(
@@ -104,7 +107,7 @@ impl Catalog {
                 FeatureLevel::SCHEMAS
             ));
         }
-        // A new topic would give out the ids of the deleted one again.
+        // A new topic would give out the schema ids of the deleted one again.
         if self.trash.iter().any(|trashed| *trashed.topic.name == *SCHEMAS_TOPIC) {
             return Err(format!(
                 "topic {SCHEMAS_TOPIC} is in the trash: bring its schemas back with 'hutong topic \
@@ -112,7 +115,8 @@ impl Catalog {
                  'hutong topic purge {SCHEMAS_TOPIC}'"
             ));
         }
-        // A node must read the whole topic while a tombstone stays, whatever the cluster's default.
+        // A node must be able to read the whole topic before a tombstone is removed. So set the
+        // tombstones' retention here, since the cluster's default may be too short.
         let tombstones_ms = Compaction::DEFAULT.delete_retention_ms.to_string();
         let settings = [
             (CLEANUP_POLICY, COMPACT),
@@ -139,14 +143,14 @@ impl Catalog {
         self.restores
     }
 
-    /// Counts such a beginning. Like [`Catalog::pass`], it needs no command.
+    /// Counts one restore of the cluster. Like [`Catalog::pass`], it bypasses the commands.
     pub(crate) fn count_restore(&mut self) {
         if self.level >= FeatureLevel::SCHEMAS {
             self.restores = self.restores.saturating_add(1);
         }
     }
 
-    /// Reads the count of restores, and with `rest` the catalog behind it.
+    /// Reads the count of restores. `rest` reads the catalog from the bytes that follow.
     pub(super) fn decode_restores(
         bytes: &[u8],
         rest: fn(&[u8]) -> Result<Catalog, DecodeError>,

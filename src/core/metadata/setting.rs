@@ -80,7 +80,8 @@ pub struct DescribedConfig {
     pub read_only: bool,
     /// Whether the value is a secret. No setting has such a value.
     pub sensitive: bool,
-    /// The values that would apply without this one, in order.
+    /// The fallback values with their sources, in the order in which they would apply if the
+    /// present value were removed.
     pub below: Vec<(ConfigSource, String)>,
 }
 
@@ -93,7 +94,7 @@ impl DescribedConfig {
         let default = std::mem::replace(&mut self.value, value);
         self.default = false;
         self.source = source;
-        // A fact about a single broker has no default.
+        // A read-only setting describes one broker, and has no default to fall back to.
         if !self.read_only {
             self.below.push((ConfigSource::Default, default));
         }
@@ -379,7 +380,7 @@ fn change_one(
             setting.name
         )));
     }
-    // The length of a list is checked before the list is built, which takes quadratic time.
+    // Refuse an overlong list before merging it, since merging takes quadratic time.
     if items.len() > SETTING_VALUE_BYTES_MAX {
         setting.parse(items)?;
     }

@@ -24,14 +24,15 @@ pub(super) const ORDER: &str = "hutong.order";
 
 const READ_COMMITTED: &str = "read_committed";
 
-/// No ACL is checked for a dead letter. So, as in Kafka, only topics with this prefix can get one.
+/// No ACL is checked when a dead letter is written. So, as in Kafka, only topics with this prefix
+/// can get dead letters.
 const LETTER_TOPIC_PREFIX: &str = "dlq.";
 
 const fn between(name: &'static str, default: i64, min: i64, max: i64) -> Setting {
     Setting { rule: Rule::Number { min, max }, ..int(name, default, min) }
 }
 
-/// The settings of a share group, in the order in which they are described.
+/// The settings of a share group, in the order in which DescribeConfigs lists them.
 pub(super) const SHARE_SETTINGS: &[Setting] = &[
     between(LOCK_MS, 30_000, 1_000, 43_200_000)
         .about("How long a consumer of a share group has a record before another one gets it."),
@@ -85,7 +86,7 @@ pub(super) const SHARE_SETTINGS: &[Setting] = &[
 pub enum Reset {
     Earliest,
     Latest,
-    /// At the records of so many milliseconds ago.
+    /// At the records that were written this many milliseconds ago.
     Ago(i64),
 }
 
@@ -106,13 +107,14 @@ pub struct ShareConfig {
     pub letters_copy: Option<bool>,
     pub backoff_ms: u32,
     pub backoff_max_ms: u32,
-    /// The backoff of a record whose first delivery has ended with its consumer's session. Clients
-    /// fetch ahead, so such a record has mostly never run. It only waits if the settings say so.
+    /// The backoff of a record whose first delivery ended because its consumer's session did.
+    /// Clients fetch ahead, so such a record has usually never been processed. It only waits if a
+    /// backoff is set explicitly.
     pub hand_back_ms: u32,
     pub delay_ms: u32,
     pub is_paused: bool,
     pub is_ordered: bool,
-    /// The name of a header, and the values that pass.
+    /// `hutong.filter`: the name of a header, and the values with which a record is delivered.
     pub filter: Option<(String, Vec<String>)>,
 }
 
@@ -123,7 +125,8 @@ impl Default for ShareConfig {
 }
 
 impl ShareConfig {
-    /// Reads settings whose values have passed the rules of their table, and checks the rest.
+    /// Reads settings whose values are each valid by `SHARE_SETTINGS`, and makes the checks that
+    /// this table can't express.
     pub(super) fn from_map(own: &BTreeMap<String, String>) -> Result<ShareConfig, ConfigError> {
         let value = |name: &str| {
             let setting =

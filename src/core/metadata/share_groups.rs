@@ -1,8 +1,8 @@
 //! Share groups as the catalog knows them: the topics that each reads, and altered start offsets.
 //! Their members are in the memory of a coordinator, and their queues in the partitions' journals.
 //!
-//! Subscriptions and altered offsets are numbered by the catalog's version that they have led to.
-//! So no number is used twice, and a queue can tell that it is outdated.
+//! Subscriptions and altered offsets are numbered with the catalog's version right after their
+//! command. So no number is used twice, and a queue can tell that it is outdated.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,7 +15,7 @@ use hutong_protocol::limits::{
 use hutong_protocol::model::codec::{DecodeError, Reader, put_list, put_text, read_list};
 use hutong_protocol::model::ids::TopicId;
 
-/// A change of one share group. Topics and partitions that don't exist are passed over.
+/// A change of one share group. Topics and partitions that don't exist are skipped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShareChange {
     /// Creates the group if it doesn't exist, and subscribes it to these topics.
@@ -116,7 +116,7 @@ impl ShareGroups {
         }
     }
 
-    /// Lets all subscriptions to a topic go on under its new id.
+    /// Transfers all subscriptions to a topic from its old id to its new one.
     pub(super) fn pass_on(&mut self, old: TopicId, new: TopicId) {
         let keys = self.owners.range((old, 0)..=(old, u64::MAX)).map(|((_, key), _)| *key);
         for key in Vec::from_iter(keys) {
@@ -224,7 +224,8 @@ impl Catalog {
     }
 
     /// Carries out a change that was checked. Its topics may have gone into the trash since it was
-    /// proposed. It is reported as done, so they must have it when they come back.
+    /// proposed. The change is reported as done, so it also applies to those topics, in case they
+    /// are restored.
     pub(super) fn change_share_group(&mut self, id: &str, change: &ShareChange) {
         let version = self.version;
         match change {

@@ -10,13 +10,14 @@
 //! users, ACLs and quotas, in format version 4, and in 5 if they follow
 //! ```
 //!
-//! If consumer groups have settings of their own, this comes before all of that:
+//! Optional sections come before this main part, each with its own format byte. They are listed
+//! here from last to first. If single groups have settings of their own:
 //!
 //! ```text
 //! 6 u8 | groups u32, in the order of their ids, each: id string | settings map
 //! ```
 //!
-//! If there are share groups, this comes before that:
+//! If there are share groups:
 //!
 //! ```text
 //! 7 u8 | groups u32, in the order of their ids, each: id string | since u64 | subscriptions u32,
@@ -24,14 +25,14 @@
 //!         each: partition i32 | number u64 | offset i64
 //! ```
 //!
-//! If the catalog remembers anything of mirrors, this comes before that:
+//! If the catalog has state for mirrors:
 //!
 //! ```text
 //! 8 u8 | promoted topics u32, in name order, each: name string | version u64 | origin string
-//! receipts u32, in order, each: list u64 | receipt u64
+//! fingerprints u32, in order, each: list u64 | fingerprint u64
 //! ```
 //!
-//! If topics are in the trash, or were restored, this comes before that:
+//! If topics are in the trash, or were restored:
 //!
 //! ```text
 //! 13 u8 | length of the following u32
@@ -41,15 +42,15 @@
 //!     | epoch at the restore i32
 //! ```
 //!
-//! If a deletion has raised the floor of leader epochs, this comes before that:
+//! If a deletion has raised the floor of leader epochs:
 //!
 //! ```text
 //! 9 u8 | floor u32 | groups u32, each: term u32
 //! partitions u32, of the topics and then of the trash, each: the base of its epochs i32
 //! ```
 //!
-//! If the catalog remembers anything of moves, this comes before that. Behind it, each partition
-//! stands under its first key:
+//! If the catalog has state for moves. The bytes after this section list each partition under its
+//! first key:
 //!
 //! ```text
 //! 10 u8 | moved partitions u32, ascending, each: first key u32 | key u32 | arrived u64
@@ -59,20 +60,20 @@
 //! pinned partitions u32, ascending, each: first key u32
 //! ```
 //!
-//! If partitions have assignments, this comes before that:
+//! If partitions have assignments:
 //!
 //! ```text
 //! 11 u8 | partitions and copies u32, ascending, each: key u32 | brokers u32, each: id i32
 //! ```
 //!
-//! If it knows the origin of a broker setting, or the options of a node, this comes before that:
+//! If the catalog knows the origin of a broker setting, or the options of a node:
 //!
 //! ```text
 //! 12 u8 | settings map, whose values are the origins "command" and "options"
 //! nodes u32, ascending, each: id u32 | settings map
 //! ```
 //!
-//! If the cluster has ever begun anew from a backup, this comes before that:
+//! If the cluster has ever begun anew from a backup:
 //!
 //! ```text
 //! 14 u8 | restores u32
@@ -81,7 +82,7 @@
 //! Numbers are little-endian, and strings and maps have the same form as in `command`. Equal
 //! catalogs have equal bytes. Code that stores the bytes adds a checksum.
 //!
-//! At the first level of a cluster, the format version is 2. A catalog keeps that version until its
+//! At the first feature level, the format version is 2. A catalog keeps that version until its
 //! level has risen.
 
 use std::rc::Rc;
@@ -105,20 +106,21 @@ use hutong_protocol::model::codec::{DecodeError, Reader, put_count, put_list, pu
 use hutong_protocol::model::ids::{PartitionKey, RaftGroupId};
 use hutong_protocol::model::release::FeatureLevel;
 
-/// The format without a level, which stands for the first level.
+/// The format version that stores no feature level. It implies the first level.
 const WITHOUT_LEVEL: u8 = 2;
 const WITH_LEVEL: u8 = 3;
 /// The format of a catalog that has ever had users, ACLs or quotas.
 const WITH_ACCESS: u8 = 4;
 /// The format of a catalog whose `transaction.version` was ever changed.
 const WITH_FEATURES: u8 = 5;
-/// The settings of consumer groups, and behind them a catalog of another format.
+/// The format byte of an encoded catalog's section with the settings of single groups. The rest of
+/// the catalog follows with its own format byte.
 const WITH_GROUPS: u8 = 6;
 /// The format byte of an encoded catalog's section with the share groups. The rest of the catalog
 /// follows with its own format byte.
 const WITH_SHARES: u8 = 7;
-/// The format byte of an encoded catalog's section with promoted topics and mirrors' receipts. The
-/// rest of the catalog follows with its own format byte.
+/// The format byte of an encoded catalog's section with promoted topics and mirrors' fingerprints.
+/// The rest of the catalog follows with its own format byte.
 const WITH_MIRRORED: u8 = 8;
 /// The format byte of an encoded catalog's section with the numbers that keep leader epochs from
 /// falling (see `epochs`). The rest of the catalog follows with its own format byte.
@@ -273,7 +275,7 @@ impl Catalog {
         Ok(catalog)
     }
 
-    /// Reads the catalog's memory of mirrors, and the rest of the catalog behind that.
+    /// Reads the section about mirrors, and the rest of the catalog behind it.
     fn decode_mirrored(bytes: &[u8]) -> Result<Catalog, DecodeError> {
         let [WITH_MIRRORED, bytes @ ..] = bytes else { return Catalog::decode_shares(bytes) };
         let mut reader = Reader::new(bytes);
@@ -314,7 +316,7 @@ impl Catalog {
         Ok(catalog)
     }
 
-    /// Reads all but the share groups and the settings of groups.
+    /// Reads the main part of the catalog, which follows all optional sections.
     fn decode_rest(bytes: &[u8]) -> Result<Catalog, DecodeError> {
         let mut reader = Reader::new(bytes);
         let format = reader.u8()?;
@@ -324,7 +326,8 @@ impl Catalog {
         let version = reader.u64()?;
         let level =
             if format >= WITH_LEVEL { FeatureLevel(reader.u16()?) } else { legacy::UNNAMED_LEVEL };
-        // Equal catalogs must have equal bytes, so the first level has only one form.
+        // Equal catalogs must have equal bytes, so the first feature level may only be stored in
+        // the format `WITHOUT_LEVEL`.
         if format >= WITH_LEVEL && level <= legacy::UNNAMED_LEVEL {
             return inconsistent(format!("level {level} needs no place of its own"));
         }
@@ -373,7 +376,8 @@ impl Catalog {
         self.partition_count() + self.trash.partition_count()
     }
 
-    /// Checks that the id and the partitions of a topic fit beside those that were read before.
+    /// Checks that a decoded topic's id and partition keys don't collide with those of the topics
+    /// read before, and that its partitions are within the limits.
     pub(super) fn check_decoded(&self, topic: &Topic) -> Result<(), DecodeError> {
         if self.stored_topic(&topic.id).is_some() {
             return inconsistent(format!("topic {} collides with another", topic.name));

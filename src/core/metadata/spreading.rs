@@ -1,8 +1,9 @@
-//! Plans the moves that spread existing topics over all shards, for `hutong cluster balance`.
+//! Plans the moves that spread existing topics over all shards, for `hutong cluster balance`. It is
+//! greedy: each move goes from a shard with many partitions to the one with the fewest.
 //!
 //! The plan counts partitions by the shard that leads their group, since two groups of one shard
 //! share its CPU. In a cluster, a move must also make the two groups more equal. Otherwise only the
-//! leaders are uneven, and moving those copies nothing.
+//! leaders are uneven, and moving a leader fixes that without copying any records.
 //!
 //! The plan is only a proposal, so its results may change from release to release.
 
@@ -13,8 +14,8 @@ use super::layout::overload::NodeShard;
 use hutong_protocol::model::ids::RaftGroupId;
 use hutong_protocol::model::moves::Motive;
 
-/// A shard may lead this many times the average number of partitions, and one more, before topics
-/// that are spread well move for its sake.
+/// A shard may lead this many times the average number of partitions, plus one. Above that,
+/// partitions move off it even if their own topics are spread well.
 const TOLERANCE: f64 = 1.25;
 
 /// The shard that leads each group, from group 0 on.
@@ -34,10 +35,10 @@ struct Share<'a> {
     topic: &'a Topic,
     /// The numbers of the partitions that may still move, by their shard and group.
     movable: BTreeMap<(NodeShard, RaftGroupId), Vec<i32>>,
-    /// How many partitions each shard leads, and how many each group has.
+    /// How many of these partitions each shard leads. `in_groups` counts them by group.
     counts: BTreeMap<NodeShard, usize>,
     in_groups: BTreeMap<RaftGroupId, usize>,
-    /// The partitions that must leave group 0.
+    /// The partitions that must leave group 0, the catalog's group.
     in_catalog: Vec<i32>,
 }
 
@@ -121,7 +122,7 @@ impl Share<'_> {
         self.in_groups.get(&group).copied().unwrap_or(0)
     }
 
-    /// The shards and groups that have a partition to give.
+    /// The shards and groups that still have a partition which may move.
     fn givers(&self) -> impl Iterator<Item = (NodeShard, RaftGroupId)> {
         self.movable.iter().filter(|(_, numbers)| !numbers.is_empty()).map(|(place, _)| *place)
     }
@@ -188,7 +189,7 @@ impl<'a> Plan<'a> {
         self.loads[group.0 as usize]
     }
 
-    /// The group of a shard that takes a topic's next partition.
+    /// Chooses which of a shard's groups gets a topic's next partition.
     fn place_on(&self, shard: NodeShard, share: &Share<'a>) -> Option<(NodeShard, RaftGroupId)> {
         let groups = self.groups[&shard].iter().copied();
         Some((shard, groups.min_by_key(|group| (share.count_in(*group), self.load(*group)))?))

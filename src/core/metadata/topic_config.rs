@@ -31,7 +31,7 @@ use hutong_protocol::model::{MIRROR_SOURCE, MIRRORED_DEFAULTS};
 /// The cluster's settings that apply to all topics.
 #[derive(Clone, Copy, Debug)]
 pub struct ForAllTopics<'a> {
-    /// Decides which settings a topic can have.
+    /// The cluster's feature level, which decides which settings a topic can have.
     pub level: FeatureLevel,
     /// Values for topics that don't have a setting themselves, by the names of the topic settings.
     pub defaults: &'a BTreeMap<&'static str, String>,
@@ -42,7 +42,7 @@ impl ForAllTopics<'_> {
     pub const NOTHING: ForAllTopics<'static> =
         ForAllTopics { level: FeatureLevel::NEWEST, defaults: &BTreeMap::new() };
 
-    /// Refuses a topic's own settings if its shortest lag of compaction is above its longest.
+    /// Refuses a topic's own settings if `min.compaction.lag.ms` is above `max.compaction.lag.ms`.
     pub(super) fn check_lags(&self, own: &BTreeMap<String, String>) -> Result<(), ConfigError> {
         match (self.parsed::<i64>(own, MIN_LAG_MS), self.parsed::<i64>(own, MAX_LAG_MS)) {
             (Some(min), Some(max)) if min > max => Err(ConfigError(format!(
@@ -105,7 +105,8 @@ impl Compaction {
             dirty_ratio_ppm: ratio.unwrap_or(default.dirty_ratio_ppm),
             delete_retention_ms: number(DELETE_RETENTION_MS, default.delete_retention_ms),
             min_lag_ms,
-            // A new default can contradict a topic's own lag. Then the one that keeps more wins.
+            // A new cluster default can contradict a topic's own lag. Then the longer lag wins,
+            // since it keeps more.
             max_lag_ms: number(MAX_LAG_MS, default.max_lag_ms).max(min_lag_ms),
             segment_ms: number(SEGMENT_MS, default.segment_ms),
             segment_bytes: all.parsed(raw, SEGMENT_BYTES).unwrap_or(default.segment_bytes),
@@ -141,15 +142,15 @@ pub struct TopicConfig {
     pub timestamp_before_max_ms: i64,
     /// How far a record's timestamp may be ahead of the broker's clock, in milliseconds.
     pub timestamp_after_max_ms: i64,
-    /// The level that `acks=1` stands for. It is never [`AckLevel::OneWay`].
+    /// The acknowledgement level that `acks=1` stands for. It is never [`AckLevel::OneWay`].
     pub acks_one: AckLevel,
-    /// The level that `acks=-1` stands for. It is never [`AckLevel::OneWay`].
+    /// The acknowledgement level that `acks=-1` stands for. It is never [`AckLevel::OneWay`].
     pub acks_all: AckLevel,
     /// Whether the records of compressed batches are counted before the batches are accepted.
     pub check_compressed: bool,
     /// How old a record must be before a consumer gets it, in milliseconds.
     pub delay_ms: i64,
-    /// How far ahead a record's own time of delivery may be. With 0, such times aren't checked.
+    /// How far in the future a record's delivery time may be. With 0, such times aren't checked.
     pub delay_max_ms: i64,
     /// Whether queues honour the times of delivery in the headers of records.
     pub has_due_times: bool,
@@ -163,8 +164,8 @@ pub struct TopicConfig {
     /// Whether the topic is a copy of a topic elsewhere, to which only a mirror may write.
     pub is_mirror: bool,
     pub schemas: SchemaSettings,
-    /// Whether `is_mirror` or `schemas` may keep a producer's batch out. Other topics pay one test
-    /// for both.
+    /// Whether a producer's batch may be refused because of `is_mirror` or `schemas`. With this
+    /// flag, a produce request to any other topic needs only one test for both.
     pub is_guarded: bool,
     /// How long the topic stays in the trash after its deletion, in milliseconds.
     pub trash_ms: i64,
@@ -209,7 +210,8 @@ impl Default for TopicConfig {
     }
 }
 
-/// The default for the setting `name` that a mirror has put among a topic's settings.
+/// The source cluster's default for the setting `name`, if a mirror has stored it among the topic's
+/// settings. The value -2 means that there is none.
 fn mirrored_default<'a>(raw: &'a BTreeMap<String, String>, name: &str) -> Option<&'a String> {
     let (_, default) = MIRRORED_DEFAULTS.iter().find(|(own, _)| *own == name)?;
     raw.get(*default).filter(|text| text.trim().parse() != Ok(-2_i64))
@@ -273,14 +275,16 @@ impl TopicConfig {
     ) -> Result<TopicConfig, ConfigError> {
         let settings = topic_settings::at(all.level);
         let mut current = self.raw.clone();
-        // Appending and subtracting begin with the policy that the topic has in fact.
+        // `Append` and `Subtract` start from the policy in force, which may be the cluster's
+        // default.
         if let Some(policy) = all.defaults.get(CLEANUP_POLICY)
             && changes.iter().any(|(name, _)| name == CLEANUP_POLICY)
         {
             current.entry(CLEANUP_POLICY.to_owned()).or_insert_with(|| policy.clone());
         }
         let mut raw = change_settings(settings, &current, changes, replace_all)?;
-        // A promotion can't be undone, so a request that only leaves the setting out makes none.
+        // Removing `hutong.mirror.source` promotes a mirror's copy, which can't be undone. So keep
+        // the setting if a request merely leaves it out.
         if let Some(source) = self.mirror_source()
             && all.level >= FeatureLevel::SAFE_DEFAULTS
             && changes.iter().all(|(name, _)| name != MIRROR_SOURCE)
@@ -291,8 +295,8 @@ impl TopicConfig {
     }
 
     /// Whether the topic's retention by age spares the records that its share groups haven't
-    /// finished, although no setting asks for that. A `retention.ms` of the topic's own is a
-    /// decision about these very records, so only an inherited one waits.
+    /// finished, although no setting asks for that. This only holds for an inherited
+    /// `retention.ms`. One that is set on the topic is a user's decision about these very records.
     pub fn age_waits_for_queues(&self, level: FeatureLevel) -> bool {
         level >= FeatureLevel::SAFE_DEFAULTS
             && self.has_auto_queues
@@ -300,7 +304,8 @@ impl TopicConfig {
     }
 
     /// The offset before which a partition's records belong in the bucket. While uploads are off,
-    /// only those do that were in the bucket before the partition moved: up to `packed_at_source`.
+    /// that is `packed_at_source`: the end of the records that were in the bucket before the
+    /// partition moved.
     pub(crate) fn upload_end(&self, packed_at_source: Offset) -> Offset {
         match self.compaction {
             Some(_) => Offset(0),

@@ -56,17 +56,17 @@ pub(super) const TIMESTAMP_AFTER_MAX_MS_DEFAULT: i64 = 3_600_000;
 /// The names of `AckLevel::WITH_RESPONSE`. A test compares them.
 const LEVELS: &[&str] = &["received", "flushed", "replicated", "durable"];
 
-/// The settings that topics can have at a level of their cluster.
+/// The settings that topics can have at this feature level.
 pub(super) fn at(level: FeatureLevel) -> Tables<'static> {
     if level < FeatureLevel::FLOOR { legacy::settings::of_topics(level) } else { described(level) }
 }
 
-/// The settings as they are described at a level.
+/// The tables with the defaults and documentation that clients are shown at this feature level.
 pub(super) fn described(level: FeatureLevel) -> Tables<'static> {
     if level < FeatureLevel::SAFE_DEFAULTS { &TABLES[TABLES_OF_LEVEL_6..] } else { TABLES }
 }
 
-/// How many of the first [`TABLES`] only a cluster from [`FeatureLevel::SAFE_DEFAULTS`] on has.
+/// The number of tables at the start of [`TABLES`] that need [`FeatureLevel::SAFE_DEFAULTS`].
 const TABLES_OF_LEVEL_6: usize = 5;
 
 /// The tables of topic settings. The first table that has a setting counts.
@@ -114,7 +114,7 @@ pub(super) const OF_MIRRORED_DEFAULTS: &[Setting] = &[
     ),
 ];
 
-/// The settings in which the cluster notes what it knows of a topic for dead letters.
+/// The settings in which the cluster stores its own state about a dead-letter topic.
 pub(super) const OF_LETTER_TOPICS: &[Setting] = &[
     text(GROUP, "", Rule::Long).about(
         "The share group for whose dead letters the cluster has made this topic. The cluster sets \
@@ -176,8 +176,8 @@ pub(super) const OF_QUEUE_RETENTION: &[Setting] =
          records while the topic has no share group.",
     )];
 
-/// The settings of compaction, which the first level accepts without effect or with fewer values.
-/// They keep all earlier values, because topics may have them already.
+/// The settings of compaction. The first feature level accepts them without effect, or with fewer
+/// values. Each value that it accepts must stay valid, because topics may have it already.
 pub(super) const OF_COMPACTION: &[Setting] = &[
     CLEANUP_POLICY_SETTING,
     DIRTY_RATIO_SETTING,
@@ -188,7 +188,7 @@ pub(super) const OF_COMPACTION: &[Setting] = &[
     SEGMENT_BYTES_SETTING,
 ];
 
-/// The values of [`CLEANUP_POLICY`] at the first level.
+/// The values of [`CLEANUP_POLICY`] at the first feature level.
 pub(super) const ONLY_DELETE: Rule = Rule::Only {
     value: DELETE,
     why: "Compaction needs level 2 of the cluster: raise it with 'hutong cluster upgrade'",
@@ -285,7 +285,7 @@ pub(super) const FOR_ALL_TOPICS: &[Setting] = &[
     },
 ];
 
-/// The topic setting whose default is set by this one of [`FOR_ALL_TOPICS`].
+/// The topic setting for which the broker setting `name` is the default, if there is one.
 pub(super) fn stands_for(name: &str) -> Option<&'static str> {
     Some(match name {
         "log.retention.ms" => RETENTION_MS,
@@ -316,7 +316,7 @@ pub fn default_of_all(topic_setting: &str) -> Option<&'static str> {
     names.find(|name| stands_for(name) == Some(topic_setting))
 }
 
-/// The topic settings that every release knows, in the order in which they are described.
+/// The topic settings that every release knows, in the order in which DescribeConfigs lists them.
 pub(super) const TOPIC_SETTINGS: &[Setting] = &[
     RETENTION_MS_SETTING,
     RETENTION_BYTES_SETTING,

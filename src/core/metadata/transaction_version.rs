@@ -10,7 +10,8 @@ impl Catalog {
         self.broker_config.transactions.version
     }
 
-    /// A number that rises whenever a feature changes. Clients believe the highest that they hear.
+    /// A number that rises whenever a feature changes. A client trusts the features of the broker
+    /// that reports the highest number.
     pub(crate) fn features_epoch(&self) -> i64 {
         i64::from(self.level.0) + i64::from(self.broker_config.transactions.version_changes)
     }

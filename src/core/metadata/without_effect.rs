@@ -2,9 +2,10 @@
 //! didn't know.
 //!
 //! All nodes must get the same catalog from the same commands, and a node refuses a command with a
-//! setting that its release doesn't know. So level 1 of a cluster stores none of them, level 2 most
-//! of those of topics, and level 3 all. Some take effect at a later level, such as the brokers'
-//! defaults for compaction: the tables of a level go before the ones here.
+//! setting that its release doesn't know. So a cluster at feature level 1 stores none of them, at
+//! level 2 most of the topic settings, and at level 3 all. Some take effect at a later level, such
+//! as the brokers' defaults for compaction. That level's own tables then take precedence over the
+//! ones here.
 //!
 //! Settings without effect that every release knows are in the tables of topic and broker settings.
 
@@ -17,7 +18,7 @@ use super::topic_settings::{ONLY_DELETE, TAKES_LETTERS};
 /// Kafka hides this setting when a client asks for all settings.
 pub(super) const HIDDEN: &str = "internal.segment.bytes";
 
-/// The topic settings without effect that clusters store from level 2 on.
+/// The topic settings without effect that clusters store from feature level 2 on.
 pub(super) const KEPT_WITHOUT_EFFECT: &[Setting] = &[
     COMPRESSION,
     GZIP_LEVEL,
@@ -33,7 +34,7 @@ pub(super) const KEPT_WITHOUT_EFFECT: &[Setting] = &[
     number(HIDDEN, Int, 0, 0..=i32::MAX as i64, ""),
 ];
 
-/// The topic settings without effect that clusters store from level 3 on.
+/// The topic settings without effect that clusters store from feature level 3 on.
 pub(super) const KEPT_LATER: &[Setting] = &[
     DECOMPRESSED_MAX,
     number("remote.copy.lag.ms", Long, 0, -1..=i64::MAX, PACKED),

@@ -1,4 +1,4 @@
-//! Commands in words, for the audit log.
+//! Describes commands as text, for the audit log.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -87,7 +87,8 @@ impl Catalog {
     }
 }
 
-/// The changes of settings, and then the values that they replace. `old` has the present settings.
+/// Describes changes of settings as text, followed by the values that they replace. `old` has the
+/// present settings.
 fn settings(
     changes: &[(String, ConfigChange)],
     replace_all: bool,

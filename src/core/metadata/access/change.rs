@@ -1,4 +1,5 @@
-//! The changes of users, ACLs and quotas: how they are checked, carried out and put into words.
+//! The changes of users, ACLs and quotas: how they are checked, carried out and described for the
+//! audit log.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -42,9 +43,10 @@ pub struct UserChange {
     pub name: String,
     pub set: Vec<Credential>,
     pub delete: Vec<Hash>,
-    /// The change is refused if there is any user. Otherwise this one becomes a super user.
+    /// Whether this creates the cluster's first user, who becomes a super user. Such a change is
+    /// refused if any user exists.
     pub is_first: bool,
-    /// Random bytes, in case the catalog has no secret for decoys yet.
+    /// Random bytes that become `Access::decoy_secret`, if the catalog has none yet.
     pub random: Secret,
 }
 

@@ -43,7 +43,8 @@ impl Access {
         self.users.get(user)?.get(&hash)
     }
 
-    /// A user's credential, or one that looks like it and that no password fits.
+    /// A user's credential. For an unknown user, a fake one that looks real and matches no
+    /// password.
     pub(crate) fn credential_or_decoy(&self, user: &str, hash: Hash) -> Credential {
         // The fake credential for unknown users is also computed for a user that exists, so that
         // the time of a login doesn't reveal who exists.

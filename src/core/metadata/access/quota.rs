@@ -13,10 +13,11 @@ pub(crate) const ENTITY_TYPES: [&str; 3] = ["user", "client-id", "ip"];
 /// One part of the entity that a quota applies to: its user, its client id or its IP address.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Name {
-    /// The entity has no such part. Clients share the quota, whatever their names are.
+    /// The entity has no such part. Clients share the quota, whatever their value for this part is.
     #[default]
     Absent,
-    /// Each name that has no quota of its own gets this one for itself.
+    /// Kafka's default entity: each name without a quota of its own gets a separate quota of this
+    /// size.
     Default,
     Is(String),
 }
@@ -25,7 +26,7 @@ pub enum Name {
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Entity(pub [Name; 3]);
 
-/// The rate that a quota limits. The numbers are stored.
+/// The rate that a quota limits. The numbers are stored on disk, so they must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum QuotaKey {
     ProducedBytes = 0,
@@ -57,7 +58,7 @@ impl QuotaKey {
     }
 }
 
-/// An address in the one form in which quotas know it.
+/// The canonical form of an IP address, under which its quota is stored.
 pub(crate) fn canonical_address(text: &str) -> Option<String> {
     text.parse::<IpAddr>().ok().map(|address| address.to_canonical().to_string())
 }
@@ -106,7 +107,7 @@ impl fmt::Display for Entity {
 }
 
 impl Access {
-    /// The most exact quota for a client, with the entity that has it. `names` are the client's
+    /// The most specific quota for a client, with the entity that has it. `names` are the client's
     /// user, client id and address.
     pub fn quota(&self, key: QuotaKey, names: [&str; 3]) -> Option<(Entity, Rate)> {
         let [users, client_ids, ips] =

@@ -1,7 +1,7 @@
 //! The settings of ACLs. Clients see them as broker settings.
 //!
-//! They are stored apart from those, because AlterConfigs resets all broker settings that it
-//! doesn't name. That must never turn ACLs off.
+//! They are stored apart from the other broker settings, because AlterConfigs resets all broker
+//! settings that it doesn't name. That must never turn ACLs off.
 
 use std::collections::BTreeSet;
 

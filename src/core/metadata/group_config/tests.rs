@@ -84,7 +84,7 @@ fn later_settings_of_the_brokers_never_lock_members_out() {
     let max = ("group.max.session.timeout.ms", "60000");
     alter_brokers(catalog, &[("group.consumer.heartbeat.interval.ms", "6000"), max]);
     assert_eq!((timing(catalog, "short"), timing(catalog, "long")), ((6000, 2000), (60000, 20000)));
-    // A start must read what no command could set any more.
+    // A catalog must stay readable even if no command could set these values any more.
     assert_eq!(&Catalog::decode(&encoded(catalog)).unwrap(), catalog);
 }
 

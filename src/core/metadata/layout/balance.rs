@@ -1,10 +1,10 @@
 //! The planner, which places replicas and leaders for every change of the cluster.
 //!
-//! Its goals, in this order: the replicas of a group are in different racks; all shards hold equal
-//! shares, and so do all nodes; all shards lead equal shares, and so do all nodes. So a node with
-//! more shards gets more groups. A replica is costly to move, so each change says which replicas
-//! may. Those of a group with a pinned partition stay, and none goes to a disk without room for it
-//! (`room`). Leaders may always move.
+//! It is a local search, with these goals in this order: the replicas of a group are in different
+//! racks; all shards hold equal shares, and so do all nodes; all shards lead equal shares, and so
+//! do all nodes. So a node with more shards gets more groups. A replica is costly to move, so each
+//! change says which replicas may move. Those of a group with a pinned partition stay, and no
+//! replica goes to a disk without room for it (`room`). Leaders may always move.
 //!
 //! Groups with partitions are placed first, by their loads. The empty ones then even out the
 //! numbers of groups, so that the next topic is spread, too.
@@ -23,7 +23,7 @@ use hutong_protocol::model::ids::{CATALOG_GROUP, NodeId, RaftGroupId, shard_of_g
 #[cfg(test)]
 pub(super) mod tests;
 
-/// Part of the refusal of a balance while the layout lacks a node's number of shards.
+/// Part of the error for a balance while the layout lacks a node's number of shards.
 pub const SHARDS_UNKNOWN: &str = "has not told its number of shards yet";
 
 impl Layout {
@@ -60,7 +60,8 @@ impl Layout {
             !self.holders(group).contains(&to) || relieved.holders(group).contains(&to)
         };
         next.plan_from_gap(self, self, loads, may_move, WIDE_GAP);
-        // A search with racks may miss a chain of moves that it finds from another start.
+        // With racks, the search may stop at a local optimum and miss a chain of moves. So repeat
+        // it from its own result until nothing changes.
         let mut before = self.clone();
         while next.has_racks() && next.groups != before.groups {
             before = next.clone();
@@ -118,8 +119,9 @@ impl Layout {
         self.plan_from_gap(before, before, loads, may_move, NARROW_GAP);
     }
 
-    /// Like `plan`, but groups with partitions stay unless their loads differ by `gap` (`weigh`).
-    /// The disks hold the replicas of `present`. `before` is the planner's last result.
+    /// Like `plan`, but groups with partitions only move if the loads differ by at least `gap` (see
+    /// `weigh`). `present` is the layout whose replicas are on the disks now. `before` is the
+    /// planner's last result.
     fn plan_from_gap(
         &mut self,
         present: &Layout,
@@ -143,8 +145,9 @@ impl Layout {
         self.plan_leaders_from_gap(before, loads, NARROW_GAP);
     }
 
-    /// Spreads leaders by their loads after they were spread by their number, which may have put
-    /// busy ones together. The next topic comes first, so as many shards as before lead a group.
+    /// Spreads leaders by their loads, after they were spread by their number, which may have put
+    /// busy groups on one shard. The result is only kept if as many shards as before lead a group,
+    /// since spreading the next topic matters more.
     pub(super) fn weigh_leaders(&mut self, before: &Layout, loads: &Loads) {
         let mut free = self.clone();
         free.groups[..before.groups.len()].clone_from_slice(&before.groups);
@@ -153,8 +156,8 @@ impl Layout {
             *self = free;
             return;
         }
-        // The empty groups couldn't fill the shards that were left. So a group now only goes to a
-        // shard that can give it an empty group in return.
+        // That left shards without a group to lead, and the empty groups couldn't fill them. So try
+        // again, and only move a group to a shard that can give an empty group in return.
         let shard = |group, node| shard_of_group(group, self.shards_of(node));
         let can_swap = |group: RaftGroupId, from, to| {
             self.group_ids().filter(|other| !loads.weighs(*other)).any(|empty| {

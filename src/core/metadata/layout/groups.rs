@@ -22,9 +22,9 @@ impl Layout {
         self.count_members().min(placement::REPLICAS_DEFAULT)
     }
 
-    /// Whether new partitions stay out of group 0. That group is on all nodes, so its
-    /// records would get a copy on each node that joins. It does take those of a node that has
-    /// always been alone, and of a cluster whose operator has asked for a single group.
+    /// Whether new partitions stay out of group 0, the catalog's group. That group is on all nodes,
+    /// so its records would get a copy on each node that joins. It does take partitions on a node
+    /// that has always been alone, and in a cluster whose operator has asked for a single group.
     pub fn spares_catalog(&self) -> bool {
         match self.groups[0].born.len() {
             1 => self.count_members() > 1,
@@ -55,8 +55,8 @@ impl Layout {
     ) -> Vec<RaftGroupId> {
         let mut groups = self.groups_with(copies);
         // Group 0, which has the catalog, is on all nodes, so it may have the right number of
-        // replicas by chance. It only takes partitions if other groups of the cluster's formation
-        // do. Alone, it would keep a single node busy.
+        // replicas by chance. It only takes partitions if other groups that the cluster was formed
+        // with do, too. Otherwise all partitions would be in one group, led by a single node.
         let formed = 1..self.formed_groups;
         let is_only = !formed.is_empty() && !groups.iter().any(|group| formed.contains(&group.0));
         if spares_catalog || is_only {
@@ -72,17 +72,17 @@ impl Layout {
         groups
     }
 
-    /// How many groups with so many replicas give each node about `journals` of them, and one to
-    /// lead. All releases must compute the same result.
+    /// How many groups with `copies` replicas are needed so that each node holds about `journals`
+    /// of them, and leads at least one. All releases must compute the same result.
     pub(super) fn groups_for(&self, journals: usize, copies: usize) -> usize {
         let nodes = self.count_members();
         (journals * nodes).div_ceil(copies.max(1)).max(nodes)
     }
 
-    /// Chooses the Raft groups that take partitions: so many of `groups` that each node has about
-    /// `journals` of them. They are spread over nodes and shards, and groups that have partitions
-    /// according to `loads` come first. Groups that were added to the cluster are always chosen.
-    /// All releases must compute the same result.
+    /// Chooses the Raft groups that take partitions: just enough of `groups` that each node has
+    /// about `journals` of them. They are spread over nodes and shards, and groups that have
+    /// partitions according to `loads` come first. Groups that were added to the cluster are always
+    /// chosen. All releases must compute the same result.
     pub(crate) fn in_use(
         &self,
         mut groups: Vec<RaftGroupId>,
@@ -125,9 +125,9 @@ impl Layout {
     }
 
     /// Returns the layout with new groups for partitions with this many replicas, or `None` if
-    /// there are such groups already. If group 0 is spared, there is one for each node. Otherwise
-    /// each node gets as many as when the cluster was formed. The `down` nodes get none if there
-    /// are enough others.
+    /// there are such groups already. If partitions stay out of group 0, one group is added for
+    /// each node. Otherwise each node gets as many as when the cluster was formed. The `down` nodes
+    /// get none if there are enough others.
     ///
     /// # Errors
     /// Says that there are too many groups already, or too few nodes.
@@ -152,7 +152,8 @@ impl Layout {
     }
 
     /// The layout with more groups. They are placed on running nodes if there are enough of them.
-    /// Groups are counted and not weighed here, since the next topic will use all of them alike.
+    /// They are spread by their number and not by load, since the next topic will use all of them
+    /// alike.
     ///
     /// # Errors
     /// Says that there would be too many groups, or that there are too few nodes.
@@ -310,7 +311,7 @@ mod tests {
         assert_eq!((grown.with_groups_of(3, &[], false), leaders(&grown, 3).len()), (Ok(None), 2));
         let more = grown.with_groups(4, 3, |_| true).unwrap();
         assert_eq!(leaders(&more, 3), [1, 1, 2, 2, 3, 3]);
-        // A cluster with one group gets no others, unless a topic asks for another number of
+        // A cluster with one group gets no other groups, unless a topic asks for another number of
         // replicas.
         let one = formed(1, 5);
         assert_eq!((one.copies_default(false), one.copies_usual()), (5, 3));
@@ -343,7 +344,8 @@ mod tests {
             assert!(left.iter().all(|group| !made.holders(*group).contains(&NodeId(3))));
         }
         assert_eq!(layout.groups_of(3, &down, false).len(), 3, "they have a majority");
-        // The node is still used where it is needed, or where all nodes are down.
+        // A node that is down still gets a replica if there are too few others. And if all nodes
+        // are down, no group is left out.
         let more = layout.with_groups(1, 3, |node| node != NodeId(3)).unwrap();
         assert_eq!(more.groups[3].nodes.len(), 3);
         let all = [1, 2, 3].map(NodeId);

@@ -1,8 +1,9 @@
 //! Decides how many Raft groups a cluster lacks, so that each shard can lead new partitions.
 //!
-//! Groups can't be removed. So their number follows from the nodes that there are now, and never
-//! from a change: a node that comes and goes, or restarts, adds its groups at most once. And every
-//! node must have told that it has room. The result is an ordinary layout, as that of `add-groups`.
+//! Groups can't be removed. So their number is computed from the present nodes, and never from an
+//! event. A node that comes and goes, or restarts, thus adds groups at most once. Groups are only
+//! added if every node has reported that it has room. The result is an ordinary layout, like that
+//! of `hutong cluster add-groups`.
 
 use std::collections::BTreeMap;
 
@@ -14,8 +15,8 @@ use hutong_protocol::model::ids::NodeId;
 #[cfg(test)]
 mod tests;
 
-/// The most Raft groups that a cluster gets without being asked. It leaves room for the groups of
-/// topics with other replication factors, and for an operator's.
+/// The most Raft groups that a cluster gets automatically. It leaves room for the groups of topics
+/// with other replication factors, and for groups that an operator adds.
 pub const GROUPS_UNASKED_MAX: u32 = 512;
 
 /// A node's room for more journals.
@@ -25,7 +26,7 @@ pub struct Room {
     pub is_fixed: bool,
     /// Whether the node's disk is too full for more journals.
     pub lacks_space: bool,
-    /// For how many busy journals the disk has operations and space, if a limit is known.
+    /// How many busy journals the disk has enough IOPS and space for, if a limit is known.
     pub by_disk: Option<u16>,
     /// How many journals fit into the node's memory limit, beside that of group 0.
     pub by_memory: Option<u16>,
@@ -55,15 +56,15 @@ pub(crate) struct Circumstances {
     pub nodes: BTreeMap<NodeId, Seen>,
 }
 
-/// How many groups a cluster has for its shards.
+/// Compares the number of Raft groups that take new partitions with the number of shards.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Supply {
     pub shards: u32,
     /// How many groups take the partitions of a new topic with the usual number of replicas.
     pub open: u32,
-    /// How many more groups the shards need, as far as the disks have operations for them.
+    /// How many more groups the shards need, limited by the IOPS of the disks.
     pub lacking: u32,
-    /// Why shards stay without a group, and the cure. It is the end of a sentence.
+    /// Why no groups are added, and what to do. It follows "since" in the log.
     pub obstacle: Option<String>,
 }
 
@@ -113,7 +114,7 @@ impl Circumstances {
         Some((usize::from(journals).max(LED_MIN * copies), why))
     }
 
-    /// Why no groups may be added now, with the cure.
+    /// Why no groups may be added now, and what to do about it.
     fn obstacle(&self, lacking: u32) -> Option<String> {
         let by_hand = format!("run 'hutong cluster add-groups {lacking}'");
         if !self.is_allowed {
@@ -159,7 +160,8 @@ impl Layout {
         }
         let grown = match given.obstacle(lacking) {
             Some(why) => Err(why),
-            // Only `--groups 1` leaves the partitions of several nodes in group 0.
+            // Only a cluster that was formed with `--groups 1` has several nodes and still puts
+            // partitions into group 0.
             None if self.count_members() > 1 && !self.spares_catalog() => Err(format!(
                 "the cluster was formed with --groups 1: run 'hutong cluster add-groups \
                      {lacking}'"
@@ -172,8 +174,9 @@ impl Layout {
         }
     }
 
-    /// Whether the layout has the running nodes' numbers of shards, as far as it will get them.
-    /// New groups are placed by these numbers.
+    /// Whether the layout is up to date with the running nodes' shard counts, by which new groups
+    /// are placed. It is also true if they may never be recorded: on a single node, or while a node
+    /// is down.
     pub(crate) fn has_noted(&self, given: &Circumstances) -> bool {
         let is_noted = |(id, seen): (&NodeId, &Seen)| match seen {
             Seen::Running { shards, .. } => self.nodes[id].shards == *shards,
@@ -213,7 +216,8 @@ impl Layout {
         }
         next.weigh_leaders(self, loads);
         for place in &mut next.groups[known..] {
-            // Like the groups of the formation, these get more replicas when more nodes join.
+            // Like the groups that the cluster was formed with, these get more replicas when more
+            // nodes join.
             place.copies = REPLICAS_DEFAULT as u16;
             place.born.clone_from(&place.nodes);
         }

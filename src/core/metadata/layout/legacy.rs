@@ -1,4 +1,4 @@
-//! The rules by which earlier commands found groups for a topic, or made them.
+//! The rules by which commands of earlier releases found groups for a topic, or made them.
 //!
 //! The catalog is replayed from its journal, and nodes of other releases apply the same commands.
 //! So the results of these functions must never change.
@@ -99,7 +99,8 @@ impl Layout {
         }
     }
 
-    /// The shortest chain of handovers that takes one group from a node which leads too many.
+    /// The shortest chain of leader handovers that takes one group from a node which leads too
+    /// many.
     fn find_handovers(&self, before: &Layout) -> Option<Vec<Handover>> {
         let led = self.led(before);
         let mut busiest: Vec<NodeId> = led.keys().copied().collect();
@@ -108,8 +109,8 @@ impl Layout {
     }
 
     /// The groups that each node should lead, for all nodes that may lead. Groups that get a new
-    /// leader anyway come first, because it costs nothing to give them to a third node. Group 0
-    /// comes last.
+    /// leader anyway come first, because giving them to a third node costs no further leader
+    /// change. Group 0 comes last.
     fn led(&self, before: &Layout) -> BTreeMap<NodeId, Vec<usize>> {
         let members = self.nodes.keys().copied().filter(|node| self.is_member(*node));
         let mut led: BTreeMap<NodeId, Vec<usize>> = members.map(|node| (node, vec![])).collect();
@@ -127,9 +128,9 @@ impl Layout {
         led
     }
 
-    /// The shortest chain of handovers to a node that leads at least two groups fewer. That node
-    /// may hold none of the groups that `from` leads. Then a third node takes one of these, and
-    /// gives up another one.
+    /// Finds, by breadth-first search, the shortest chain of handovers to a node that leads at
+    /// least two groups fewer. That node may hold none of the groups that `from` leads. Then a
+    /// third node takes one of these, and hands over another one.
     fn handovers_from(
         &self,
         from: NodeId,

@@ -9,8 +9,9 @@ use super::room::DiskUse;
 use super::spread::Duty;
 use hutong_protocol::model::ids::{NodeId, PartitionKey, RaftGroupId};
 
-/// A group with the average number of partitions counts as this much larger and busier than it is.
-/// So the partitions decide in a quiet cluster, whose few bytes say nothing of the load to come.
+/// A base load that is added to the measured one, for a group with the average number of
+/// partitions. It scales with a group's partitions. So partition counts decide in a quiet cluster,
+/// whose few bytes say nothing of the load to come.
 const BASE_BYTES: f64 = (256 << 20) as f64;
 const BASE_BYTES_PER_SECOND: f64 = (256 << 10) as f64;
 
@@ -37,19 +38,19 @@ pub struct PartitionLoad {
 /// The loads of the groups, and what limits where their replicas may go.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Loads {
-    /// In the order of the groups' numbers. A missing group has no load.
+    /// The load of each group, in the order of the groups' numbers. A missing group has no load.
     pub groups: Vec<GroupLoad>,
     /// The groups with a pinned partition. Their replicas only leave nodes that are removed.
     pub pinned: BTreeSet<RaftGroupId>,
-    /// A node whose disk is missing here counts as having room.
+    /// How full each node's disk is. A node that is missing here counts as having room.
     pub disks: BTreeMap<NodeId, DiskUse>,
 }
 
 impl Loads {
-    /// With these loads, the planner only counts groups.
+    /// No loads at all. With this, the planner spreads groups only by their number.
     pub const NONE: &'static Loads = &Loads::of_groups(Vec::new());
 
-    /// These loads, without any limit.
+    /// Loads for these groups, without pinned groups or limits of disks.
     pub const fn of_groups(groups: Vec<GroupLoad>) -> Loads {
         Loads { groups, pinned: BTreeSet::new(), disks: BTreeMap::new() }
     }
@@ -64,13 +65,14 @@ impl Loads {
         self.groups.get(group.0 as usize).copied().unwrap_or_default()
     }
 
-    /// Whether the planner weighs a group. It only counts the groups without partitions.
+    /// Whether the planner places a group by its load. Groups without partitions are only spread by
+    /// their number.
     pub(super) fn weighs(&self, group: RaftGroupId) -> bool {
         self.of(group).partitions > 0
     }
 
-    /// Each group's share of a duty. Bytes and traffic count equally for a replica. For a leader,
-    /// only the traffic counts.
+    /// Each group's share of the total load, for placing replicas or leaders. Bytes and traffic
+    /// count equally for a replica. For a leader, only the traffic counts.
     pub(super) fn weights(&self, duty: Duty) -> Vec<f64> {
         let traffic = self.shares(BASE_BYTES_PER_SECOND, |load| load.bytes_per_second);
         if duty == Duty::Leads {
@@ -80,7 +82,7 @@ impl Loads {
         bytes.iter().zip(traffic).map(|(bytes, traffic)| (bytes + traffic) / 2.0).collect()
     }
 
-    /// Each group's share of the measured traffic. There must be some.
+    /// Each group's share of the measured traffic. The total traffic must not be zero.
     pub(super) fn traffic_shares(&self) -> Vec<f64> {
         self.shares(0.0, |load| load.bytes_per_second)
     }
@@ -97,7 +99,8 @@ impl Loads {
     }
 }
 
-/// The audit log shows each change of the layout, and has no use for thousands of numbers.
+/// Omits the numbers. The audit log shows each change of the layout, and has no use for thousands
+/// of them.
 impl fmt::Debug for Loads {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "the loads of {} groups", self.groups.len())

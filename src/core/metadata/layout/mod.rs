@@ -3,12 +3,13 @@
 //! The layout is the goal. A group's own journal has its actual members ([`Members`]), and the
 //! group's leader changes them step by step until they match the layout.
 //!
-//! `plan` computes the new layout when nodes are added, and `removal` when one is removed.
-//! `groups` finds or creates groups for topics, and `growth` adds groups for new shards. `balance`
-//! is the planner that they all use. Its searches are `weigh`, by the `loads` of groups, and
-//! `spread`, by their number. `overload` moves only the leaders that relieve a busy shard. `racks`
-//! keeps the replicas of a group apart, and `room` within the disks. `legacy` has the rules by
-//! which old commands are replayed. This file has the layout itself.
+//! `plan` computes the new layout when nodes are added, and `removal` when one is removed. `groups`
+//! finds or creates groups for topics, and `growth` adds groups for new shards. `balance` is the
+//! planner that they all use. It has two local searches: `weigh` evens out the measured `loads` of
+//! groups, and `spread` evens out their number. `overload` moves only the leaders that relieve a
+//! busy shard. `racks` keeps the replicas of a group apart, and `room` keeps them within the disks'
+//! space. `legacy` has the rules by which old commands are replayed. This file has the layout
+//! itself.
 //!
 //! [`Members`]: crate::replica::Members
 
@@ -36,12 +37,12 @@ mod weigh;
 
 pub use removal::GroupState;
 
-/// Part of the refusal to remove a node twice. Commands of all releases look for these words.
+/// Part of the error for removing a node twice. The CLI of every release matches this text.
 pub const BEING_REMOVED: &str = "is being removed already";
-/// Part of the refusal to forget a node that a group may still have as a member.
+/// Part of the error for forgetting a node that a group may still have as a member.
 pub const STILL_NEEDED: &str = "is still needed";
-/// Part of the refusal of a layout change that another change has overtaken. Commands of all
-/// releases look for these words.
+/// Part of the error for a layout change that lost the race with another one. The CLI of every
+/// release matches this text.
 pub const OVERTAKEN: &str = "changed by somebody else";
 
 /// In the encoded list of nodes, takes the place of a node's state if the node was forgotten.
@@ -59,12 +60,12 @@ pub struct Layout {
     /// one is accepted.
     pub epoch: u64,
     /// The number of groups that the cluster was formed with. Consumer groups are spread over these
-    /// forever.
+    /// first groups forever.
     pub formed_groups: u32,
     pub nodes: BTreeMap<NodeId, LayoutNode>,
-    /// The ids of removed nodes, which are never used again. A member that was away during the
-    /// removal may still count the node's votes. A new node with the same id would then vote in its
-    /// place.
+    /// The ids of removed nodes, which are never used again. A Raft member that was down during the
+    /// removal may still count the node as a voter. A new node with the same id would then vote in
+    /// its place.
     pub forgotten: BTreeSet<NodeId>,
     /// The groups, in the order of their numbers.
     pub groups: Vec<GroupPlace>,
@@ -105,8 +106,8 @@ pub struct GroupPlace {
     /// from them.
     pub born: Vec<NodeId>,
     /// The nodes that should hold the group. The first one that isn't draining should lead it. The
-    /// list is empty if the group was given up, because its nodes were lost while it had no topics.
-    /// Such a group is never used again.
+    /// list is empty if the group was abandoned, because its nodes were lost while it had no
+    /// topics. Such a group is never used again.
     pub nodes: Vec<NodeId>,
     /// The desired number of replicas, if there are enough nodes. 0 means one on each node.
     pub copies: u16,
@@ -133,7 +134,8 @@ impl Layout {
     }
 
     /// The layout of a new cluster of these nodes that takes over all groups from a backup. The
-    /// first groups lie where [`Layout::formed`] puts them, because a start looks for them there.
+    /// first groups lie where [`Layout::formed`] puts them, because a starting node looks for them
+    /// there.
     pub fn restored_on(&self, nodes: &[NodeId]) -> Layout {
         let mut next =
             Layout { epoch: self.epoch + 1, ..Layout::formed(self.formed_groups, nodes) };
@@ -151,12 +153,12 @@ impl Layout {
         self.groups.get(group.0 as usize).map_or(&[], |place| &place.nodes)
     }
 
-    /// All groups, including those that were given up.
+    /// All groups, including those that were abandoned.
     pub fn group_ids(&self) -> impl Iterator<Item = RaftGroupId> + use<> {
         (0..self.groups.len() as u32).map(RaftGroupId)
     }
 
-    /// Whether a group was given up.
+    /// Whether a group was abandoned: its nodes were lost while it had no topics.
     pub fn is_given_up(&self, group: RaftGroupId) -> bool {
         self.groups.get(group.0 as usize).is_some_and(|place| place.nodes.is_empty())
     }
@@ -188,7 +190,7 @@ impl Layout {
     /// Checks that the layout is valid.
     ///
     /// # Errors
-    /// The first problem, as the end of a sentence.
+    /// The first problem, as a phrase for an error message.
     pub fn check(&self) -> Result<(), String> {
         if self.nodes.is_empty() || self.nodes.len() > NODES_MAX {
             return Err(format!("{} nodes, of 1 to {NODES_MAX}", self.nodes.len()));
@@ -204,8 +206,8 @@ impl Layout {
             let unknown = place.nodes.iter().find(|node| !self.nodes.contains_key(node));
             let twice =
                 (1..place.nodes.len()).any(|at| place.nodes[..at].contains(&place.nodes[at]));
-            // The number of first groups decides where a consumer group is kept, so none of them
-            // may be given up.
+            // Consumer groups are hashed over the groups that the cluster was formed with, so none
+            // of those may be abandoned.
             let is_missing = place.nodes.is_empty() && number < self.formed_groups as usize;
             if is_missing || place.born.is_empty() || unknown.is_some() || twice {
                 return Err(format!("group {number} lies on nodes that can't be"));

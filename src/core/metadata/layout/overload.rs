@@ -15,7 +15,7 @@ use hutong_protocol::model::ids::{NodeId, RaftGroupId, ShardId, shard_of_group};
 #[cfg(test)]
 mod tests;
 
-/// How many times the average traffic an overloaded shard leads at least.
+/// A shard is overloaded if it leads at least this many times the traffic of the average shard.
 const OVERLOAD_FACTOR: f64 = 1.25;
 
 /// One shard of one node.
@@ -27,7 +27,7 @@ pub(crate) struct Overload {
     pub shard: NodeShard,
     /// The traffic of the groups that the shard leads.
     pub bytes_per_second: u64,
-    /// The same on average, for all shards that may lead.
+    /// The average traffic of all shards that may lead.
     pub average: u64,
 }
 
@@ -35,7 +35,7 @@ pub(crate) struct Overload {
 #[derive(Debug)]
 pub(crate) struct LeaderPlan {
     pub next: Layout,
-    /// Each group that gets another leader, with the shard that this helps.
+    /// Each group that gets another leader, with the overloaded shard that its move relieves.
     pub causes: BTreeMap<RaftGroupId, Overload>,
 }
 
@@ -47,15 +47,17 @@ struct Led {
 }
 
 impl Led {
-    /// Whether a move of one of these groups is worth a retry of its clients. It needs a tenth of
-    /// the shard's traffic, or half of that of an average group on a shard with many groups.
+    /// Whether moving the leader of a group with this traffic is worth a retry of its clients. The
+    /// group needs more than a tenth of the shard's traffic. On a shard with over five groups, half
+    /// of the average group's traffic is enough.
     fn is_worth_moving(self, bytes_per_second: u64) -> bool {
         bytes_per_second > self.bytes_per_second / (2 * self.groups.max(5))
     }
 }
 
 impl Layout {
-    /// The overloaded shards, the busiest first. A shard with less traffic than `busy` is none.
+    /// The overloaded shards, the busiest first. A shard with less traffic than `busy` is never
+    /// overloaded.
     pub(crate) fn overloads(&self, loads: &Loads, busy: u64) -> Vec<Overload> {
         let led = self.led_by_shard(loads);
         let members = self.nodes.keys().filter(|id| self.is_member(**id));
@@ -92,8 +94,9 @@ impl Layout {
         (!causes.is_empty()).then_some(LeaderPlan { next, causes })
     }
 
-    /// The layout as a node with this many shards sees it. A single node doesn't keep their number
-    /// in the layout, since the first record of shards has the groups of a cluster placed anew.
+    /// The layout with this node's shard count filled in, if the node is alone. A single node
+    /// doesn't store its count in the layout, since storing the first counts makes a cluster place
+    /// its groups anew.
     pub(crate) fn with_own_shards(&self, shards: u16) -> Cow<'_, Layout> {
         let mut layout = Cow::Borrowed(self);
         if self.count_members() == 1 {

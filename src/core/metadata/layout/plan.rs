@@ -42,8 +42,8 @@ impl Layout {
         }
         next.nodes.insert(id, LayoutNode { address, ..LayoutNode::default() });
         next.add_lacking_replicas(id);
-        // In a cluster with racks, the new node gets its share of the groups once it has told its
-        // rack.
+        // In a cluster with racks, the new node gets its share of the groups once it has reported
+        // its rack.
         if !self.has_racks() {
             next.plan(self, loads, &|_, _, to| to == id);
         }
@@ -53,7 +53,7 @@ impl Layout {
     /// Gives a node a replica of each group that has too few.
     pub(super) fn add_lacking_replicas(&mut self, id: NodeId) {
         for place in self.groups.iter_mut().filter(|place| !place.nodes.contains(&id)) {
-            // A group that was given up has no replica to copy.
+            // A group that was abandoned has no replica to copy.
             if place.copies == 0 || (1..usize::from(place.copies)).contains(&place.nodes.len()) {
                 place.nodes.push(id);
             }
@@ -61,8 +61,8 @@ impl Layout {
     }
 
     fn check_unused(&self, id: NodeId) -> Result<(), String> {
-        // The list of forgotten nodes was introduced later than some clusters. In these, a removed
-        // node can still be found among the first members of the groups.
+        // Clusters of earlier releases kept no list of forgotten nodes. There, a removed node can
+        // still be found among the members that the groups were created with.
         let mut made = self.groups.iter().flat_map(|place| &place.born);
         if !self.forgotten.contains(&id) && !made.any(|node| *node == id) {
             return Ok(());
@@ -112,7 +112,7 @@ impl Layout {
             return Err(format!("node {id} is {is}"));
         }
         node.state = wanted;
-        // A group without other replicas may keep its leader.
+        // A group without other replicas may stay led by the drained node.
         let could_leave = |place: &GroupPlace| place.copies == 0 || place.nodes.len() > 1;
         let is_stuck = |place: &GroupPlace| {
             place.nodes.contains(&id)

@@ -28,7 +28,8 @@ impl Layout {
         if rack.is_empty() { 0 } else { others.iter().filter(is_beside).count() }
     }
 
-    /// How many pairs of a group's replicas share a rack after a move, less those before it.
+    /// The change in the number of pairs of a group's replicas that share a rack, if one replica
+    /// moves between these nodes. A negative result is an improvement.
     pub(super) fn crowding(&self, group: RaftGroupId, from: NodeId, to: NodeId) -> isize {
         let holders = self.holders(group);
         let joined = self.beside(to, holders) - self.beside(to, &[from]);
@@ -89,7 +90,7 @@ impl Layout {
         stopped
     }
 
-    /// A warning that says how many groups the loss of the worst rack would stop, and the cure.
+    /// A warning that says how many groups the loss of the worst rack would stop, and what to do.
     /// `None` if no rack's loss stops any. `pinned` returns the groups that no balance moves.
     pub fn rack_warning(&self, pinned: impl FnOnce() -> BTreeSet<RaftGroupId>) -> Option<String> {
         let stopped = self.stopped_by_rack();
@@ -125,7 +126,7 @@ mod tests {
     use super::super::loads::Loads;
     use super::*;
 
-    /// Notes the racks of these nodes. All have two shards.
+    /// Records the racks of these nodes in the layout. All have two shards.
     fn seen(layout: &Layout, racks: &[(u32, &'static str)]) -> Layout {
         let told =
             |node: NodeId| racks.iter().find(|(id, _)| *id == node.0).map(|(_, rack)| (2, *rack));

@@ -17,7 +17,7 @@ const NAMED_MAX: usize = 3;
 pub struct GroupState {
     /// The live topics with partitions in the group.
     pub topics: Vec<String>,
-    /// The same for the topics in the trash.
+    /// The topics in the trash with partitions in the group.
     pub deleted: Vec<String>,
     /// The nodes that have the group's records now. If the list is empty, they aren't known, and
     /// are taken to be those of the layout.
@@ -30,8 +30,8 @@ impl Layout {
     ///
     /// The new members copy a group's data from a majority of its present voters, so `is_up` must
     /// be true for a majority of them. The same applies to the new members. If a group has lost its
-    /// majority with a dead node, it is given up, but only if it is empty. That is all that happens
-    /// to a node which has died during its removal.
+    /// majority with a dead node, it is abandoned, but only if it is empty. If the node is being
+    /// removed already and has died since, abandoning such groups is the only change.
     ///
     /// # Errors
     /// Why that isn't possible.
@@ -64,8 +64,8 @@ impl Layout {
         Ok(next)
     }
 
-    /// The layout in which a node that is being removed stays. It keeps the groups whose new
-    /// replica has no vote yet, and gets those that have too few replicas without it.
+    /// The layout that cancels a node's removal. The node keeps the groups whose new replica has no
+    /// vote yet, and gets those that have too few replicas without it.
     ///
     /// # Errors
     /// Why that isn't possible.
@@ -98,10 +98,11 @@ impl Layout {
         Ok(next)
     }
 
-    /// Gives up the groups that have lost their majority with a dead node.
+    /// Abandons the groups that have lost their majority with a dead node.
     ///
     /// # Errors
-    /// If such a group must be kept, or if the node runs and its group lacks others.
+    /// If such a group must be kept. Or if the node runs, but too many other voters of one of its
+    /// groups are down.
     fn give_up_lost(
         &mut self,
         id: NodeId,
@@ -189,7 +190,7 @@ impl Layout {
         Ok(())
     }
 
-    /// Why a group that has lost its majority can't be given up, if it can't.
+    /// Why a group that has lost its majority can't be abandoned, if it can't.
     fn why_kept(&self, group: usize, topics: &[String], deleted: &[String]) -> Option<String> {
         if group < self.formed_groups as usize {
             return Some(
@@ -211,7 +212,7 @@ impl Layout {
     }
 }
 
-/// The first of these topics, and how many follow.
+/// The first `NAMED_MAX` of these topics as text, with the number of the others.
 fn named(topics: &[String]) -> String {
     let named = topics[..topics.len().min(NAMED_MAX)].join(", ");
     match topics.len().saturating_sub(NAMED_MAX) {
@@ -285,7 +286,7 @@ mod tests {
         };
         assert_eq!((given_up(&layout), given_up(&next)), (0, 1));
         assert_eq!(next.groups_of(1, &[], false).len(), 2);
-        // The group stays given up, because the node that had it may come back.
+        // The group stays abandoned, because the node that had it may come back.
         let grown = next.with_node(NodeId(4), "h", 9092, Loads::NONE).unwrap();
         assert_eq!(given_up(&grown), 1);
         let mut bytes = Vec::new();

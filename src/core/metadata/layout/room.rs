@@ -1,7 +1,7 @@
 //! Keeps plans within the nodes' disks.
 //!
-//! A replica is copied before the old one is deleted, in any order of the groups. So the replicas
-//! that leave a node make no room for those that come.
+//! A replica is copied before the old one is deleted, and the groups move in any order. So the
+//! replicas that leave a node make no room for those that come.
 
 use std::cmp::Reverse;
 
@@ -10,11 +10,11 @@ use super::loads::Loads;
 use super::spread::Duty;
 use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 
-/// No copy of a partition fills more than this share of a disk, since producers need the rest.
-/// Neither does a replica that only moves for the sake of an even load.
+/// The move of a partition may fill at most this share of a disk, since producers need the rest.
+/// The same holds for a replica that only moves to even out the load.
 pub const PLANNED_PERCENT: u64 = 80;
 /// A balance takes replicas off a disk that is fuller than this. The distance to
-/// [`PLANNED_PERCENT`] keeps them from coming back.
+/// [`PLANNED_PERCENT`] is a hysteresis that keeps them from coming back.
 const CROWDED_PERCENT: u64 = 85;
 /// A change is refused if it would fill more than this share of a disk. The rest is for the new
 /// replicas' journals, and for what producers write during the copy.
@@ -30,7 +30,7 @@ pub struct DiskUse {
 
 impl DiskUse {
     /// How many bytes a copy may add without filling more than this share of the disk. A fuller
-    /// disk still takes a hundredth of its free space, since others may have filled it.
+    /// disk still takes a hundredth of its free space, since other programs may have filled it.
     pub fn room(self, percent: u64) -> u64 {
         self.left_below(percent).max(self.total.saturating_sub(self.used) / 100)
     }
@@ -56,7 +56,7 @@ impl Layout {
     /// Checks that the replicas which this layout adds to `before` fit on their disks.
     ///
     /// # Errors
-    /// A sentence that names the first node without room, and the cure.
+    /// A sentence that names the first node without room, and says what to do.
     pub(crate) fn check_room(&self, before: &Layout, loads: &Loads) -> Result<(), String> {
         for node in self.staying() {
             let added = self.added_bytes(before, node, loads);
@@ -83,7 +83,8 @@ impl Layout {
                 continue;
             };
             let mut excess = disk.used - disk.share(PLANNED_PERCENT);
-            // A group that even this disk has room for could come back with the next balance.
+            // Skip groups so small that even this disk has room for them, since the next balance
+            // could move them back.
             let mut groups = Vec::from_iter(self.group_ids().filter(|group| {
                 self.on_duty(Duty::Holds, *group).contains(&from)
                     && !loads.pinned.contains(group)

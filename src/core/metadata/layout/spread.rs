@@ -1,4 +1,5 @@
-//! Spreads one duty evenly over the shards of a cluster: holding groups, or leading them.
+//! Spreads one *duty* evenly over the shards of a cluster, by the number of groups. A duty is
+//! either holding replicas or leading. This is a local search with augmenting paths.
 //!
 //! A group runs on a fixed shard of each node, so a move from one node to another is a move between
 //! two shards. Each step takes a group from a busy shard and gives one to a less busy shard, by a
@@ -12,7 +13,7 @@ use std::ops::Range;
 use super::{Layout, NodeState};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, shard_of_group};
 
-/// The work that a node does for a group.
+/// The work that a node does for a group: holding a replica, or leading.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Duty {
     Holds,
@@ -95,7 +96,7 @@ struct LastMove {
     step: Move,
 }
 
-/// The shards that share a duty, while the groups of one kind are spread over them.
+/// The state of the search, while the groups with one replica count are spread over the shards.
 struct Spread<'a> {
     layout: &'a mut Layout,
     duty: Duty,
@@ -123,7 +124,8 @@ impl Layout {
         }
     }
 
-    /// The nodes that have a duty for a group, and could pass it on.
+    /// The nodes that hold a group, or the one that leads it, as far as the planner may change
+    /// them.
     pub(super) fn on_duty(&self, duty: Duty, group: RaftGroupId) -> Vec<NodeId> {
         let place = &self.groups[group.0 as usize];
         match duty {
@@ -145,8 +147,10 @@ impl Layout {
         }
     }
 
-    /// The number of a group's replicas. The catalog's group counts as one of the usual kind,
-    /// or as a kind of its own from the level on at which it gets no partitions.
+    /// A group's *kind*, which is its number of replicas. Each kind is spread by itself. The
+    /// catalog's group counts as having the usual number. It is a kind of its own once the layout
+    /// has shard counts, which came with the feature level that keeps new partitions out of that
+    /// group.
     fn kind_of(&self, group: RaftGroupId) -> usize {
         match &self.groups[group.0 as usize] {
             place if place.copies == 0 && self.knows_shards() => usize::MAX,
@@ -175,7 +179,8 @@ impl<'a> Spread<'a> {
         Spread { layout, duty, may_move, minds_racks, nodes, shards }
     }
 
-    /// Enters all groups in the loads of their shards.
+    /// Adds all groups to the loads of their shards and nodes, and lists those of this `kind` as
+    /// movable.
     fn count(&mut self, kind: usize, before: &Layout) {
         let mut duties = Vec::new();
         for group in self.layout.group_ids() {
@@ -208,8 +213,9 @@ impl<'a> Spread<'a> {
         let givers = (0..self.shards.len()).filter(|shard| !self.shards[*shard].groups.is_empty());
         let mut busiest: BinaryHeap<_> =
             givers.map(|shard| (self.load(shard), Reverse(shard))).collect();
-        // A shard that couldn't help a busier one can't help the next one either, so a search that
-        // fails leaves its shards marked. That keeps the planner from stalling its caller's shard.
+        // A shard that couldn't help a busier one can't help the next one either, so a failed
+        // search leaves its shards marked. This bounds the planner's run time, during which it
+        // blocks the shard that calls it.
         let mut is_tried = vec![false; self.shards.len()];
         let mut has_moved = false;
         while let Some((load, Reverse(shard))) = busiest.pop() {
@@ -226,15 +232,16 @@ impl<'a> Spread<'a> {
         has_moved
     }
 
-    /// A shortest chain of moves that takes a group from `source`, and gives one to a shard that is
-    /// still less busy with it.
+    /// Finds, by breadth-first search, a shortest chain of moves that takes a group from `source`.
+    /// The chain ends at a shard that is less busy than `source` even with one more group.
     fn find_chain(&self, source: usize, is_tried: &mut [bool]) -> Option<Vec<Move>> {
         let mut reached: Vec<Reached> = vec![Reached { shard: source, last: None }];
         is_tried[source] = true;
         let mut giver = 0;
         while let Some(&Reached { shard: from, .. }) = reached.get(giver) {
             let known = reached.len();
-            // Two moves of one group may each keep its replicas apart, and together not.
+            // Two moves of one group may each keep its replicas in different racks, while both
+            // together don't. So with racks, a chain moves each group at most once.
             let chain = std::iter::successors(reached[giver].last, |last| reached[last.giver].last);
             let moved = chain.take_while(|_| self.minds_racks).map(|last| last.step.group);
             let moved = Vec::from_iter(moved);
@@ -278,7 +285,7 @@ impl<'a> Spread<'a> {
         })
     }
 
-    /// The shards of the same node that can give a group away in place of one that took a group,
+    /// The shards of `taker`'s node that can continue a chain in its place, by giving a group away
     /// without making the node's shards less even.
     fn busier_beside(&self, taker: usize) -> impl Iterator<Item = usize> {
         let Load { of_kind, of_shard, .. } = self.load(taker).with_one_more();

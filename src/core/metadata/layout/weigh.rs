@@ -1,9 +1,10 @@
-//! Spreads one duty for the groups that have partitions, by their weights.
+//! Spreads the replicas or the leaders of the groups that have partitions, by their weights. This
+//! is a greedy local search with hysteresis.
 //!
 //! Each step lowers the sum of the squared loads of all shards and nodes, so the search ends. A
-//! step must also close a *gap*: the share by which the giver is busier than the taker will be. A
-//! balance only begins at a wide gap, and then closes narrow ones, too. So noise in the traffic
-//! can't start the next one.
+//! step must also close a *gap*: the share by which the giving node is busier than the receiving
+//! node will be. A balance only begins at a wide gap, and then closes narrow ones, too. So noise in
+//! the traffic can't start another balance.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -14,9 +15,9 @@ use super::room::PLANNED_PERCENT;
 use super::spread::{Duty, MayMove};
 use hutong_protocol::model::ids::{NodeId, RaftGroupId, shard_of_group};
 
-/// The least gap that is worth a step, once groups move anyway.
+/// The smallest relative difference in load that is worth a step, once groups move anyway.
 pub(super) const NARROW_GAP: f64 = 0.03;
-/// The least gap at which a balance begins to move groups.
+/// The smallest relative difference in load at which a balance begins to move groups.
 pub(super) const WIDE_GAP: f64 = 0.15;
 /// Two sums of squared loads that differ by less than this are equal.
 const ROUNDING: f64 = 1e-15;
@@ -32,7 +33,7 @@ struct Node {
     load: f64,
     shard_loads: Vec<f64>,
     groups: BTreeSet<RaftGroupId>,
-    /// How many more bytes the node may get. It is negative if it has got too many.
+    /// How many more bytes of replicas the node may get. It is negative if it has got too many.
     room: i128,
 }
 
@@ -52,7 +53,7 @@ impl Node {
     }
 }
 
-/// The nodes that share a duty, with their loads.
+/// The state of the search: the nodes that may hold or lead groups, with their loads.
 struct Weighing<'a> {
     layout: &'a mut Layout,
     /// The layout whose replicas are on the disks.
@@ -64,14 +65,14 @@ struct Weighing<'a> {
     minds_racks: bool,
     weights: Vec<f64>,
     nodes: BTreeMap<NodeId, Node>,
-    /// How much more the load of a node counts than that of a shard. It is above 1 if most shards
-    /// have no group, since the few others would outweigh their nodes.
+    /// How much more a node's load counts than a shard's in the sum of squares. It is above 1 if
+    /// most shards have no group, since the few busy shards would otherwise outweigh their nodes.
     node_factor: f64,
 }
 
 impl Layout {
-    /// Spreads a duty by weight, if a move that `may_move` allows closes `first_gap`. Returns
-    /// whether any group has moved.
+    /// Spreads replicas or leaders by weight. Does nothing unless some step that `may_move` allows
+    /// closes a gap in load of at least `first_gap`. Returns whether any group has moved.
     pub(super) fn weigh(
         &mut self,
         duty: Duty,
@@ -84,8 +85,8 @@ impl Layout {
         if weighing.find_step(first_gap, &mut BTreeSet::new()).is_none() {
             return false;
         }
-        // A node that couldn't give a group away is skipped until the others are done. That keeps
-        // the planner from stalling its caller's shard.
+        // A node that couldn't give a group away is skipped until the others are done. This bounds
+        // the planner's run time, during which it blocks the shard that calls it.
         let mut has_moved = true;
         while std::mem::take(&mut has_moved) {
             let mut stuck = BTreeSet::new();
@@ -161,8 +162,9 @@ impl<'a> Weighing<'a> {
         }
     }
 
-    /// The best move of the busiest node that has one which closes the gap. The nodes that have
-    /// none are added to `stuck`. Leaders are cheap to move, so a chain of moves will do for them.
+    /// Finds the next step: the best move off the busiest node that has a move which closes `gap`.
+    /// Nodes without such a move are added to `stuck`. Leaders are cheap to move, so for them a
+    /// chain of moves is tried last.
     fn find_step(&self, gap: f64, stuck: &mut BTreeSet<NodeId>) -> Option<Vec<Move>> {
         let mut givers = Vec::from_iter(&self.nodes);
         givers.sort_by(|(_, one), (_, other)| {
@@ -183,13 +185,14 @@ impl<'a> Weighing<'a> {
         shards.find_map(|(id, shard)| self.find_chain(id, shard, gap))
     }
 
-    /// The best move of a leader off a shard that closes a wide gap, or else such a chain.
+    /// The best move of a leader off this shard that closes a gap of `WIDE_GAP`. If there is none,
+    /// a chain of moves that does.
     fn find_step_from(&self, id: NodeId, shard: usize) -> Option<Vec<Move>> {
         let best = self.best_move(id, self.groups_on(id, shard), WIDE_GAP);
         best.map(|best| vec![best]).or_else(|| self.find_chain(id, shard, WIDE_GAP))
     }
 
-    /// The move of one of a node's groups that gains most, if any closes the gap.
+    /// Among the moves of a node's `groups` that close `gap`, the one that evens out the load most.
     fn best_move(
         &self,
         from: NodeId,
@@ -245,7 +248,8 @@ impl<'a> Weighing<'a> {
         if is_new { self.loads.of(group).bytes.into() } else { 0 }
     }
 
-    /// How much a chain of moves lowers the sum of the squared loads, if it closes the gap.
+    /// How much a chain of moves lowers the sum of the squared loads. `None` if it doesn't close a
+    /// relative difference in load of `gap`.
     fn gain(&self, chain: &[Move], gap: f64) -> Option<f64> {
         let (mut of_nodes, mut of_shards) = (0.0, 0.0);
         for (made, next) in chain.iter().enumerate() {
@@ -257,7 +261,8 @@ impl<'a> Weighing<'a> {
                 of_shards -= change * (2.0 * shard_load + change);
             }
         }
-        // A leader's work needs one CPU, so even nodes are no reason for uneven shards.
+        // A leader's work runs on one CPU. So refuse leader moves that even out the nodes but make
+        // the shards less even.
         if self.duty == Duty::Leads && of_shards < -ROUNDING {
             return None;
         }
@@ -269,7 +274,8 @@ impl<'a> Weighing<'a> {
         (gain > ROUNDING + gap * self.weights[group.0 as usize] * load).then_some(gain)
     }
 
-    /// The load of a node after some moves, and that of its shard for a group.
+    /// The loads of a node after these moves: of the whole node, and of its shard that runs
+    /// `group`.
     fn loads_after(&self, moves: &[Move], id: NodeId, group: RaftGroupId) -> (f64, f64) {
         let node = &self.nodes[&id];
         let shard = node.shard_of(group);

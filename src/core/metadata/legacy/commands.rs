@@ -1,4 +1,4 @@
-//! The commands that the levels below the floor accept.
+//! The commands that the feature levels below `FeatureLevel::FLOOR` accept.
 
 use super::{LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5};
 use crate::metadata::access::AccessChange;
@@ -30,11 +30,11 @@ pub(crate) fn check(command: &Command, level: FeatureLevel) -> Result<(), Catalo
     Ok(())
 }
 
-/// Holds retention in the catalog of a backup. A lower level rises to the first one that stores the
-/// setting.
+/// Turns on `hutong.retention.hold` in the catalog of a backup. If the catalog's feature level is
+/// too low to store the setting, raises it to the first level that can.
 ///
 /// # Errors
-/// Why the catalog refuses it.
+/// Why the catalog refuses that.
 pub fn hold_retention(catalog: &mut Catalog) -> Result<(), String> {
     let changes = vec![(RETENTION_HOLD.to_owned(), ConfigChange::Set("true".into()))];
     let commands = [

@@ -1,8 +1,8 @@
-//! The rules of the levels below [`FeatureLevel::FLOOR`].
+//! The rules of the feature levels below [`FeatureLevel::FLOOR`].
 //!
 //! No node serves clients at these levels. But journals and backups have commands from them, and
-//! each command must have the result that it had then. So these rules never change.
-//! `layout/legacy` has the rules by which such commands placed partitions.
+//! each command must have the result that it had then. So these rules never change. `layout/legacy`
+//! has the rules by which such commands placed partitions.
 //!
 //! - `commands`: the commands that each of these levels accepts
 //! - `settings`: the settings that each of these levels stores
@@ -14,16 +14,19 @@ pub mod commands;
 pub(crate) mod rise;
 pub(super) mod settings;
 
-/// Brought dense files, transactions, users, ACLs and quotas.
+/// The feature level that added dense files, transactions, users, ACLs and quotas.
 const LEVEL_2: FeatureLevel = FeatureLevel(2);
-/// Brought queues, the settings of groups, and a layout with shards and racks.
+/// The feature level that added queues, the settings of single groups, and a layout with shards and
+/// racks.
 const LEVEL_3: FeatureLevel = FeatureLevel(3);
-/// Brought the bucket, the hold on retention, and a memory of mirrors.
+/// The feature level that added the bucket, the hold on retention, and the catalog's state for
+/// mirrors.
 const LEVEL_4: FeatureLevel = FeatureLevel(4);
-/// Brought moves, leader epochs that never fall, and other defaults for new clusters.
+/// The feature level that added moves, leader epochs that never fall, and other defaults for new
+/// clusters.
 const LEVEL_5: FeatureLevel = FeatureLevel(5);
 
-/// The level of a catalog, a data directory or a hello that names none.
+/// The feature level of a catalog, a data directory or a peer's hello message that names none.
 pub const UNNAMED_LEVEL: FeatureLevel = FeatureLevel::FIRST;
 
 /// Whether new partitions may stay out of Raft group 0 at this level.

@@ -1,4 +1,5 @@
-//! The lines that the log has for an operator when a cluster has risen to the floor.
+//! The log lines for an operator when an older cluster's feature level has been raised to
+//! `FeatureLevel::FLOOR`.
 
 use super::{LEVEL_2, LEVEL_3, LEVEL_4};
 use crate::metadata::topic_settings::{RETENTION_BYTES, RETENTION_MS};
@@ -8,7 +9,8 @@ use hutong_protocol::model::release::FeatureLevel;
 /// How many topics a line names at most.
 const NAMES_MAX: usize = 20;
 
-/// The log lines of a rise from this level: the work that it starts, and the operator's steps.
+/// The log lines for an upgrade from the level `from`: the work that it starts, and what the
+/// operator should do.
 pub fn notes_of_rise(catalog: &Catalog, from: FeatureLevel) -> Vec<String> {
     let (config, is_cluster) = (catalog.broker_config(), catalog.layout().nodes.len() > 1);
     let mut notes = Vec::new();

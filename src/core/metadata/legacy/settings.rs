@@ -1,5 +1,5 @@
-//! The tables of settings at the levels below the floor. A command with any other setting was
-//! refused there.
+//! The tables of settings at the feature levels below `FeatureLevel::FLOOR`. At those levels, a
+//! command with any other setting was refused.
 
 use super::{LEVEL_2, LEVEL_3, LEVEL_4};
 use crate::metadata::broker_config::{

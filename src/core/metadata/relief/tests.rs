@@ -28,7 +28,8 @@ fn pin(catalog: &mut Catalog, partition: i32, pins: bool) {
     catalog.apply(&Command::Move(MoveChange::Begin { id: ID, partition, target, pins })).unwrap();
 }
 
-/// The partitions that move to the other shard. Each has its MB a second, and its size in MB.
+/// The partitions that move to the other shard. `partitions` has each one's traffic in MB/s, and
+/// its size in MB.
 fn moved(catalog: &Catalog, partitions: &[(u64, u64)]) -> Vec<i32> {
     let total: u64 = partitions.iter().map(|(traffic, _)| traffic).sum();
     let group = GroupLoad { partitions: 1, bytes: 0, bytes_per_second: total * MB };

@@ -156,7 +156,8 @@ fn compaction_follows_its_settings() {
     assert_eq!(config.compaction, Some(expected));
 }
 
-/// The first level accepts such lags, and its catalogs must stay readable.
+/// The first feature level accepts a minimum lag above the maximum, and its catalogs must stay
+/// readable.
 #[test]
 fn lags_that_contradict_each_other_keep_records_for_the_longer_time() {
     let config = valid(&[(CLEANUP_POLICY, "compact"), (MIN_LAG_MS, "9"), (MAX_LAG_MS, "3")]);

@@ -11,7 +11,7 @@ use hutong_protocol::model::letters::PREFIX;
 use hutong_protocol::model::restore::Replaced;
 use hutong_protocol::model::time::Wallclock;
 
-/// A topic that clients no longer see, and the keys of the copies that its moves had begun.
+/// A topic that clients no longer see, and the keys of the copies made by its unfinished moves.
 type Withdrawn = (Topic, Vec<PartitionKey>);
 
 impl Catalog {
@@ -55,7 +55,8 @@ impl Catalog {
         self.shrink_trash(PARTITIONS_MAX.saturating_sub(self.partition_count() + count));
     }
 
-    /// The versions since which the topics that a command purges have been in the trash.
+    /// Checks a command that purges topics. Returns those topics, each as its `Trashed::since`, and
+    /// the cause.
     fn checked_purge(&self, change: &TrashChange) -> Result<(Vec<u64>, Cause), CatalogError> {
         let (stays, cause) = match change {
             TrashChange::Purge { id, since } => {
@@ -79,8 +80,8 @@ impl Catalog {
         if stays.is_empty() { Err(CatalogError::NotInTrash) } else { Ok((stays, cause)) }
     }
 
-    /// Returns the version since which the topic has been in the trash, and the topic that gives
-    /// its name up. That one may be gone already.
+    /// Checks a restore. Returns the topic's `Trashed::since`, and the live topic that must be
+    /// renamed to free the name, if that topic still exists.
     fn checked_restore<'a>(
         &self,
         Restoration { asked, name, .. }: &'a Restoration,
@@ -94,15 +95,16 @@ impl Catalog {
         owner.check_unprotected("be replaced").map_err(CatalogError::DeletionDisabled)?;
         self.checked_name(&replaced.new_name)?;
         self.check_other_name(owner, &replaced.new_name)?;
-        // A lock on the whole cluster is often the first answer to a mass deletion, and must not
-        // keep that from being undone.
+        // Only the topic's own `delete.topic.enable` counts here. Operators often turn off deletion
+        // for the whole cluster after a mass deletion, and that must not block the restores.
         if has_own_lock(owner) {
             check_unlocked(owner)?;
         }
         Ok((trashed.since, Some(replaced)))
     }
 
-    /// Refuses a name under which a topic would lose what protects it.
+    /// Refuses to restore or rename a topic under a name at which it would lose its protection: as
+    /// a mirror's copy, or as a dead-letter topic.
     fn check_other_name(&self, topic: &Topic, name: &str) -> Result<(), CatalogError> {
         let old = &topic.name;
         let why = if **old == *name {
@@ -148,8 +150,8 @@ impl Catalog {
         self.insert_trashed(Trashed { topic, since, at, floor, has_successor: false });
     }
 
-    /// Shows a topic to clients again. If they may have known another topic under the name, that
-    /// one's leader epochs begin at `foreign_from`.
+    /// Makes a topic live again under `name`. If clients may have known another topic under that
+    /// name, `foreign_from` is the first leader epoch of that other topic.
     fn bring_back(
         &mut self,
         mut topic: Topic,
@@ -172,7 +174,7 @@ impl Catalog {
         self.insert(topic);
     }
 
-    /// Purges the oldest topics until the trash has at most so many partitions.
+    /// Purges the oldest topics until the trash has at most this many partitions.
     fn shrink_trash(&mut self, partitions: usize) {
         while self.trash.partition_count() > partitions
             && let Some(&since) = self.trash.topics.keys().next()

@@ -1,7 +1,8 @@
 //! The commands about the trash, and their bytes.
 //!
-//! A purge names a topic's stay in the trash, and not only the topic. So a purge that is under way
-//! can't destroy a topic that has been restored meanwhile, even if it was deleted again.
+//! A purge names the catalog version at which the topic was deleted, and not only the topic. So a
+//! purge that is under way can't destroy a topic that has been restored meanwhile, even if it was
+//! deleted again.
 
 use crate::metadata::epochs::{Terms, put_terms, read_terms};
 use hutong_protocol::limits::TOPIC_NAME_BYTES_MAX;
@@ -19,11 +20,11 @@ pub enum TrashChange {
     /// Deletes a topic into the trash, or for good if its `hutong.trash.ms` is 0. `terms` are as in
     /// `Command::DeleteTopic`.
     Put { id: TopicId, terms: Terms, at: Wallclock },
-    /// Gives a topic in the trash a name again.
+    /// Restores a topic from the trash.
     Restore(Box<Restoration>),
     /// Purges a topic for a client, if it has been in the trash since the version `since`.
     Purge { id: TopicId, since: u64 },
-    /// Purges the topics that have had their time.
+    /// Purges the topics whose `hutong.trash.ms` has passed.
     Expire(Vec<Expiry>),
     /// Makes room on a node's disk. It purges the topics with a replica there that went into the
     /// trash up to the version `until`.
@@ -33,16 +34,17 @@ pub enum TrashChange {
 /// The restore of a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Restoration {
-    /// The topic, and the one that gives its name up for it. That happens in the same command,
-    /// since a running producer would take the name again between two.
+    /// The topic to restore, and the live topic that is renamed to free the name. Both happen in
+    /// one command, since a running producer could create a topic with that name between two
+    /// commands.
     pub asked: Restore,
     pub name: String,
     /// As in `Command::DeleteTopic`.
     pub terms: Terms,
 }
 
-/// A topic that has been in the trash for `ms` milliseconds. It stays if its setting has been
-/// raised above that meanwhile.
+/// A topic that has been in the trash for `ms` milliseconds. It isn't purged if its
+/// `hutong.trash.ms` has been raised above that meanwhile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Expiry {
     pub since: u64,

@@ -38,11 +38,12 @@ pub use change::{Expiry, Restoration, TrashChange};
 pub struct Trashed {
     /// The topic, with the name that it had.
     pub topic: Topic,
-    /// The catalog's version after the deletion. It tells this stay in the trash from all others.
+    /// The catalog's version after the deletion. It identifies this deletion, even if the same
+    /// topic is restored and deleted again.
     pub since: u64,
     /// The time of the deletion.
     pub at: Wallclock,
-    /// The floor of leader epochs after the deletion.
+    /// The lowest leader epoch of new partitions, as it was right after the deletion.
     floor: i32,
     /// Whether another topic has had the name since.
     has_successor: bool,
@@ -55,7 +56,8 @@ impl Trashed {
     }
 }
 
-/// What the catalog remembers of a topic's last restore, for the clients that ran through it.
+/// The catalog's record of a topic's last restore. It is needed for clients that were running from
+/// before the deletion until after the restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Comeback {
     /// The leader epochs of the topics that had the name meanwhile. Lower ones are the topic's own.
@@ -93,8 +95,8 @@ pub struct Trash {
     by_name: BTreeSet<(Rc<str>, u64)>,
     by_key: FxHashMap<PartitionKey, (u64, i32)>,
     comebacks: BTreeMap<TopicId, Comeback>,
-    /// The topics that the last command has purged. Many commands do that beside their own work,
-    /// so their results don't have them. They are no part of the catalog's state.
+    /// The topics that the last command has purged. Many commands purge as a side effect, and their
+    /// results don't list these topics. This field isn't part of the catalog's replicated state.
     pub(super) purged: Vec<Purged>,
 }
 
@@ -146,7 +148,7 @@ impl Trash {
         self.topics.values_mut().map(|trashed| &mut trashed.topic)
     }
 
-    /// The same for one topic.
+    /// The topic with this id, to be changed. Its name, id and keys must stay as they are.
     pub(super) fn topic_mut(&mut self, id: &TopicId) -> Option<&mut Topic> {
         Some(&mut self.topics.get_mut(self.by_id.get(id)?)?.topic)
     }
@@ -159,8 +161,8 @@ impl Trash {
         self.by_key.insert(placement.key, (since, number));
     }
 
-    /// Notes that a live topic has got this name. All but the newest topic that had it know of a
-    /// successor already.
+    /// Notes that a live topic has got this name. Only the newest topic in the trash with that name
+    /// needs the mark, since the older ones have it already.
     pub(super) fn note_successor(&mut self, name: &Rc<str>) {
         let mut named = self.by_name.range((Rc::clone(name), 0)..=(Rc::clone(name), u64::MAX));
         if let Some(trashed) = named.next_back().and_then(|(_, since)| self.topics.get_mut(since)) {
@@ -186,7 +188,8 @@ impl Catalog {
         &self.trash
     }
 
-    /// How a list for people names a stored topic, since a live one may have the same name.
+    /// A stored topic's name for lists that people read. A topic in the trash is marked, since a
+    /// live one may have the same name.
     pub(crate) fn name_in_lists(&self, topic: &Topic) -> String {
         let mark = self.trash.get(&topic.id).map_or("", |_| " (in the trash)");
         format!("{}{mark}", topic.name)
@@ -210,7 +213,7 @@ impl Catalog {
         self.trash.topics.insert(since, trashed);
     }
 
-    /// Takes the topic out that has been in the trash since this version.
+    /// Removes and returns the topic that has been in the trash since this catalog version.
     pub(super) fn remove_trashed(&mut self, since: u64) -> Option<Trashed> {
         let trashed = self.trash.topics.remove(&since)?;
         let topic = &trashed.topic;

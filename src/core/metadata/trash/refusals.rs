@@ -1,4 +1,5 @@
-//! Refuses what the settings of the trash, or their level, forbid.
+//! Refuses deletions that `delete.topic.enable` forbids, and settings of the trash below their
+//! feature level.
 
 use super::settings::{DELETE_ENABLE, is_of_trash};
 use crate::metadata::catalog::Topic;
@@ -6,7 +7,8 @@ use crate::metadata::error::CatalogError;
 use crate::metadata::setting::ConfigChange;
 use hutong_protocol::model::release::FeatureLevel;
 
-/// Names the cure if one of these settings is set below its level, at which it is unknown.
+/// Refuses a setting of the trash below the feature level that has it. The error says how to
+/// upgrade, instead of calling the setting unknown.
 pub(in crate::metadata) fn check_level(
     changes: &[(String, ConfigChange)],
     level: FeatureLevel,
@@ -22,7 +24,7 @@ pub(in crate::metadata) fn check_level(
     )))
 }
 
-/// Whether the topic itself has [`DELETE_ENABLE`].
+/// Whether [`DELETE_ENABLE`] is set on the topic itself, and not only for the cluster.
 pub(super) fn has_own_lock(topic: &Topic) -> bool {
     topic.config.raw.contains_key(DELETE_ENABLE)
 }

@@ -1,4 +1,4 @@
-//! The section of the encoded catalog that has the trash. `snapshot` has its drawing.
+//! The section of the encoded catalog that has the trash. `snapshot` shows its format.
 
 use super::{Comeback, Trashed};
 use crate::metadata::Catalog;
@@ -31,8 +31,8 @@ impl Catalog {
         put_bytes(out, &section);
     }
 
-    /// Reads the section, and with `rest` the catalog behind it. That catalog is read first, since
-    /// it has the defaults of the topics' settings.
+    /// Reads the section with the trash. `rest` reads the catalog from the bytes that follow. That
+    /// catalog is read first, since it has the defaults of the topics' settings.
     pub(in crate::metadata) fn decode_trash(
         bytes: &[u8],
         rest: impl FnOnce(&[u8]) -> Result<Catalog, DecodeError>,

@@ -17,7 +17,7 @@ pub(in crate::metadata) const TRASH_SETTINGS: &[Setting] = &[
     boolean(DELETE_ENABLE, true).about("Whether clients may delete a topic, or purge it."),
 ];
 
-/// Whether a setting is one of these.
+/// Whether a setting is one of `TRASH_SETTINGS`.
 pub(in crate::metadata) fn is_of_trash(name: &str) -> bool {
     find(&[TRASH_SETTINGS], name).is_ok()
 }

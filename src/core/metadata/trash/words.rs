@@ -6,8 +6,8 @@ use hutong_protocol::model::ids::TopicId;
 use hutong_protocol::model::restore::{Replaced, Restore};
 
 impl Catalog {
-    /// Describes what a command about the trash would do to this catalog. Several topics there may
-    /// have one name, so their ids are told, too.
+    /// Describes what a command about the trash would do to this catalog. Several topics in the
+    /// trash may have the same name, so the text has their ids, too.
     pub(in crate::metadata) fn trash_change_in_words(&self, change: &TrashChange) -> String {
         let name = |id: &TopicId| {
             self.stored_topic(id).map_or_else(|| id.to_string(), |topic| topic.name.to_string())

@@ -6,7 +6,7 @@ use super::*;
 use hutong_protocol::model::ids::{RaftGroupId, shard_of_group};
 
 impl Layout {
-    /// Notes nodes without racks.
+    /// Records the nodes' shard counts, without racks.
     pub(in crate::metadata) fn with_shards(
         &self,
         seen: impl Fn(NodeId) -> Option<u16>,
@@ -57,7 +57,7 @@ fn led(layout: &Layout) -> Vec<Vec<usize>> {
     count(layout, |group| layout.first(group).into_iter().collect())
 }
 
-/// Group 0 isn't counted.
+/// For each node, how many groups each of its shards holds. Group 0 isn't counted.
 pub fn held(layout: &Layout) -> Vec<Vec<usize>> {
     count(layout, |group| if group.0 == 0 { vec![] } else { layout.holders(group).to_vec() })
 }

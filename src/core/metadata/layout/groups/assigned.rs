@@ -8,12 +8,13 @@ use hutong_protocol::model::ids::{NodeId, RaftGroupId, ShardId, shard_of_group};
 
 /// How many groups a node may hold for each of its shards, below `FeatureLevel::ASSIGNMENTS`.
 const EARLIER_PER_SHARD: usize = 8;
-/// The same if no group lies on the named nodes.
+/// How many groups a node may hold for each of its shards, if a new group is needed because none
+/// lies on the named nodes.
 const NEEDED_PER_SHARD: usize = 64;
-/// The same if a group lies on them, but has another leader. This limit is lower, so that wishes
-/// for leaders leave room for the groups that are needed.
+/// How many groups a node may hold for each of its shards, if a new group is only wanted for its
+/// leader. This limit is lower, so that such groups leave room for those that are needed.
 const WISHED_PER_SHARD: usize = 32;
-/// How many groups the cluster may have after a wish for a leader.
+/// The most groups that a cluster may have after adding one only to get the requested leader.
 const WISHED_MAX: usize = 512;
 
 impl Layout {
@@ -47,7 +48,8 @@ impl Layout {
         })
     }
 
-    /// Whether a group runs on this shard of a node. A shard that the node lacks stands for any.
+    /// Whether a group runs on this shard of a node. If the node has no such shard, any group
+    /// matches.
     pub(in crate::metadata) fn runs_on(
         &self,
         group: RaftGroupId,
@@ -62,12 +64,13 @@ impl Layout {
     /// `check_holders` has accepted them.
     ///
     /// # Errors
-    /// A sentence, if the cluster or one of the nodes has too many groups.
+    /// A message for the client, if the cluster or one of the nodes has too many groups.
     pub(in crate::metadata) fn with_group_on(&self, nodes: &[NodeId]) -> Result<Layout, String> {
         self.with_group_within(nodes, EARLIER_PER_SHARD)
     }
 
-    /// The same from that level on, for nodes on which no group lies yet.
+    /// The layout with one more group on these nodes, on which no group lies yet. It is used from
+    /// `FeatureLevel::ASSIGNMENTS` on.
     pub(in crate::metadata) fn with_needed_group_on(
         &self,
         nodes: &[NodeId],
@@ -75,12 +78,12 @@ impl Layout {
         self.with_group_within(nodes, NEEDED_PER_SHARD)
     }
 
-    /// The layout whose last group is a new one on these nodes, led by this shard of the first.
-    /// `None` if there is no room for it.
+    /// The layout whose last group is a new one on these nodes, led by this shard of the first
+    /// node. `None` if there is no room for it.
     ///
-    /// A group's number decides its shard. So the numbers before the right one get groups on the
-    /// same nodes, with leaders that these nodes have no group for yet. The other partitions of a
-    /// plan are likely to ask for those.
+    /// A group's number decides its shard, so some numbers may have to be passed until one fits.
+    /// These numbers get groups on the same nodes, with leaders for which the nodes have no group
+    /// yet. The other partitions of a reassignment are likely to ask for those.
     pub(in crate::metadata) fn with_group_led_on(
         &self,
         nodes: &[NodeId],
@@ -115,7 +118,7 @@ impl Layout {
         Ok(next)
     }
 
-    /// Whether another group fits, if each node may hold so many for each of its shards.
+    /// Whether another group fits, if each node may hold `per_shard` groups for each of its shards.
     fn has_room_on(&self, nodes: &[NodeId], per_shard: usize) -> bool {
         let has_room = |node: &NodeId| {
             let held = self.groups.iter().filter(|place| place.nodes.contains(node)).count();

@@ -9,13 +9,13 @@ use super::super::loads::GroupLoad;
 use super::*;
 use hutong_protocol::model::ids::shard_of_group;
 
-/// All nodes run with so many shards and this room.
+/// All nodes run with this many shards and this room.
 fn running(layout: &Layout, shards: u16, room: Room) -> Circumstances {
     let nodes = layout.staying().map(|id| (id, Seen::Running { shards, room })).collect();
     Circumstances { is_allowed: true, journals: None, nodes }
 }
 
-/// The layout once the nodes' shards are noted, and the cluster adds no more groups.
+/// The layout once the nodes' shards are recorded, and the cluster adds no more groups.
 fn at_rest(layout: &Layout, shards: u16, room: Room, journals: Option<usize>) -> Layout {
     let noted = layout.with_shards(|_| Some(shards), true).filter(|_| layout.count_members() > 1);
     let mut layout = noted.unwrap_or(layout.clone());
@@ -27,7 +27,7 @@ fn at_rest(layout: &Layout, shards: u16, room: Room, journals: Option<usize>) ->
     layout
 }
 
-/// One node of 2 shards grows to so many nodes.
+/// One node of 2 shards grows to this many nodes.
 fn grown(nodes: u32, shards: u16, room: Room, journals: Option<usize>) -> Layout {
     let one = at_rest(&formed(2, 1), shards, room, journals);
     (2..=nodes).fold(one, |layout, id| at_rest(&add(&layout, id), shards, room, journals))
@@ -89,7 +89,7 @@ fn slow_disks_get_only_the_groups_that_they_serve() {
         assert_eq!(counts, [6, 1 + 6, 1 + 8, 1 + 12]);
     }
     assert_eq!(grown(3, 16, slow, Some(0)).groups.len(), 49, "the setting overrides the nodes");
-    // The groups of the formation come into use before any are added.
+    // The groups that the cluster was formed with come into use before any are added.
     let four = at_rest(&add(&formed(49, 3), 4), 16, slow, Some(6));
     let (supply, _) =
         four.growth(&Circumstances { journals: Some(6), ..running(&four, 16, slow) }, Loads::NONE);

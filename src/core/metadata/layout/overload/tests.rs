@@ -8,7 +8,7 @@ use super::*;
 
 const MB: u64 = 1_000_000;
 
-/// Nodes with so many shards each. The groups from 1 on are led by these nodes, and have this
+/// Nodes with this many shards each. The groups from 1 on are led by these nodes, and have this
 /// traffic in MB/s.
 fn cluster(nodes: u32, shards: u16, groups: &[(u32, u64)]) -> (Layout, Loads) {
     let layout = formed(groups.len() as u32 + 1, nodes);

@@ -8,7 +8,7 @@ use super::*;
 
 const MIB: u64 = 1 << 20;
 
-/// These groups have so many partitions each, and no bytes or traffic.
+/// Loads in which these groups have this many partitions each, and no bytes or traffic.
 fn idle(layout: &Layout, groups: &[RaftGroupId], partitions: u32) -> Loads {
     let load = |group| GroupLoad {
         partitions: if groups.contains(&group) { partitions } else { 0 },
@@ -49,7 +49,7 @@ fn new_nodes_get_their_share_of_the_few_groups_that_slow_disks_use() {
     assert_eq!(partitions(&back, Duty::Holds), [32, 32, 40, 40]);
     let drained = four.draining(NodeId(2), true, &loads).unwrap();
     assert_eq!(partitions(&drained, Duty::Leads), [0, 16, 16, 16]);
-    // A cluster that has grown by counting groups is mended by a balance.
+    // A balance evens out a cluster that has grown without knowing the loads.
     let counted = three.with_node(NodeId(4), "h", 9092, Loads::NONE).unwrap();
     let counted = counted.with_shards(|_| Some(16), true).unwrap();
     assert_eq!(partitions(&counted, Duty::Holds), [16, 32, 48, 48]);
@@ -93,8 +93,8 @@ fn any_loads() -> impl Strategy<Value = Loads> {
 }
 
 proptest! {
-    /// The traffic changes by up to 2 % in either direction. That is within what the two gaps leave
-    /// even if all errors add up, so this test can't fail by chance.
+    /// The traffic changes by up to 2 % in either direction. Even if all errors add up, that stays
+    /// within the distance between `NARROW_GAP` and `WIDE_GAP`, so this test can't fail by chance.
     #[test]
     fn neither_a_second_balance_nor_noise_moves_a_replica(
         shards in prop::collection::vec(1..9_u16, 2..8),
@@ -112,7 +112,8 @@ proptest! {
         for (load, percent) in noisy.groups.iter_mut().zip(noise) {
             load.bytes_per_second = load.bytes_per_second * percent / 100;
         }
-        // If the first balance found no wide gap, one may have been almost wide enough.
+        // If the first balance moved nothing, a gap may have been just below `WIDE_GAP`, and noise
+        // may push it over. So skip that case.
         if !takers(&layout, &once).is_empty() {
             prop_assert_eq!(takers(&once, &balanced(&once, &noisy)), Vec::<u32>::new());
         }
