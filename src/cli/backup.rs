@@ -170,7 +170,7 @@ fn committed(args: &BackupArgs, login: &Login, cluster_id: &str) -> anyhow::Resu
         let Some((group, _)) = behind else { return Ok(committed) };
         ensure!(
             began.elapsed() < COMMIT_TIMEOUT,
-            "group {group} doesn't commit its entries: try again when 'hutong cluster status' \
+            "Raft group {group} doesn't commit its entries: try again when 'hutong cluster status' \
              finds nothing wrong"
         );
         std::thread::sleep(COMMIT_PAUSE);

@@ -38,6 +38,8 @@
 //! - `man`: man pages
 //! - `moment`, `position`: times and places in a partition, as users type them
 //! - `nearest`: the topic or group that a misspelt name may stand for
+//! - `hints`: better tips about an unknown option or command
+//! - `input_file`: a file to read, or `-` for standard input
 //! - `secrets`: hides the passwords in the URLs of the command line
 //! - `progress`: shows the progress of long work on a terminal
 //! - `output`: aligned columns, and readable sizes and times
@@ -55,6 +57,8 @@ mod consume;
 mod doctor;
 mod escapes;
 mod group;
+mod hints;
+mod input_file;
 mod journal;
 pub mod limits;
 mod man;
@@ -181,9 +185,10 @@ pub fn main() -> ExitCode {
     if std::env::args_os().next().is_some_and(|name| name == mirror::restore::node::NAME) {
         return mirror::restore::node::run();
     }
-    let cli: Cli = match bootstrap::parse(secrets::take_command_line()) {
+    let line = secrets::take_command_line();
+    let cli: Cli = match bootstrap::parse(&line) {
         Ok(cli) => cli,
-        Err(error) => return answer_parse_error(&error),
+        Err(error) => return answer_parse_error(&hints::improve(error, command, &line)),
     };
     let code = match run(cli.command) {
         Ok(()) => ExitCode::SUCCESS,

@@ -193,7 +193,7 @@ pub fn all_accepted(topic: &str, outcomes: Vec<(i32, Result<()>)>) -> Result<()>
 
 fn misplaced(partition: &Partition, Place { group, replicas, .. }: &Place) -> String {
     format!(
-        "{} has moved to group {group}, whose nodes have changed meanwhile: it has {} on the \
+        "{} has moved to Raft group {group}, whose nodes have changed meanwhile: it has {} on the \
          brokers {replicas:?}, so move it again",
         name(partition),
         plural(replicas.len(), "replica")

@@ -57,7 +57,10 @@ const FILES: &[(&str, &str)] = embedded![
 pub fn get(path: &str) -> Response {
     let path = if path == "/" { "/index.html" } else { path };
     let Some((_, text)) = FILES.iter().find(|(own, _)| *own == path) else {
-        return Response::error(404, "the page is at /, and metrics at the address of --metrics\n");
+        return Response::error(
+            404,
+            "the web UI is at /, and metrics at the address of --metrics\n",
+        );
     };
     let content_type = match path.rsplit('.').next() {
         Some("html") => "text/html; charset=utf-8",

@@ -57,18 +57,18 @@ impl Entrance {
         let reaches = |at: &SocketAddr| at.ip().is_unspecified() || at.ip() == route.server;
         let is_overheard = self.security.page.is_none() && !self.security.insecure;
         let why = if self.listener.needs_certificate() {
-            "every listener with a login asks for a client's certificate, and the page has none: \
+            "every listener with a login asks for a client's certificate, and the web UI has none: \
              add a SASL_SSL listener that doesn't"
         } else if route.client.is_loopback() {
             return Ok(());
         } else if self.listener.protocol.has_sasl() && is_overheard {
-            "the page has no TLS, so your password would cross the network in plain text: use an \
+            "the web UI has no TLS, so your password would cross the network in plain text: use an \
              SSH tunnel, or start the node with --page-tls or --page-certificate"
         } else if self.listener.tls.is_some() && is_overheard {
-            "the page has no TLS, so records would cross the network in plain text: use an SSH \
+            "the web UI has no TLS, so records would cross the network in plain text: use an SSH \
              tunnel, or start the node with --page-tls"
         } else if !self.bound.iter().any(reaches) && !self.security.insecure {
-            "the node takes no clients at this address, so its page doesn't either: use an SSH \
+            "the node takes no clients at this address, so its web UI doesn't either: use an SSH \
              tunnel, or start the node with --insecure"
         } else if self.facts.surroundings()?.acls_name_hosts {
             "some ACLs name hosts, and the brokers would see the node's address instead of yours: \

@@ -30,12 +30,12 @@ pub(crate) fn server(config: &Config, entrance: Entrance) -> Option<Server> {
     let scheme = if config.security.page.is_some() { "https" } else { "http" };
     match wildcard::listen(page.address).and_then(|port| Ok((port.local_addr()?, port))) {
         Ok((address, port)) => {
-            tracing::info!("page at {scheme}://{address}/");
+            tracing::info!("web UI at {scheme}://{address}/");
             Some(Server::new("page", port, || site::Page::new(page, entrance)))
         }
         Err(error) => {
             tracing::warn!(
-                "no page at {}: {error}. Choose another address with --page, or give --no-page",
+                "no web UI at {}: {error}. Choose another address with --page, or give --no-page",
                 page.address
             );
             None

@@ -99,7 +99,7 @@ impl Page {
     fn why_refused(&self, request: &Request) -> Option<&'static str> {
         let is_own = |host| hosts::is_own(self.config.address, &self.config.hosts, host);
         if !request.header("host").is_some_and(is_own) {
-            return Some("the page doesn't answer under this name: add it to --page-hosts\n");
+            return Some("the web UI doesn't answer under this name: add it to --page-hosts\n");
         }
         let lacks_session = is_for_data(request) && request.header(SESSION_HEADER).is_none();
         (lacks_session && has_known_method(request))
@@ -276,7 +276,7 @@ impl Shared {
     }
 
     fn check_writable(&self) -> Result<()> {
-        let refuse = |why| Err(Problem::Forbidden(format!("the page only reads: {why}")));
+        let refuse = |why| Err(Problem::Forbidden(format!("the web UI only reads: {why}")));
         self.read_only.map_or(Ok(()), refuse)
     }
 

@@ -49,7 +49,7 @@ export async function serve(flags, wrapper = []) {
   const bootstrap = said.match(/hutong ready:.* at ([\d.]+:\d+)/)[1];
   const words = (line) => [...line.split(" "), "--bootstrap", bootstrap];
   return {
-    url: said.match(/page at (\S+)/)[1],
+    url: said.match(/web UI at (\S+)/)[1],
     run: (line, input) =>
       execFileSync(HUTONG_BIN, words(line), { cwd: scratch, input, stdio: "pipe" }),
     start: (line) => start([HUTONG_BIN, ...words(line)], ["pipe", "ignore", "inherit"]),

@@ -101,13 +101,13 @@ test("one partition that stands still is named, and healthy groups are not", asy
     return /stands still in partition \d of clicks, with/.test(await warnings());
   }, warnings);
   node.run("produce new", "b");
-  await see("Group silent stands still in partition 0 of new, with 1 record to read");
+  await see("Consumer group silent stands still in partition 0 of new, with 1 record to read");
   const named = await page.locator("#trouble a:first-child").allTextContents();
   assert.deepEqual(named.sort(), [HOSTILE, "silent"]);
   await lookAt(page, "trouble");
 
   node.run("topic alter delayed --delete-config hutong.delay.ms");
-  await see("Group healthy stands still in partition 0 of delayed, with 1 record");
+  await see("Consumer group healthy stands still in partition 0 of delayed, with 1 record");
   commit(node, "fourth", "old", 0);
   join(node, "fourth", "old");
   await see("So do 1 more.");
@@ -121,7 +121,7 @@ test("a group that waits behind a marker names its transaction, which the page a
   commit(node, "readers", "orders", 1);
   join(node, "readers", "orders");
   await page.goto(`${node.url}#/access`);
-  await see("Group readers waits for transaction billing-1");
+  await see("Consumer group readers waits for transaction billing-1");
   await page.getByRole("link", { name: "transaction billing-1" }).click();
   await page.getByText("15 min").waitFor();
   await lookAt(page, "transactions");

@@ -101,6 +101,45 @@ fn each_command_has_help_with_examples() {
 }
 
 #[test]
+fn the_short_help_of_serve_is_one_screen() {
+    let short = stdout(&hutong(&["serve", "-h"]));
+    assert!(short.lines().count() <= 24, "{short}");
+    assert!(short.lines().all(|line| line.len() <= 80), "{short}");
+    for part in ["--dev", "--data-dir", "--listen", "--peers", "--help' has all options"] {
+        assert!(short.contains(part), "{part}: {short}");
+    }
+    let long = stdout(&hutong(&["serve", "--help"]));
+    for part in ["--ssl-key", "Private key of that certificate", "Put it on a local disk"] {
+        assert!(long.contains(part) && !short.contains(part), "{part}: {long}");
+    }
+}
+
+#[test]
+fn the_habits_of_other_tools_get_a_hint() {
+    for (line, hint) in [
+        ("cluster config get", "; try 'hutong cluster config list' ("),
+        ("quota get", "; try 'hutong quota list' ("),
+        ("topic show orders", "; try 'hutong topic list' or 'hutong topic describe' ("),
+        ("consume --topic orders", "; leave it out, as in 'hutong consume orders' ("),
+        ("consume -t orders", "'hutong consume orders'"),
+        ("produce --topic=orders", "'hutong produce orders'"),
+        ("topic create --topic orders", "'hutong topic create orders'"),
+        ("topic restore --topic orders", "'hutong topic restore BACKUP orders'"),
+        ("group describe --group billing", "'hutong group describe billing'"),
+        ("consume orders -b 127.0.0.1:0", "is --bootstrap HOST:PORT"),
+        ("topic list -b 127.0.0.1:0", "is --bootstrap HOST:PORT"),
+        ("--bootstrap-server 127.0.0.1:0 topic list", "--bootstrap HOST:PORT behind"),
+        ("serve --bootstrap-server 127.0.0.1:0", "is --listen HOST:PORT"),
+        ("top --bootstrap-server 127.0.0.1:0", "'hutong top HOST:PORT'"),
+        ("consume orders --xyzzy", "'--xyzzy' found (--help"),
+        ("consume orders --untill-end", "'--until-end'"),
+        ("topic lsit", "'list'"),
+    ] {
+        assert_sentence(&Vec::from_iter(line.split(' ')), 2, &[hint]);
+    }
+}
+
+#[test]
 fn the_version_is_told() {
     let output = hutong(&["--version"]);
     let said = stdout(&output);

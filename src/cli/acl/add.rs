@@ -59,7 +59,7 @@ pub struct ProduceArgs {
 #[command(
     about = "Allow what a consumer needs",
     long_about = "Allow what a consumer needs: READ and DESCRIBE on its topics, and READ on its \
-                  group.\n\n\
+                  consumer group.\n\n\
                   Example:\n\n  hutong acl consume bob --topic orders --group billing"
 )]
 pub struct ConsumeArgs {

@@ -27,8 +27,8 @@ const BROKERS_MANY: usize = 400;
 const REPLICAS_USUAL: usize = 3;
 
 /// What an operator can do about a queue that holds records back.
-pub(super) const QUEUE_CURE: &str =
-    "start their consumers, or delete the groups that nobody needs with 'hutong group delete'";
+pub(super) const QUEUE_CURE: &str = "start their consumers, or delete the share groups that nobody \
+                                     needs with 'hutong group delete'";
 
 /// How a topic is spread over Raft groups.
 #[derive(Default)]
@@ -222,8 +222,8 @@ fn of_catalog(layout: &Layout, topics: &Topics) -> Option<String> {
     })?;
     let first = if are_spared { "" } else { "'hutong cluster add-groups', and then " };
     Some(format!(
-        "these topics have partitions in group 0, which every node has a copy of: {names}; to end \
-         that, run {first}'hutong cluster balance'"
+        "these topics have partitions in Raft group 0, which every node has a copy of: {names}; to \
+         end that, run {first}'hutong cluster balance'"
     ))
 }
 
@@ -245,7 +245,7 @@ fn of_topics(layout: &Layout, supply: Option<&Supply>, topics: &Topics) -> Optio
         layout.group_ids().filter(|group| !layout.is_given_up(*group) && !is_spared(*group));
     let first = match (supply, nodes.saturating_sub(usable.count())) {
         (Some(Supply { lacking: 0, .. }), _) | (None, 0) => String::new(),
-        (Some(_), _) => "once the cluster has more groups, ".to_owned(),
+        (Some(_), _) => "once the cluster has more Raft groups, ".to_owned(),
         (None, lacking) => format!("run 'hutong cluster add-groups {lacking}', and "),
     };
     let names = named(topics, |topic| {
@@ -257,8 +257,8 @@ fn of_topics(layout: &Layout, supply: Option<&Supply>, topics: &Topics) -> Optio
             && topic.may_move(first.is_empty())
     })?;
     Some(format!(
-        "these topics lie in fewer groups than there are shards, so some shards can't lead any of \
-         their partitions: {names}; {first}run 'hutong cluster balance'"
+        "these topics lie in fewer Raft groups than there are shards, so some shards can't lead \
+         any of their partitions: {names}; {first}run 'hutong cluster balance'"
     ))
 }
 

@@ -20,19 +20,18 @@ use hutong_protocol::model::ids::{NodeId, RaftGroupId};
 #[command(
     about = "Spread leaders, replicas and partitions evenly over all racks and shards",
     long_about = "Spread leaders, replicas and partitions evenly over all racks and shards.\n\n\
-                  It first shows what moves. Groups with partitions are weighed by their bytes and \
-                  their traffic, and small differences move nothing. No disk is filled beyond \
-                  80 %, and one that is over 85 % full gives replicas away. The replicas of a \
-                  group with a pinned partition stay. Run this when some nodes are \
-                  fuller or busier than others, and after a node was \
-                  started with another rack or number of shards. \
-                  All nodes must run. Clients lose no more than a retry. A replica that \
-                  moves is copied to its new node before the old one is deleted. A leader that \
-                  was chosen with 'hutong cluster transfer' may move, too. The command waits \
-                  until each group has its planned leader.\n\n\
-                  It first copies partitions to other groups, until each \
-                  topic is led evenly by all shards, and none lies in group 0. A dry run plans \
-                  the leaders for the present partitions.\n\n\
+                  It first shows what moves. Raft groups with partitions are weighed by their \
+                  bytes and their traffic, and small differences move nothing. No disk is filled \
+                  beyond 80 %, and one that is over 85 % full gives replicas away. The replicas of \
+                  a group with a pinned partition stay. Run this when some nodes are fuller or \
+                  busier than others, and after a node was started with another rack or number of \
+                  shards. All nodes must run. Clients lose no more than a retry. A replica that \
+                  moves is copied to its new node before the old one is deleted. A leader that was \
+                  chosen with 'hutong cluster transfer' may move, too. The command waits until \
+                  each group has its planned leader.\n\n\
+                  It first copies partitions to other groups, until each topic is led evenly by \
+                  all shards, and none lies in group 0. A dry run plans the leaders for the \
+                  present partitions.\n\n\
                   Examples:\n\n  hutong cluster balance --dry-run\n  hutong cluster balance"
 )]
 pub struct BalanceArgs {
@@ -82,7 +81,7 @@ impl Cluster<'_> {
         }
         print(&(staying + &spread.without_room))?;
         if !has_moves {
-            print("nothing to move: the groups are spread as evenly as they can be\n")?;
+            print("nothing to move: the Raft groups are spread as evenly as they can be\n")?;
         }
         Ok(())
     }
@@ -172,7 +171,7 @@ impl Plan {
         let replicas = self.moved().map(|group| self.copies(group)).sum();
         format!(
             "{}\n{}{} and {} {}\n",
-            table(0, &["GROUP", "LEADING NODE", "NODES WITH A REPLICA"], rows),
+            table(0, &["RAFT GROUP", "LEADING NODE", "NODES WITH A REPLICA"], rows),
             self.loads_of_nodes(),
             plural(leaders, "leader"),
             plural(replicas, "replica"),
@@ -253,9 +252,9 @@ mod tests {
         next.groups[1].nodes = [3, 2, 4].map(NodeId).into();
         next.groups[2].nodes = [3, 4, 2].map(NodeId).into();
         next.groups[3].nodes = [4, 2, 1].map(NodeId).into();
-        let shown = "GROUP  LEADING NODE  NODES WITH A REPLICA\n\
-                     1      2 -> 3        2, 3, 4\n\
-                     2      3             1, 3, 4 -> 2, 3, 4\n\n\
+        let shown = "RAFT GROUP  LEADING NODE  NODES WITH A REPLICA\n\
+                     1           2 -> 3        2, 3, 4\n\
+                     2           3             1, 3, 4 -> 2, 3, 4\n\n\
                      1 leader and 1 replica would move; nothing was changed\n";
         let mut plan = Plan { now, next, loads: Loads::default() };
         assert_eq!(plan.text(true), shown);

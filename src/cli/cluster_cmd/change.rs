@@ -48,8 +48,8 @@ pub struct WaitArgs {
 
 #[derive(Debug, Args)]
 #[command(
-    about = "Add a node: it gets a copy of the catalog and its share of the groups",
-    long_about = "Add a node: it gets a copy of the catalog and its share of the groups.\n\n\
+    about = "Add a node: it gets a copy of the catalog and its share of the Raft groups",
+    long_about = "Add a node: it gets a copy of the catalog and its share of the Raft groups.\n\n\
                   Start it with an empty data directory and --join; it waits until it is added. It \
                   first gets all there is of its groups, without a vote; then it gets its votes, \
                   and those whose places it takes go. Groups that have fewer copies than they \
@@ -93,12 +93,12 @@ pub struct DrainArgs {
 
 #[derive(Debug, Args)]
 #[command(
-    about = "Have another of its nodes lead a group",
-    long_about = "Have another of its nodes lead a group, from now on.\n\n\
+    about = "Have another of its nodes lead a Raft group",
+    long_about = "Have another of its nodes lead a Raft group, from now on.\n\n\
                   Example:\n\n  hutong cluster transfer 5 2"
 )]
 pub struct TransferArgs {
-    /// The group's number
+    /// The Raft group's number
     #[arg(value_name = "GROUP")]
     group: u32,
     /// Its new leader
@@ -110,8 +110,8 @@ pub struct TransferArgs {
 
 #[derive(Debug, Args)]
 #[command(
-    about = "Give more groups to a cluster that has grown",
-    long_about = "Give more groups to a cluster that has grown.\n\n\
+    about = "Give more Raft groups to a cluster that has grown",
+    long_about = "Give more Raft groups to a cluster that has grown.\n\n\
                   A group is a journal and a leader: as many as nodes times shards, and one for \
                   the catalog, keep all of them busy. A cluster adds these by itself, unless that \
                   is turned off or its disks are too slow. New partitions go where there are \
@@ -124,7 +124,7 @@ pub struct AddGroupsArgs {
     #[arg(value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..),
           required_unless_present = "dry_run")]
     count: Option<u32>,
-    /// Change nothing, only say whether the cluster lacks groups, and why it doesn't add them
+    /// Change nothing, only say whether the cluster lacks Raft groups, and why it doesn't add them
     #[arg(long, conflicts_with_all = ["count", "replicas"])]
     dry_run: bool,
     /// Copies of each [default: 3, or one on each node if there are fewer]
@@ -149,9 +149,9 @@ impl Cluster<'_> {
         let Peer { node, host, port } = args.node.clone();
         let before = self.query_state().ok().filter(|_| args.wait.wait > 0);
         self.change(Change::Add { node, host, port })?;
-        print(&format!("node {node} added; it gets its groups\n"))?;
+        print(&format!("node {node} added; it gets its Raft groups\n"))?;
         let mut good_checks = 0;
-        self.wait(&args.wait, "it has its groups", |found| {
+        self.wait(&args.wait, "it has its Raft groups", |found| {
             let replicas = found.leaders().flat_map(|(_, led)| &led.replicas);
             let mut own = replicas.filter(|replica| replica.node == node.0 as i32).peekable();
             let has_all =
@@ -242,7 +242,7 @@ impl Cluster<'_> {
         let lost = self.query_state()?.leaderless();
         self.change(Change::Drain { node, drains: !args.undo })?;
         if args.undo {
-            return print(&format!("node {node} may lead groups again\n"));
+            return print(&format!("node {node} may lead Raft groups again\n"));
         }
         print(&format!("draining node {node}\n"))?;
         // A group without other replicas stays on the node.
@@ -258,8 +258,8 @@ impl Cluster<'_> {
         let group = RaftGroupId(args.group);
         let to = NodeId(args.node);
         self.change(Change::Transfer { group, to })?;
-        print(&format!("moving the leader of group {group} to node {to}\n"))?;
-        self.wait(&args.wait, &format!("node {to} leads group {group}"), |found| {
+        print(&format!("moving the leader of Raft group {group} to node {to}\n"))?;
+        self.wait(&args.wait, &format!("node {to} leads Raft group {group}"), |found| {
             found.led_by(to.0 as i32).any(|led| led == group.0 as i32)
         })
     }
@@ -270,7 +270,7 @@ impl Cluster<'_> {
         let before = self.query_state()?.groups.len();
         self.change(Change::AddGroups { count, copies: args.replicas })?;
         let count = count as usize;
-        print(&format!("{} more\n", plural(count, "group")))?;
+        print(&format!("{} more\n", plural(count, "Raft group")))?;
         self.wait(&args.wait, "each has a leader", |found| {
             found.groups.len() >= before + count
                 && found.groups[before..].iter().all(|group| group.led.is_some())

@@ -169,11 +169,13 @@ impl Found {
         let alone = self.leaders().filter(|(_, led)| !led.has_majority());
         let alone: Vec<i32> = alone.map(|(group, _)| group).collect();
         let of = self.groups.len();
-        let groups = plural(of, "group");
+        let groups = plural(of, "Raft group");
         if !leaderless.is_empty() {
             let advice = match missing.is_empty() {
                 true => "elections take a second, so look again".to_string(),
-                false => format!("{missing}, and a group needs more than half of its replicas"),
+                false => {
+                    format!("{missing}, and a Raft group needs more than half of its replicas")
+                }
             };
             let (count, list) = (leaderless.len(), list(&leaderless));
             return Err(format!("{count} of {groups} without a leader ({list}): {advice}"));
@@ -194,7 +196,11 @@ impl Found {
             return Err(format!("{count} of {groups} without a working leader ({list}): {why}"));
         }
         let problems = String::from_iter(problems.into_iter().map(|problem| problem + "; "));
-        let who = if of == 1 { "the group has".into() } else { format!("all {of} groups have") };
+        let who = if of == 1 {
+            "the Raft group has".into()
+        } else {
+            format!("all {of} Raft groups have")
+        };
         let missing = if missing.is_empty() { missing } else { format!("{missing}; ") };
         let full = self.full_disks();
         Ok(format!("{missing}{full}{problems}{who} a leader and a majority; {}", self.lag()))
@@ -255,7 +261,7 @@ impl Found {
         match known.iter().max_by_key(|replica| replica.lag) {
             Some(LaggingReplica { lag, node, group }) => {
                 let by = if *lag == 1 { "1 entry".to_string() } else { format!("{lag} entries") };
-                format!("{count} {verb}, the furthest by {by} (node {node} in group {group})")
+                format!("{count} {verb}, the furthest by {by} (node {node} in Raft group {group})")
             }
             None if unknown > 0 => format!("{count} {verb} by an unknown amount"),
             None => "no replica lags".to_string(),
@@ -324,7 +330,7 @@ mod tests {
     #[test]
     fn a_healthy_cluster_is_told_so() {
         let all = found(vec![group(0, FINE), group(1, FINE)], None);
-        let said = "all 2 groups have a leader and a majority; no replica lags";
+        let said = "all 2 Raft groups have a leader and a majority; no replica lags";
         assert_eq!(all.verdict(), Ok(said.to_string()));
         assert_eq!(all.led_by(1).collect::<Vec<_>>(), [0, 1]);
         assert_eq!(all.led_by(2).count(), 0);
@@ -335,13 +341,13 @@ mod tests {
         let lags = [(Some(10), true), (Some(9), true), (Some(4), false)];
         assert_eq!(
             found(vec![group(0, FINE), group(1, lags)], Some("gone")).verdict().unwrap(),
-            "node 3 is not reachable; all 2 groups have a leader and a majority; 2 replicas lag, \
-             the furthest by 6 entries (node 3 in group 1)"
+            "node 3 is not reachable; all 2 Raft groups have a leader and a majority; 2 replicas \
+             lag, the furthest by 6 entries (node 3 in Raft group 1)"
         );
         let silent = [(Some(10), true), (Some(10), true), (None, false)];
         assert_eq!(
             found(vec![group(0, silent)], None).verdict().unwrap(),
-            "the group has a leader and a majority; 1 replica lags by an unknown amount"
+            "the Raft group has a leader and a majority; 1 replica lags by an unknown amount"
         );
     }
 
@@ -370,7 +376,7 @@ mod tests {
         let said = all.verdict().unwrap();
         assert!(said.starts_with("the disk of node 2 is full, so records are refused"), "{said}");
         assert!(
-            said.ends_with("; the group has a leader and a majority; no replica lags"),
+            said.ends_with("; the Raft group has a leader and a majority; no replica lags"),
             "{said}"
         );
         assert!(!all.is_healthy());
@@ -397,10 +403,13 @@ mod tests {
     fn groups_without_a_leader_or_a_majority_are_named() {
         let groups = vec![Group { group: 0, led: None }, group(1, FINE)];
         let said = found(groups, Some("gone")).verdict().unwrap_err();
-        assert!(said.starts_with("1 of 2 groups without a leader (0): node 3 is not"), "{said}");
+        assert!(
+            said.starts_with("1 of 2 Raft groups without a leader (0): node 3 is not"),
+            "{said}"
+        );
         let alone = [(Some(10), true), (Some(10), false), (Some(10), false)];
         let said = found(vec![group(0, FINE), group(1, alone)], None).verdict().unwrap_err();
-        assert!(said.starts_with("1 of 2 groups without a majority (1)"), "{said}");
+        assert!(said.starts_with("1 of 2 Raft groups without a majority (1)"), "{said}");
         assert_eq!(list(&(0..10).collect::<Vec<_>>()), "0, 1, 2, 3, 4, 5, 6, 7 and 2 more");
     }
 

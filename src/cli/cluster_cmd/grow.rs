@@ -67,7 +67,7 @@ impl Cluster<'_> {
         }
         // The command waits until all nodes have their Raft groups, and not only those that it has
         // just added. An earlier run may have added a node that has never started.
-        self.wait(&args.wait, "all nodes have their groups", |found| {
+        self.wait(&args.wait, "all nodes have their Raft groups", |found| {
             let mut replicas = found.leaders().flat_map(|(_, led)| &led.replicas);
             let runs = |id: NodeId| {
                 found.nodes.iter().any(|node| node.id == id.0 as i32 && node.problem.is_none())

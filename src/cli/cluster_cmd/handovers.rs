@@ -40,7 +40,7 @@ pub(super) fn due(found: &Found) -> Vec<Handover> {
 
 /// A sentence that names the groups and their planned leaders, unless there are none.
 pub(super) fn sentence(handovers: &[Handover]) -> Option<String> {
-    let named = handovers.iter().map(|due| format!("group {} (node {})", due.group, due.to));
+    let named = handovers.iter().map(|due| format!("Raft group {} (node {})", due.group, due.to));
     let named = list(&Vec::from_iter(named));
     (!handovers.is_empty()).then(|| format!("not led by the planned node yet: {named}"))
 }
@@ -49,7 +49,7 @@ impl Cluster<'_> {
     /// Waits until each group is led by its planned node. The error names those that aren't.
     pub(super) fn wait_for_handovers(&self, args: &WaitArgs) -> anyhow::Result<()> {
         let mut left = None;
-        let outcome = self.wait(args, "each group has its planned leader", |found| {
+        let outcome = self.wait(args, "each Raft group has its planned leader", |found| {
             left = sentence(&due(found));
             found.layout.is_some() && left.is_none()
         });
@@ -71,7 +71,7 @@ impl Cluster<'_> {
                     let Some(left) = sentence(&possible) else { return };
                     format!("{left}; {CAUSES}")
                 }
-                Err(error) => format!("can't tell which nodes lead the groups: {error:#}"),
+                Err(error) => format!("can't tell which nodes lead the Raft groups: {error:#}"),
             };
             if Instant::now() >= until {
                 return complain(&problem);

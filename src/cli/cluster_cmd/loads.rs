@@ -30,7 +30,7 @@ impl Cluster<'_> {
         let leader = found.leaders().find(|(group, _)| *group == 0).map(|(_, led)| led.node);
         let node =
             found.nodes.iter().find(|node| Some(node.id) == leader && node.problem.is_none());
-        let node = node.context("group 0 has no leader that answers: try again")?;
+        let node = node.context("Raft group 0 has no leader that answers: try again")?;
         ask(&mut self.open(&node.address)?)
     }
 
@@ -72,7 +72,7 @@ impl Cluster<'_> {
         match self.wait_for_supply(is_done) {
             Ok((found, supply)) if found.groups.len() > known => print(&format!(
                 "the cluster has added {} for its {}\n",
-                plural(found.groups.len() - known, "group"),
+                plural(found.groups.len() - known, "Raft group"),
                 plural(supply.shards as usize, "shard")
             )),
             Ok(_) => Ok(()),

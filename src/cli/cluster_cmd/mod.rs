@@ -82,8 +82,9 @@ enum ClusterCommand {
 
 #[derive(Debug, Args)]
 #[command(
-    about = "Show which nodes are there, who leads each group, and which replicas lag",
-    long_about = "Show which nodes are there, who leads each group, and which replicas lag.\n\n\
+    about = "Show which nodes are there, who leads each Raft group, and which replicas lag",
+    long_about = "Show which nodes are there, who leads each Raft group, and which replicas \
+                  lag.\n\n\
                   A group is a journal that many partitions share, with replicas on several nodes. \
                   COMMITTED is the last entry that a majority of them has on disk. What a replica \
                   lacks are entries that aren't on its disk, as far as the leader knows.\n\n\
@@ -95,7 +96,7 @@ enum ClusterCommand {
                   hutong cluster status --json | jq '.groups[] | {group, leader, epoch}'"
 )]
 struct StatusArgs {
-    /// Print JSON: one object with nodes and groups
+    /// Print JSON: one object with nodes and Raft groups
     #[arg(long)]
     json: bool,
 }

@@ -59,7 +59,7 @@ pub fn query_state(
     }
     search.run(&nodes)?;
     if search.known.is_empty() {
-        bail!("its nodes tell of no groups: is it a cluster of Hutong?");
+        bail!("its nodes tell of no Raft groups: is it a cluster of Hutong?");
     }
     let directories = search.directories();
     let is_full = |directory: &DescribeLogDirsResult| {
@@ -180,7 +180,10 @@ impl Search {
             }
             if self.known.is_empty() && self.problems.len() == nodes.len() {
                 let (broker, why) = self.problems.iter().next().expect("a cluster has a node");
-                bail!("no node can be asked about its groups; node {}: {why}", node_of(*broker));
+                bail!(
+                    "no node can be asked about its Raft groups; node {}: {why}",
+                    node_of(*broker)
+                );
             }
             for leader in self.known.leaders_to_ask() {
                 if !self.problems.contains_key(&leader) {
@@ -217,7 +220,7 @@ impl Search {
         let connection = self.connections.entry(broker).or_insert(connection);
         let answer = connection.send(&quorum::request()).map_err(|why| reason(&why))?;
         if answer.error_code != 0 {
-            return Err(format!("it can't tell its groups: {}", explained(answer.error_code)));
+            return Err(format!("it can't tell its Raft groups: {}", explained(answer.error_code)));
         }
         // A machine that was reinstalled may run a cluster of its own at the same address, so the
         // broker's cluster is checked.

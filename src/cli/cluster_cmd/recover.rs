@@ -46,7 +46,7 @@ pub struct RecoverArgs {
 pub fn run(args: &RecoverArgs) -> anyhow::Result<()> {
     let recovery = Recovery::prepare(&args.dir)?;
     let alone = recovery.alone();
-    let losses = alone.losses.iter().map(|(group, loss)| format!("group {group}: {loss}"));
+    let losses = alone.losses.iter().map(|(group, loss)| format!("Raft group {group}: {loss}"));
     let losses: Vec<String> = losses.collect();
     let (done, owners) = match alone.gone.is_empty() {
         true => (confirm_losses(args, &recovery, &losses.join("; "))?, "the lost files"),
@@ -65,7 +65,7 @@ pub fn run(args: &RecoverArgs) -> anyhow::Result<()> {
         print(&format!(
             "{owners} alone had the end of the move of partition {number} of topic {topic}: it \
              keeps the records that were copied until then. Transactions that are open in these \
-             are aborted, with those that their producers have open in the same group\n"
+             are aborted, with those that their producers have open in the same Raft group\n"
         ))?;
     }
     if !alone.emptied_coordinators.is_empty() {
@@ -97,7 +97,7 @@ fn confirm_nodes(args: &RecoverArgs, recovery: &Recovery) -> anyhow::Result<Stri
          start it as before; never start {gone} again with the old data directories\n\
          'hutong cluster add' gives it others, with new numbers and empty data directories\n",
         plural(alone.topics, "topic"),
-        plural(alone.groups.len(), "group"),
+        plural(alone.groups.len(), "Raft group"),
     ))
 }
 

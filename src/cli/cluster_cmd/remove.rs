@@ -21,8 +21,8 @@ use hutong_protocol::model::text::printable;
 
 #[derive(Debug, Args)]
 #[command(
-    about = "Remove a node, running or dead: others take its groups first",
-    long_about = "Remove a node, running or dead: others take its groups first.\n\n\
+    about = "Remove a node, running or dead: others take its Raft groups first",
+    long_about = "Remove a node, running or dead: others take its Raft groups first.\n\n\
                   Where there are too few nodes to take them, groups have fewer copies from then \
                   on. Refused if they don't fit on the other disks, if a group would be left \
                   without a majority, or if what is in it is only on nodes that are down: start \
@@ -37,7 +37,7 @@ pub struct RemoveArgs {
     /// The node's number
     #[arg(value_name = "NODE")]
     node: u32,
-    /// End an unfinished removal: the node stays, with the groups that haven't moved yet
+    /// End an unfinished removal: the node stays, with the Raft groups that haven't moved yet
     #[arg(long, conflicts_with = "delete_topics")]
     cancel: bool,
     /// Give up the records of a dead node: delete the topics that can't go on without it, with all
@@ -66,10 +66,10 @@ impl Cluster<'_> {
             Err(error) if error.to_string().contains(BEING_REMOVED) => {}
             removed => removed?,
         }
-        print(&format!("decommissioning node {node}: other nodes take its groups\n"))?;
+        print(&format!("decommissioning node {node}: other nodes take its Raft groups\n"))?;
         if args.wait.wait == 0 {
             return print(&format!(
-                "when 'hutong cluster status' shows it with no group, 'hutong cluster remove \
+                "when 'hutong cluster status' shows it with no Raft group, 'hutong cluster remove \
                  {node}' again ends it\n"
             ));
         }
@@ -80,7 +80,8 @@ impl Cluster<'_> {
     fn cancel_removal(&self, node: NodeId, wait: &WaitArgs) -> anyhow::Result<()> {
         self.change(Change::CancelRemoval { node })?;
         print(&format!(
-            "node {node} stays; 'hutong cluster balance' gives it its share of the groups again\n"
+            "node {node} stays; 'hutong cluster balance' gives it its share of the Raft groups \
+             again\n"
         ))?;
         self.wait(wait, "it has the catalog", |found| {
             let catalog = found.groups.first().and_then(|group| group.led.as_ref());
@@ -145,10 +146,12 @@ impl Cluster<'_> {
         let is_checked = programs.all(|program| program.protocol >= REMOVALS_FROM);
         let left = found.replicas_on(node.0 as i32).count();
         if left > 0 && !(is_cancelled && is_checked) {
-            return Ok(Some(format!("it is still in {left} of the groups")));
+            return Ok(Some(format!("it is still in {left} of the Raft groups")));
         }
         if let Some(group) = found.leaderless().first().filter(|_| !is_checked) {
-            return Ok(Some(format!("group {group} has no leader, and may still need the node")));
+            return Ok(Some(format!(
+                "Raft group {group} has no leader, and may still need the node"
+            )));
         }
         let passes = |why: String| why.contains(STILL_NEEDED) || why.contains(OVERTAKEN);
         match self.change(Change::Forget { node }) {

@@ -172,7 +172,7 @@ fn preview(plan: &Moves, sizes: &BTreeMap<Partition, Size>, dry_run: bool) -> St
     }
     format!(
         "{}\n{} with {} {}\n",
-        table(0, &["TOPIC", "PARTITION", "GROUP", "SIZE", "BECAUSE"], rows),
+        table(0, &["TOPIC", "PARTITION", "RAFT GROUP", "SIZE", "BECAUSE"], rows),
         plural(plan.len(), "partition"),
         human_bytes(total),
         if dry_run { "would be copied; nothing was changed" } else { "will be copied" }

@@ -19,7 +19,7 @@ use hutong_protocol::model::release::FeatureLevel;
 /// The Raft group that holds the catalog. Its leader decides on the cluster's feature level.
 const CATALOG_GROUP: i32 = 0;
 const NO_LEADER: &str =
-    "group 0, which decides on the level, has no leader: see 'hutong cluster status'";
+    "Raft group 0, which decides on the level, has no leader: see 'hutong cluster status'";
 
 #[derive(Debug, Args)]
 #[command(
@@ -124,7 +124,7 @@ impl Cluster<'_> {
         let (_, leader) =
             found.leaders().find(|(group, _)| *group == CATALOG_GROUP).context(NO_LEADER)?;
         let node = found.nodes.iter().find(|node| node.id == leader.node);
-        let node = node.context("nobody knows where the leader of group 0 is")?;
+        let node = node.context("nobody knows where the leader of Raft group 0 is")?;
         // A leader of group 0 that doesn't know the level can't name the release that has it, so it
         // isn't asked.
         if node.program.as_ref().is_some_and(|program| program.level < to) {

@@ -20,7 +20,7 @@ pub fn text(found: &Found) -> String {
         "cluster {}: {}, {}{}\n\n",
         found.cluster_id,
         plural(found.nodes.len(), "node"),
-        plural(found.groups.len(), "group"),
+        plural(found.groups.len(), "Raft group"),
         found.level.map_or(String::new(), |level| format!(", level {level}"))
     );
     let has_racks = found.nodes.iter().any(|node| node.rack.is_some());
@@ -43,7 +43,7 @@ pub fn text(found: &Found) -> String {
     text += &table(0, &titles[..titles.len() - usize::from(!has_racks)], nodes);
     text.push('\n');
     let groups = found.groups.iter().map(group_row);
-    text += &table(0, &["GROUP", "LEADER", "EPOCH", "COMMITTED", "REPLICAS"], groups);
+    text += &table(0, &["RAFT GROUP", "LEADER", "EPOCH", "COMMITTED", "REPLICAS"], groups);
     let behind = found.nodes.iter().filter_map(|node| node_behind(found, node.id));
     let sentences = behind.chain(bucket::text(found)).chain(found.advice.iter().cloned());
     for sentence in sentences.chain(of_restore(found)).chain(found.next_level()) {

@@ -114,11 +114,13 @@ impl Pipe {
         }
         if !is_finished || self.is_closed() {
             bail!(
-                "the program that reads standard output has ended early, so group {group} keeps \
-                 the records that it hasn't read; to take only a few, use --count"
+                "the program that reads standard output has ended early, so consumer group {group} \
+                 keeps the records that it hasn't read; to take only a few, use --count"
             );
         }
-        complain(&format!("records are still in the pipe, so group {group} will get them again"));
+        complain(&format!(
+            "records are still in the pipe, so consumer group {group} will get them again"
+        ));
         Ok(())
     }
 }

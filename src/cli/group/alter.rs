@@ -12,8 +12,8 @@ use hutong_protocol::model::text::printable;
 #[derive(Debug, Args)]
 #[command(
     group = clap::ArgGroup::new("change").required(true).multiple(true),
-    about = "Change a group's settings",
-    long_about = "Change a group's settings.\n\n\
+    about = "Change the settings of a consumer group or share group",
+    long_about = "Change the settings of a consumer group or share group.\n\n\
                   Settings that are not named stay as they are. The group need not exist yet, and \
                   its settings stay when it is deleted.\n\n\
                   Examples:\n\n  \

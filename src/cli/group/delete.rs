@@ -13,8 +13,9 @@ use hutong_protocol::model::text::printable;
 
 #[derive(Debug, Args)]
 #[command(
-    about = "Delete groups with their offsets",
-    long_about = "Delete groups with their offsets. They must have no members.\n\n\
+    about = "Delete consumer groups or share groups with their offsets",
+    long_about = "Delete consumer groups or share groups with their offsets. They must have no \
+                  members.\n\n\
                   Examples:\n\n  \
                   hutong group delete billing\n  \
                   hutong group delete billing audit --if-exists"

@@ -23,7 +23,7 @@ use hutong_protocol::model::text::printable;
 
 #[derive(Debug, Args)]
 #[command(
-    about = "Show groups: members, assignments, offsets and lag",
+    about = "Show consumer groups or share groups: members, offsets and lag",
     long_about = "Show consumer groups: their members, what each was assigned, how far they have \
                   read, and how far behind they are.\n\n\
                   COMMITTED is the offset that the group reads next, LATEST the one after the last \

@@ -35,7 +35,7 @@ const READ_TIME: Duration = Duration::from_secs(10);
                   Jobs that run or have failed come first. The command also says whether the \
                   queue is paused, or can't write its letters. Records are only shown if you have \
                   the right READ on their topic, and settings with DESCRIBE_CONFIGS on the \
-                  group.\n\n\
+                  share group.\n\n\
                   Examples:\n\n  \
                   hutong group jobs workers\n  \
                   hutong group jobs workers --topic mails --partition 0 --from 1500 --json"
@@ -114,7 +114,7 @@ pub fn run(cluster: &mut Cluster, args: &JobsArgs) -> Result<()> {
     });
     ensure!(
         !queues.is_empty() || args.topic.is_none() && args.partition.is_none(),
-        "the group reads no such partition: 'hutong group describe' names its partitions"
+        "the share group reads no such partition: 'hutong group describe' names its partitions"
     );
     let topics = cluster.metadata(Some(&topic_names(queues.keys())))?.topics;
     let choice = Choice { group, from: args.from, count, until: Instant::now() + READ_TIME };

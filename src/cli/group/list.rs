@@ -17,8 +17,8 @@ use hutong_protocol::model::text::printable;
 
 #[derive(Debug, Args)]
 #[command(
-    about = "List the groups of all brokers, with their lag",
-    long_about = "List the groups of all brokers, with their states and their lag.\n\n\
+    about = "List all consumer groups and share groups, with their lag",
+    long_about = "List all consumer groups and share groups, with their states and their lag.\n\n\
                   LAG is the number of records that a group has yet to read, and BEHIND the age of \
                   the oldest of them. That age needs the right READ on the topics, and is left out \
                   where three seconds don't suffice to find it. A lag is 'up to' a number if a \
@@ -93,7 +93,7 @@ pub fn run(cluster: &mut Cluster, args: &ListArgs) -> anyhow::Result<()> {
         return print_json(&objects.collect());
     }
     if groups.is_empty() {
-        return print("there are no groups\n");
+        return print("there are no consumer groups or share groups\n");
     }
     let headings =
         ["GROUP", "STATE", "TYPE", "PROTOCOL", "COORDINATOR", "LAG", "BEHIND", "LETTERS"];

@@ -10,11 +10,10 @@ use std::path::Path;
 use csv::{Reader, ReaderBuilder, StringRecord};
 use kafka_protocol::messages::TopicName;
 
-use crate::cli::complain;
+use crate::cli::{complain, input_file};
 use hutong_client::cluster::topic;
 use hutong_client::command_line::UsageError;
-use hutong_node::config::text_file;
-use hutong_protocol::model::text::printable;
+use hutong_protocol::model::text::{decode, printable};
 
 /// The characters that may separate the fields of a line. Spreadsheets choose one by language,
 /// since some languages write numbers with commas.
@@ -61,8 +60,10 @@ struct Columns {
 /// # Errors
 /// A message with the file's name, and with the line's number if a line is wrong.
 pub fn from_file(path: &Path, group: &str) -> anyhow::Result<Vec<Line>> {
-    let text = text_file::read(path).map_err(UsageError)?;
-    let file = path.display();
+    let file = input_file::name(path);
+    let bytes = input_file::read(path, u64::MAX)
+        .map_err(|error| UsageError(format!("can't read {file}: {error}")))?;
+    let text = decode(&bytes).map_err(|why| UsageError(format!("{file}, {why}")))?;
     let mut skipped = Vec::new();
     let offsets = offsets_of(group, &text, &mut skipped);
     let offsets = offsets.map_err(|why| UsageError(format!("{file}{why}")))?;

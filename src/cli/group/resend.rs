@@ -62,7 +62,7 @@ pub fn run(cluster: &mut Cluster, args: &ResendArgs) -> Result<()> {
     };
     ensure!(
         args.only.is_none() || topics.len() < 2,
-        "group {group} has letters in {}: name one of these topics with --letters",
+        "share group {group} has letters in {}: name one of these topics with --letters",
         topics.join(", ")
     );
     let stop = Arc::default();
@@ -78,18 +78,21 @@ pub fn run(cluster: &mut Cluster, args: &ResendArgs) -> Result<()> {
     });
     let Outcome { passed_over, gone, .. } = resender.outcome;
     let sent = plural(resender.outcome.sent, "dead letter");
-    ended.with_context(|| format!("stopped with {sent} of group {group} sent back"))?;
+    ended.with_context(|| format!("stopped with {sent} of share group {group} sent back"))?;
     ensure!(
         gone == 0,
-        "{sent} of group {group} sent back, {passed_over} passed over, and {} gone",
+        "{sent} of share group {group} sent back, {passed_over} passed over, and {} gone",
         plural(gone, "job")
     );
-    ensure!(passed_over == 0, "{sent} of group {group} sent back, and {passed_over} passed over");
+    ensure!(
+        passed_over == 0,
+        "{sent} of share group {group} sent back, and {passed_over} passed over"
+    );
     ensure!(
         args.only.is_none() || resender.outcome.sent > 0,
-        "--only names no letter of group {group} that can be sent back"
+        "--only names no letter of share group {group} that can be sent back"
     );
-    print(&format!("{sent} of group {group} sent back\n"))
+    print(&format!("{sent} of share group {group} sent back\n"))
 }
 
 /// The topics that the cluster has made for a group's dead letters, and the one that it names.
@@ -98,8 +101,8 @@ fn letter_topics(cluster: &mut Cluster, id: &str) -> Result<Vec<String>> {
     let told = describe(cluster, &[Of::Group(id)])?.pop().and_then(|(_, told)| told.ok());
     let settings = told.with_context(|| {
         format!(
-            "can't read the settings of group {group}: get DESCRIBE_CONFIGS on the group, or name \
-             the topic of its letters with --letters"
+            "can't read the settings of share group {group}: get DESCRIBE_CONFIGS on the group, or \
+             name the topic of its letters with --letters"
         )
     })?;
     let named = value_of(&settings, "errors.deadletterqueue.topic.name");
@@ -107,13 +110,13 @@ fn letter_topics(cluster: &mut Cluster, id: &str) -> Result<Vec<String>> {
     let made = value_of(&settings, TOPICS);
     ensure!(
         named.or(made).is_some(),
-        "group {group} has no topic for dead letters: name one with --letters"
+        "share group {group} has no topic for dead letters: name one with --letters"
     );
     let made = made.unwrap_or_default().split(',').filter(|name| !name.is_empty());
     let topics = Vec::from_iter(made.filter(|name| Some(*name) != named).chain(named));
     ensure!(
         !topics.contains(&AND_MORE),
-        "group {group} has too many topics for dead letters: name each with --letters"
+        "share group {group} has too many topics for dead letters: name each with --letters"
     );
     if topics.is_empty() {
         check_none_dead(cluster, id)?;
@@ -132,8 +135,8 @@ fn check_none_dead(cluster: &mut Cluster, id: &str) -> Result<()> {
     let dead: i64 = states.map(|state| state.dead).sum();
     ensure!(
         dead == 0,
-        "group {group} has given up {}, but has no topic with their letters any more: if they \
-         are in another one, name it with --letters",
+        "share group {group} has given up {}, but has no topic with their letters any more: if \
+         they are in another one, name it with --letters",
         plural(dead as usize, "job")
     );
     Ok(())

@@ -22,12 +22,12 @@ use hutong_protocol::model::text::printable;
 
 #[derive(Debug, Args)]
 #[command(
-    about = "Set the offsets of a group without members, or show what would be set",
-    long_about = "Set the offsets of a group without members. Without --execute nothing is \
-                  changed: what would be is shown. A group that doesn't exist is created, with a \
-                  warning.\n\n\
-                  Offsets before the first record or after the last are moved to there. A \
-                  share group forgets its retries, and gets all records from the offset on.\n\n\
+    about = "Set the offsets of a consumer group or share group without members",
+    long_about = "Set the offsets of a consumer group or share group without members. Without \
+                  --execute nothing is changed: what would be is shown. A group that doesn't exist \
+                  is created, with a warning.\n\n\
+                  Offsets before the first record or after the last are moved to there. A share \
+                  group forgets its retries, and gets all records from the offset on.\n\n\
                   Examples:\n\n  \
                   hutong group reset-offsets billing --all-topics --to-earliest\n  \
                   hutong group reset-offsets billing --all-topics --to-time 2026-11-22T08:30Z\n  \
@@ -81,7 +81,7 @@ struct To {
     shift_by: Option<i64>,
     /// To the offsets in a file with lines of TOPIC,PARTITION,OFFSET, or with GROUP in front: also
     /// what 'kafka-consumer-groups.sh --reset-offsets --export' prints. Below a heading with these
-    /// names, the columns may be in any order, and others are ignored
+    /// names, the columns may be in any order, and others are ignored. - is standard input
     #[arg(long, value_name = "FILE", conflicts_with_all = ["topic", "all_topics"])]
     from_file: Option<PathBuf>,
 }

@@ -50,7 +50,7 @@ pub fn check_kept<'a>(
     if !all.any(Compared::is_kept) {
         let (address, node) = (remote.address(), remote.hello().node);
         bail!(
-            "{address} is node {node} and has a replica of none of these groups: compare with \
+            "{address} is node {node} and has a replica of none of these Raft groups: compare with \
              another node"
         );
     }
@@ -217,7 +217,7 @@ impl Compared {
         };
         let told = match &self.agreement {
             Agreement::Equal => same,
-            Agreement::NotKept => "has no replica of this group".to_owned(),
+            Agreement::NotKept => "has no replica of this Raft group".to_owned(),
             Agreement::DamagedThere => {
                 format!("BAD: it has no whole entry behind position {equal_to}; {same}")
             }

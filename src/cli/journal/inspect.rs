@@ -24,10 +24,10 @@ use hutong_protocol::model::text::printable;
 #[derive(Debug, Args)]
 #[command(
     about = "Show what lies in the journals of a stopped node",
-    long_about = "Show what lies in the journals of a stopped node: of each group its segments, \
-                  dense files, positions, checkpoint, vote and partitions, and why its segments \
-                  are still there. Changes nothing. Exits with 1 if a journal can't be read to \
-                  its end, a dense file's directory is damaged, or settled offsets are \
+    long_about = "Show what lies in the journals of a stopped node: of each Raft group its \
+                  segments, dense files, positions, checkpoint, vote and partitions, and why its \
+                  segments are still there. Changes nothing. Exits with 1 if a journal can't be \
+                  read to its end, a dense file's directory is damaged, or settled offsets are \
                   missing.\n\n\
                   A segment is freed when nobody needs anything in it or before it. NEEDED tells \
                   how much of a segment may still be consumed, and of which topics; PINS tells how \
@@ -44,7 +44,7 @@ pub struct InspectArgs {
     /// The data directory
     #[arg(value_name = "DIR")]
     directory: PathBuf,
-    /// Only this group
+    /// Only this Raft group
     #[arg(long, value_name = "N")]
     group: Option<u32>,
     /// Show single entries, too
@@ -53,13 +53,13 @@ pub struct InspectArgs {
     /// The position to show entries from
     #[arg(long, value_name = "POSITION", default_value_t = 0, requires = "entries")]
     from: u64,
-    /// How many entries to show of each group
+    /// How many entries to show of each Raft group
     #[arg(long, value_name = "N", default_value_t = 100, requires = "entries")]
     limit: usize,
     /// Read the dense file with this number, and show its blocks
     #[arg(long, value_name = "FILE", requires = "group")]
     blocks: Option<u32>,
-    /// Print JSON: one object, with an array of groups
+    /// Print JSON: one object, with an array of Raft groups
     #[arg(long)]
     json: bool,
 }
@@ -70,13 +70,13 @@ pub fn run(args: &InspectArgs) -> anyhow::Result<()> {
     let facts = stopped.dir.facts();
     if let Some(group) = args.group.filter(|group| *group >= facts.groups) {
         let last = facts.groups - 1;
-        bail!(UsageError(format!("there is no group {group}: the groups are 0 to {last}")));
+        bail!(UsageError(format!("there is no Raft group {group}: the groups are 0 to {last}")));
     }
     let groups = stopped.dir.groups_here()?;
     if let Some(group) = args.group.filter(|group| !groups.contains(&RaftGroupId(*group))) {
         let here: Vec<String> = groups.iter().map(|group| group.to_string()).collect();
         bail!(UsageError(format!(
-            "group {group} has its replicas on other nodes: the groups of this one are {}",
+            "Raft group {group} has its replicas on other nodes: the groups of this one are {}",
             here.join(", ")
         )));
     }
@@ -84,7 +84,8 @@ pub fn run(args: &InspectArgs) -> anyhow::Result<()> {
     let asked = |state: &&GroupState| args.group.is_none_or(|group| state.files.group.0 == group);
     let mut dense = states.iter().filter(asked).flat_map(|state| &state.files.dense);
     if let Some(file) = args.blocks.filter(|file| !dense.any(|(id, _)| id.0 == *file)) {
-        let message = format!("the group has no dense file {file}: omit --blocks to list them");
+        let message =
+            format!("the Raft group has no dense file {file}: omit --blocks to list them");
         return Err(UsageError(message).into());
     }
     let groups: Vec<Value> = states
@@ -161,9 +162,9 @@ fn problem(group: RaftGroupId, state: &GroupState) -> Option<BadPlace> {
     let checkpoint = state.checkpoint.iter().find_map(|facts| facts.as_ref().err());
     let why = match (&state.recovered, &state.vote, checkpoint) {
         (Err(why), ..) => why.clone(),
-        (_, Err(why), _) => format!("group {group}: {why}"),
-        (.., Some(why)) => format!("group {group}: the checkpoint is damaged: {why}"),
-        _ => format!("group {group}: {}", state.loss?),
+        (_, Err(why), _) => format!("Raft group {group}: {why}"),
+        (.., Some(why)) => format!("Raft group {group}: the checkpoint is damaged: {why}"),
+        _ => format!("Raft group {group}: {}", state.loss?),
     };
     Some(BadPlace::of_group(group, why))
 }

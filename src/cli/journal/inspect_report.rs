@@ -14,7 +14,7 @@ pub fn to_text(report: &Value) -> String {
         words(&report["directory"]),
         report["node_id"],
         words(&report["cluster_id"]),
-        plural(report["group_count"].as_u64().unwrap_or(0) as usize, "group"),
+        plural(report["group_count"].as_u64().unwrap_or(0) as usize, "Raft group"),
         bytes(&report["segment_bytes"])
     );
     let groups = list(&report["groups"]).iter().map(group_to_text);
@@ -22,7 +22,7 @@ pub fn to_text(report: &Value) -> String {
 }
 
 fn group_to_text(group: &Value) -> String {
-    let mut text = format!("group {}\n", group["group"]);
+    let mut text = format!("Raft group {}\n", group["group"]);
     let mut line = |label: &str, said: String| text += &format!("  {label:<12}{said}\n");
     if !group["bad"].is_null() {
         line("BAD", words(&group["bad"]["problem"]));

@@ -82,7 +82,7 @@ impl Walked {
                  the others, if they have it: look again\n"
             )
         });
-        format!("group {}:\n{bad}{}", self.group, self.compared.to_text())
+        format!("Raft group {}:\n{bad}{}", self.group, self.compared.to_text())
     }
 
     fn to_json(&self) -> Value {

@@ -67,8 +67,8 @@ impl<'a> Settled<'a> {
         if let Some((key, offsets)) = self.missing().next() {
             let (first, last) = (offsets.start, offsets.end.0 - 1);
             let problem = format!(
-                "group {group}: no dense file has offsets {first} to {last} of {}. A node with \
-                 others fetches them when it runs; else restore the file from a copy",
+                "Raft group {group}: no dense file has offsets {first} to {last} of {}. A node \
+                 with others fetches them when it runs; else restore the file from a copy",
                 full_name(self.catalog, key)
             );
             return Some(BadPlace::of_group(group, problem));

@@ -104,7 +104,7 @@ impl Stopped {
         let files = self.dir.group_files(group)?;
         let segment_bytes = self.dir.facts().segment_bytes;
         let replayed = match is_senseless {
-            true => Err(format!("group {group}: its journal can't be applied")),
+            true => Err(format!("Raft group {group}: its journal can't be applied")),
             false => replay_group(self.node(), segment_bytes, &files, &mut self.source()),
         };
         let loss = replayed.as_ref().ok().and_then(|found| loss_of(&files, found));

@@ -29,7 +29,7 @@ fn record_to_json(record: &Record, catalog: &Catalog) -> Value {
         Record::Added { id, parts } => {
             let names = parts.iter().map(|part| match part {
                 Part::Partition(key) => full_name(catalog, catalog.present_key(*key)),
-                Part::Offsets(group) => format!("offsets in group {group}"),
+                Part::Offsets(group) => format!("offsets in Raft group {group}"),
             });
             json!({ "transactional_id": **id, "record": "adds", "parts": names.collect::<Value>() })
         }

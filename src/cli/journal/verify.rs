@@ -45,7 +45,7 @@ use hutong_protocol::model::position::{LogIndex, Position, Term};
                   Of each dense file it checks all blocks, both directories and both footers, and \
                   it names the offsets that have left the journal and that no intact block has. \
                   Changes nothing. Exits with 1 if anything is bad, and names the first bad place \
-                  of each group.\n\n\
+                  of each Raft group.\n\n\
                   A torn tail, as a crash leaves it, is told and is not bad: the next start cuts \
                   it. Damage in the last entries is bad.\n\n\
                   With --against, each entry's checksum is also compared with that of another \
@@ -70,7 +70,7 @@ pub struct VerifyArgs {
     /// Instead of a data directory: compare this node, which runs
     #[arg(long, value_name = "HOST:PORT", conflicts_with = "directory", requires = "against")]
     node: Option<String>,
-    /// Print JSON: one object, with an array of groups
+    /// Print JSON: one object, with an array of Raft groups
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -126,7 +126,7 @@ fn verify(args: &VerifyArgs) -> anyhow::Result<()> {
         checked.settled = Blocks::read(&mut settled, None, source);
         let group = checked.group;
         let loss =
-            state.loss.map(|loss| BadPlace::of_group(group, format!("group {group}: {loss}")));
+            state.loss.map(|loss| BadPlace::of_group(group, format!("Raft group {group}: {loss}")));
         checked.bad = checked.bad.take().or(loss).or(checked.settled.bad.take());
     }
     if let Some(remote) = &remote {
@@ -174,7 +174,10 @@ fn check_group(
     let segment_bytes = stopped.dir.facts().segment_bytes;
     let mut checked = Checked::new(files.group, segment_bytes);
     if let Err(why) = VoteFile::decode(&files.vote) {
-        checked.found_bad(BadPlace::of_group(files.group, format!("group {}: {why}", files.group)));
+        checked.found_bad(BadPlace::of_group(
+            files.group,
+            format!("Raft group {}: {why}", files.group),
+        ));
     }
     let checkpoint = checked.checkpoint(files);
     let mut reached = false;
@@ -212,7 +215,10 @@ fn check_group(
 }
 
 fn bad_checkpoint(group: RaftGroupId, what: &str) -> BadPlace {
-    BadPlace::of_group(group, format!("group {group}: the checkpoint is not the journal's: {what}"))
+    BadPlace::of_group(
+        group,
+        format!("Raft group {group}: the checkpoint is not the journal's: {what}"),
+    )
 }
 
 impl Checked {
@@ -260,7 +266,7 @@ impl Checked {
             let checked = match run.kind {
                 RunKind::Records => self.records(&run, entry.data(data)),
                 RunKind::Command if self.group != CATALOG_GROUP => {
-                    Err("a command, which only group 0 has".to_owned())
+                    Err("a command, which only Raft group 0 has".to_owned())
                 }
                 RunKind::Command => Command::decode(entry.data(data))
                     .map(drop)
@@ -354,7 +360,8 @@ impl Checked {
 
     fn to_text(&self) -> String {
         let mut text = format!(
-            "group {}: entries {}, {}, record batches {}, records {}, up to index {} of term {}\n",
+            "Raft group {}: entries {}, {}, record batches {}, records {}, up to index {} of term \
+             {}\n",
             self.group,
             human_count(self.entries),
             human_bytes(self.bytes),

@@ -26,7 +26,7 @@ pub struct BadPlace {
 impl BadPlace {
     /// A problem with an entry.
     pub fn at(group: RaftGroupId, segment: SegmentId, position: Position, what: &str) -> BadPlace {
-        let problem = format!("group {group}, segment {segment}, position {position}: {what}");
+        let problem = format!("Raft group {group}, segment {segment}, position {position}: {what}");
         BadPlace {
             group,
             segment: Some(segment),
@@ -43,7 +43,7 @@ impl BadPlace {
 
     /// A problem with a dense file.
     pub fn in_dense(group: RaftGroupId, file: DenseId, what: &str) -> BadPlace {
-        let problem = format!("group {group}, dense file {file}: {what}");
+        let problem = format!("Raft group {group}, dense file {file}: {what}");
         BadPlace { dense_file: Some(file), ..BadPlace::of_group(group, problem) }
     }
 

@@ -108,7 +108,7 @@ pub fn run(pair: &mut Pair, args: &CheckArgs) -> Result<()> {
             [printable(&row.topic.name), row.topic.partitions.to_string(), records, size]
         });
         let bytes = bytes.map_or("unknown size".into(), human_bytes);
-        let counts = [(groups, "group"), (acls, "ACL"), (quotas, "quota")];
+        let counts = [(groups, "consumer group"), (acls, "ACL"), (quotas, "quota")];
         let counts = counts.map(|(count, noun)| plural(count, noun)).join(", ");
         let notes = String::from_iter(notes.iter().map(|note| printable(note) + "\n"));
         table(0, &["TOPIC", "PARTITIONS", "RECORDS", "SIZE"], cells)
@@ -162,7 +162,8 @@ fn sizes(source: &mut Cluster, chosen: &[Topic]) -> Result<BTreeMap<String, u64>
 }
 
 fn of_groups(pair: &mut Pair, topics: &[Topic]) -> Result<Copied> {
-    let mut all = groups::read(&mut pair.source, &|_| true).context("groups are left behind")?;
+    let mut all =
+        groups::read(&mut pair.source, &|_| true).context("consumer groups are left behind")?;
     let hidden = groups::hidden(&all);
     let names = BTreeSet::from_iter(topics.iter().map(|topic| &topic.name));
     all.retain(|_, group| group.topics.iter().any(|topic| names.contains(topic)));

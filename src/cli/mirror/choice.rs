@@ -33,10 +33,10 @@ pub struct Choice {
 pub struct Scope {
     #[command(flatten)]
     pub choice: Choice,
-    /// Leave out the offsets and settings of groups
+    /// Leave out the offsets and settings of consumer groups and share groups
     #[arg(long)]
     pub no_groups: bool,
-    /// Leave out the groups with these ids or patterns
+    /// Leave out the consumer groups and share groups with these ids or patterns
     #[arg(long, value_name = "GROUP,...", value_parser = names_or_patterns)]
     exclude_groups: Vec<RegexSet>,
     /// Leave out ACLs, and also copy closed topics into a cluster whose ACLs are off

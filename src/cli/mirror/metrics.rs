@@ -98,7 +98,12 @@ impl Metrics {
             family(name, "gauge", help, samples.collect());
         }
         let ages = Vec::from_iter(figures.groups_at_ms.map(|at| (String::new(), age(at))));
-        family("groups_lag_seconds", "gauge", "The age of the copied offsets of groups.", ages);
+        family(
+            "groups_lag_seconds",
+            "gauge",
+            "The age of the copied offsets of consumer groups.",
+            ages,
+        );
         let bytes = vec![(String::new(), figures.written_bytes as f64)];
         family("written_bytes_total", "counter", "Bytes that the target has taken.", bytes);
         text

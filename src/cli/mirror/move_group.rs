@@ -16,10 +16,10 @@ use hutong_protocol::model::text::printable;
 
 #[derive(Debug, Args)]
 #[command(
-    about = "Wait until the consumers of a group can go on at the target",
-    long_about = "Wait until a group has no members at the source, and its records are copied. \
-                  Then copy its last offsets. Run it after its consumers have stopped, and before \
-                  they start at the target.\n\n\
+    about = "Wait until a consumer group or share group can go on at the target",
+    long_about = "Wait until a consumer group or share group has no members at the source, and its \
+                  records are copied. Then copy its last offsets. Run it after its consumers have \
+                  stopped, and before they start at the target.\n\n\
                   Example:\n\n  \
                   hutong mirror move-group --from kafka:9092 billing"
 )]
@@ -38,9 +38,9 @@ pub fn run(pair: &mut Pair, args: &MoveGroupArgs) -> Result<()> {
     let (all, ends, found) = args.wait.until(|| {
         let (sides, mut found) = (Sides::read(pair, &is_named)?, Differences::default());
         for id in &args.groups {
-            let missing = || Hopeless(format!("the source has no group {id}"));
+            let missing = || Hopeless(format!("the source has no consumer group {id}"));
             let group = sides.source.get(id).with_context(missing)?;
-            ensure!(!group.has_members, "group {id} has members at the source: stop them");
+            ensure!(!group.has_members, "consumer group {id} has members at the source: stop them");
         }
         let ends = reached_ends(pair, &sides.source)?;
         places::compare(pair, &sides, &ends, &mut found)?;
@@ -53,11 +53,16 @@ pub fn run(pair: &mut Pair, args: &MoveGroupArgs) -> Result<()> {
         let (copied, left): (Vec<_>, Vec<_>) =
             group.places.iter().partition(|(key, _)| ends.contains_key(key));
         for topic in BTreeSet::from_iter(left.iter().map(|((topic, _), _)| topic.as_str())) {
-            complain(&format!("group {id} also reads topic {topic}, which isn't mirrored"));
+            complain(&format!(
+                "consumer group {id} also reads topic {topic}, which isn't mirrored"
+            ));
         }
-        ensure!(!copied.is_empty(), "group {id} has no offset in a mirrored topic");
+        ensure!(!copied.is_empty(), "consumer group {id} has no offset in a mirrored topic");
         let partitions = plural(copied.len(), "partition");
-        print(&format!("group {} can go on at the target, in {partitions}\n", printable(id)))?;
+        print(&format!(
+            "consumer group {} can go on at the target, in {partitions}\n",
+            printable(id)
+        ))?;
     }
     Ok(())
 }

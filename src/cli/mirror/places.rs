@@ -18,8 +18,8 @@ use hutong_client::mirror::relation::Relation;
 use hutong_client::mirror::survey::{Ends, Pair};
 use hutong_client::queue::describe::SHARE;
 
-const CHOOSE: &str = "delete the group at the target to follow the source, or keep the target's \
-                      place with 'promote --exclude-groups'";
+const CHOOSE: &str = "delete the consumer group at the target to follow the source, or keep the \
+                      target's place with 'promote --exclude-groups'";
 
 /// The start and end offsets, in both clusters, of each partition that is compared.
 pub type AllEnds = BTreeMap<Key, Ends>;
@@ -63,7 +63,11 @@ pub fn compare(
                 let mut unsettled = group.iter().flat_map(|group| &group.unsettled);
                 if let Some((topic, _)) = unsettled.find(|key| ends.contains_key(key)) {
                     let why = "is in an open transaction, or waits for a leader";
-                    found.add(Waits, Some(topic), format!("at the {side}, group {id} {why}"));
+                    found.add(
+                        Waits,
+                        Some(topic),
+                        format!("at the {side}, consumer group {id} {why}"),
+                    );
                 }
             }
         }
@@ -125,8 +129,8 @@ fn add_unread_losses(
         let topic = own[0].topic.as_str();
         if let Some(records) = unread_before(&|key| ends[key].start) {
             let text = format!(
-                "group {id} would skip {records} of topic {topic} that only the copy has deleted: \
-                 delete the copy to have it copied anew, or use 'promote --exclude-groups'"
+                "consumer group {id} would skip {records} of topic {topic} that only the copy has \
+                 deleted: delete the copy to have it copied anew, or use 'promote --exclude-groups'"
             );
             found.add(Blocks, Some(topic), text);
         } else if let Some(records) = unread_before(&|key| kept.get(key).copied().unwrap_or(0)) {
@@ -138,8 +142,8 @@ fn add_unread_losses(
                 false => (Note, "a longer retention keeps them"),
             };
             let text = format!(
-                "group {id} hasn't read about {records} that the retention of topic {topic} may \
-                 delete after the promotion: {cure}"
+                "consumer group {id} hasn't read about {records} that the retention of topic \
+                 {topic} may delete after the promotion: {cure}"
             );
             found.add(effect, Some(topic), text);
         }
@@ -180,8 +184,8 @@ fn in_topic(id: &str, all: &[Compared], found: &mut Differences) {
     let source = at(worst.source.as_ref().map(|position| position.start));
     let target = at(worst.target);
     let text = format!(
-        "in partition {number} of topic {topic}, group {id} has {source} at the source and \
-         {target} at the target, and {why}"
+        "in partition {number} of topic {topic}, consumer group {id} has {source} at the source \
+         and {target} at the target, and {why}"
     );
     found.add(effect, Some(topic), text);
 }
@@ -192,10 +196,10 @@ pub fn copy(pair: &mut Pair, sides: &Sides, ends: &AllEnds, found: &mut Differen
     let bounds = bounds(ends);
     let mut notes = groups::copy_settings(pair, sides, &bounds, Wins::Source)?;
     for (id, is_whole) in sides.copy(&mut pair.target, &bounds, true)? {
-        ensure!(is_whole?, "group {id} still changes at the target");
+        ensure!(is_whole?, "consumer group {id} still changes at the target");
         if sides.source[id].has_members {
             let why = "their later commits aren't copied";
-            notes.push(format!("group {id} still has members at the source: {why}"));
+            notes.push(format!("consumer group {id} still has members at the source: {why}"));
         }
     }
     for note in notes {

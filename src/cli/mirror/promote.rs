@@ -31,7 +31,7 @@ use hutong_protocol::model::schemas::{KEY_CHECK, REGISTRY_MARK, SCHEMAS_TOPIC, V
 const MAY_BE_LOST: &str = "\
 The source's records from these ends on are lost, and new records will get their offsets.
 A transaction may be here in some of its partitions only.
-Groups go on at the offsets that were copied last, so they may read records again.
+Consumer groups go on at the offsets that were copied last, so they may read records again.
 ";
 
 #[derive(Debug, Args)]
@@ -39,9 +39,10 @@ Groups go on at the offsets that were copied last, so they may read records agai
     about = "End the copy of topics, and open them to producers",
     long_about = "End the copy of topics, and open them to producers. It first waits until the \
                   source's ends stand still and the copies have reached them. It compares the \
-                  topics, their groups and the ACLs of both sides, and copies what is missing or \
-                  fails with its name. Stop the source's producers before, and start them \
-                  anew at the target afterwards. A promoted topic can't become a copy again.\n\n\
+                  topics, their consumer groups and the ACLs of both sides, and copies what is \
+                  missing or fails with its name. Stop the source's producers before, and start \
+                  them anew at the target afterwards. A promoted topic can't become a copy \
+                  again.\n\n\
                   Examples:\n\n  \
                   hutong mirror promote --from kafka:9092 orders payments\n  \
                   hutong mirror promote --from kafka:9092 --all --exclude 'test-.*'\n  \

@@ -28,8 +28,8 @@ const TICK: Duration = Duration::from_millis(200);
 #[command(
     about = "Copy topics, and go on until they are promoted",
     long_about = "Copy topics with their offsets and settings, also those that appear later, and \
-                  the offsets of groups, ACLs and quotas. Consumers can read a copy at once. \
-                  Producers can't write to it until it is promoted.\n\n\
+                  the offsets of consumer groups, ACLs and quotas. Consumers can read a copy at \
+                  once. Producers can't write to it until it is promoted.\n\n\
                   It refuses to copy from a cluster with ACLs into one whose ACLs are off. It \
                   removes the ACLs that it has copied, once the source lacks them.\n\n\
                   It keeps no state, and may be killed at any time. It waits out the faults of \

@@ -11,6 +11,7 @@ use super::ProduceArgs;
 use super::encode::Encoding;
 use super::split::{Cut, Pieces};
 use crate::cli::complain;
+use crate::cli::input_file::{is_stdin, name};
 use crate::cli::limits::{CONSOLE_JSON_BYTES_MAX, CONSOLE_RECORD_BYTES_MAX};
 use crate::cli::output::human_bytes;
 use crate::cli::progress::{Progress, part_of};
@@ -36,15 +37,6 @@ impl Origin {
         let unit = if args.delimiter.is_some() { "record" } else { "line" };
         if args.whole { file } else { format!("{unit} {} of {file}", self.line) }
     }
-}
-
-/// Whether this name of a file stands for standard input.
-pub fn is_stdin(file: &Path) -> bool {
-    file.as_os_str() == "-"
-}
-
-fn name(file: &Path) -> String {
-    if is_stdin(file) { "standard input".into() } else { file.display().to_string() }
 }
 
 /// Checks that all input files exist, so that a mistyped name is found before any record is sent.

@@ -28,6 +28,7 @@ use anyhow::{Context, Result};
 use clap::{Args, ValueEnum};
 
 use super::escapes::Separator;
+use super::input_file::is_stdin;
 use super::output::plural;
 use super::retry::RetryArgs;
 use super::{complain, nearest};
@@ -148,7 +149,7 @@ pub fn run(args: ProduceArgs) -> Result<()> {
     let mut sender =
         Sender::new(&mut cluster, options, retry_timeout, printer).with_context(failed)?;
     for_queues::check_delay(&args, sender.cluster).with_context(failed)?;
-    if std::io::stdin().is_terminal() && args.files.iter().any(|file| input::is_stdin(file)) {
+    if std::io::stdin().is_terminal() && args.files.iter().any(|file| is_stdin(file)) {
         complain(&format!("type the records for topic {topic}; Ctrl-D ends"));
     }
     let queue = Arc::new(Queue::default());

@@ -9,9 +9,10 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use ureq::http::Method;
 
-use super::file::{self, FileArgs};
+use super::file::FileArgs;
 use super::names::{self, Named, is_no_subject};
 use crate::cli::FoundBad;
+use crate::cli::input_file;
 use crate::cli::output::{StdoutClosed, print_as};
 use crate::cli::registry::Remote;
 use crate::schemas::{Failure, in_path};
@@ -51,7 +52,8 @@ struct Verdict {
 
 /// Prints the verdict with its reasons, and fails unless the schema is compatible.
 pub fn run(remote: &Remote, args: &CheckArgs) -> Result<()> {
-    let (registry, subject, name) = (remote.registry(), &args.subject, file::name(&args.file));
+    let (registry, subject, name) =
+        (remote.registry(), &args.subject, input_file::name(&args.file));
     let document = args.described.read(registry, subject, &args.file)?;
     let named = Named { subject: subject.clone(), which: None };
     // A registry calls any schema compatible with a missing subject, so a misspelt one would pass.

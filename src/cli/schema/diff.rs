@@ -5,10 +5,11 @@ use std::path::PathBuf;
 use anyhow::{Context, Result};
 use clap::Args;
 
-use super::file::{self, FileArgs};
+use super::file::FileArgs;
 use super::names::{self, Named};
 use super::show::{print_text, references};
 use crate::cli::FoundBad;
+use crate::cli::input_file;
 use crate::cli::output::StdoutClosed;
 use crate::schemas::{Document, Registry, Version, Which, diff};
 use hutong_protocol::model::text::printable;
@@ -81,7 +82,7 @@ pub fn run(registry: Registry<'_>, args: &DiffArgs) -> Result<()> {
     let (old, new) = match &args.file {
         Some(path) => {
             let document = args.described.read(registry, &args.subject, path)?;
-            (args.old, Side::new(registry, file::name(path), &document)?)
+            (args.old, Side::new(registry, input_file::name(path), &document)?)
         }
         None => {
             let new = named(args.new).fetch(registry)?;

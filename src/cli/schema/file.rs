@@ -1,7 +1,5 @@
 //! Reads a schema from a file, and finds its format and its references.
 
-use std::fs::File;
-use std::io::Read;
 use std::path::Path;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -9,6 +7,7 @@ use clap::{Args, ValueEnum};
 use serde_json::Value;
 
 use super::names::{Named, is_no_subject};
+use crate::cli::input_file::{self, name};
 use crate::cli::output::human_bytes;
 use crate::schemas::{Document, Reference, Registry, Which};
 use hutong_client::command_line::UsageError;
@@ -47,11 +46,6 @@ fn reference(text: &str) -> Result<(String, Named), &'static str> {
     Ok((name.to_owned(), named.parse()?))
 }
 
-/// What messages call a file.
-pub fn name(path: &Path) -> String {
-    if path.as_os_str() == "-" { "standard input".into() } else { path.display().to_string() }
-}
-
 impl FileArgs {
     /// The schema in a file that is meant for this subject. The file `-` is standard input.
     pub fn read(&self, registry: Registry<'_>, subject: &str, path: &Path) -> Result<Document> {
@@ -75,14 +69,9 @@ impl FileArgs {
 }
 
 fn text_of(path: &Path) -> Result<String> {
-    let (name, mut bytes) = (name(path), Vec::new());
-    let mut read =
-        |input: &mut dyn Read| input.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes);
-    match path.as_os_str() == "-" {
-        true => read(&mut std::io::stdin()),
-        false => File::open(path).and_then(|mut file| read(&mut file)),
-    }
-    .with_context(|| format!("can't read {name}"))?;
+    let name = name(path);
+    let bytes = input_file::read(path, FILE_BYTES_MAX as u64 + 1)
+        .with_context(|| format!("can't read {name}"))?;
     let most = human_bytes(SCHEMA_BYTES_MAX as u64);
     let too_large = || format!("{name} has more than {most}, which is too much for a schema");
     ensure!(bytes.len() <= FILE_BYTES_MAX, too_large());

@@ -8,8 +8,9 @@ use serde::Deserialize;
 use serde_json::json;
 use ureq::http::Method;
 
-use super::file::{self, FileArgs};
+use super::file::FileArgs;
 use super::names;
+use crate::cli::input_file;
 use crate::cli::output::print_as;
 use crate::cli::registry::Remote;
 use crate::schemas::in_path;
@@ -73,7 +74,7 @@ pub fn run(remote: &Remote, args: &RegisterArgs) -> Result<()> {
     }
     let made = remote.send(Method::POST, &format!("{path}/versions{query}"), Some(&body));
     let Found { id, version } = made.with_context(|| {
-        format!("can't register {} in subject {subject}", file::name(&args.file))
+        format!("can't register {} in subject {subject}", input_file::name(&args.file))
     })?;
     let version = version.or_else(|| look_up(&without_numbers).ok()?.version);
     let is_new = before.is_none_or(|before| (before.id, before.version) != (id, version));

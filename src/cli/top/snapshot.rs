@@ -128,7 +128,7 @@ fn get(at: &Endpoint, path: &str) -> Result<Vec<u8>> {
     let mut response = request.call().map_err(|error| explain(at, error))?;
     ensure!(
         ![400, 401, 403].contains(&response.status().as_u16()),
-        "{at} is no open metrics endpoint; if it is a page with TLS or a login, start the broker \
+        "{at} is no open metrics endpoint; if it is a web UI with TLS or a login, start the broker \
          with --metrics 127.0.0.1:9644"
     );
     ensure!(response.status() == 200 && response.body().content_length().is_some(), foreign(at));
@@ -162,7 +162,8 @@ fn explain(at: &Endpoint, error: ureq::Error) -> Error {
         error => Error::new(error),
     };
     cause.context(format!(
-        "can't reach {at}: does the broker run, and is this the address of its page or of --metrics"
+        "can't reach {at}: does the broker run, and is this the address of its web UI or of \
+         --metrics"
     ))
 }
 

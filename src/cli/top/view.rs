@@ -139,7 +139,7 @@ fn bars(times: &Histogram<u64>) -> String {
 }
 
 const GROUPS: &[Column<GroupRates>] = &[
-    ("GROUP", |group| printable(&group.group)),
+    ("RAFT GROUP", |group| printable(&group.group)),
     ("SHARD", |group| printable(&group.shard)),
     ("ROLE", |group| if group.leads { "leader" } else { "follower" }.to_string()),
     ("TERM", |group| human_count(group.term.0 as u64)),

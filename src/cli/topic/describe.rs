@@ -33,22 +33,25 @@ const TOPICS_AT_ONCE: usize = 1000;
 #[command(
     about = "Show topics: their partitions, offsets, sizes, settings, producers and consumers",
     long_about = "Show topics: their partitions, leaders, replicas, offsets, sizes, the settings \
-                  in effect with their origins, the clients that write to them, and the groups \
-                  that read them. Without a name, the text leaves out the settings that are the \
-                  default.\n\n\
+                  that aren't at their default, the clients that write to them, and the consumer \
+                  groups and share groups that read them.\n\n\
                   EARLIEST is the first offset that can be read, LATEST the one after the last. \
                   SIZE is that of one replica, with its records in the bucket. It needs the right \
                   DESCRIBE on the cluster, and so do the producers. Their RATE is the average \
                   of the last 5 to 10 seconds, and 0 CONNECTIONS mean that they have gone.\n\n\
                   Examples:\n\n  \
                   hutong topic describe orders\n  \
+                  hutong topic describe orders --all-settings\n  \
                   hutong topic describe --json | jq '.[] | {name, id}'"
 )]
 pub struct DescribeArgs {
     /// The topics' names; all topics if none is given
     #[arg(value_name = "NAME")]
     pub names: Vec<String>,
-    /// Print JSON: an array with an object for each topic
+    /// Also show the settings that are at their default
+    #[arg(long)]
+    all_settings: bool,
+    /// Print JSON: an array with an object for each topic, with all its settings
     #[arg(long)]
     json: bool,
 }
@@ -79,7 +82,7 @@ pub fn run(cluster: &mut Cluster, args: &DescribeArgs) -> anyhow::Result<()> {
     let found = clients(cluster, only, None);
     let producers = Producers::of(&found);
     let told = Told { offsets, sizes, producers, consumers };
-    let has_defaults = args.json || asked.is_some();
+    let has_defaults = args.json || args.all_settings;
     if topics.is_empty() && !args.json {
         return print("there are no topics\n");
     }
@@ -93,6 +96,9 @@ pub fn run(cluster: &mut Cluster, args: &DescribeArgs) -> anyhow::Result<()> {
         |(topic, settings)| to_json(topic, settings.as_deref(), &told),
         |(topic, settings)| to_text(topic, settings.as_deref(), &told),
     )?;
+    if !has_defaults && failure.is_none() {
+        print("\nSettings at their default are left out: --all-settings shows them.\n")?;
+    }
     failure.map_or_else(|| super::list::report_missing(&told.sizes), Err)
 }
 
@@ -220,7 +226,7 @@ fn to_text(topic: &MetadataResponseTopic, all: Option<&[Described]>, told: &Told
         [printable(&group.id), printable(&group.state), printable(&group.kind), or_dash(*lag)]
     });
     if !consumers.is_empty() {
-        text += &table(2, &["GROUP", "STATE", "TYPE", "LAG"], rows);
+        text += &table(2, &["CONSUMER GROUP", "STATE", "TYPE", "LAG"], rows);
     }
     match all {
         Some(all) => text + &settings::to_text(all),

@@ -58,12 +58,12 @@ struct To {
     /// cluster, group 0 takes none
     #[arg(long, value_name = "GROUP")]
     to_group: Option<u32>,
-    /// Move the partitions to groups on just these nodes. The first node leads the first partition,
-    /// the second the next, and so on
+    /// Move the partitions to Raft groups on just these nodes. The first node leads the first
+    /// partition, the second the next, and so on
     #[arg(long, value_name = "NODE,...", value_delimiter = ',',
           value_parser = clap::value_parser!(u32).range(..=i64::from(NODE_ID_MAX)))]
     to_nodes: Vec<u32>,
-    /// Move the partitions to groups with exactly this many replicas
+    /// Move the partitions to Raft groups with exactly this many replicas
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
     /// Cancel the partitions' moves. They stay where they are, and their copies are deleted

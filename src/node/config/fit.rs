@@ -152,7 +152,8 @@ impl Config {
         let size = |bytes: usize| ByteSize(bytes as u64);
         Ok(Some(format!(
             "limited to {shown} of memory{}: {shards}, --journal-cache {}, --compaction-memory {}, \
-             {} for settling, and other caches and queues at {} % of their usual sizes",
+             {} for sorting older records, and other caches and queues at {} % of their usual \
+             sizes",
             quota.map_or(String::new(), |quota| format!(" and {quota}")),
             size(shares.journal_cache),
             size(shares.compaction),
@@ -175,7 +176,7 @@ fn too_small(limit: ByteSize, demand: &Demand) -> String {
         "the memory limit of {limit} is too small for {} with {}, so the kernel may kill this node \
          under load: raise the limit to {}{}",
         counted(demand.shards as f64, "shard"),
-        counted(demand.groups as f64, "group")
+        counted(demand.groups as f64, "Raft group")
             + if demand.has_bucket { " and a bucket" } else { "" },
         ByteSize(needed as u64),
         helping.map(|(cure, _)| *cure).collect::<String>(),

@@ -6,6 +6,7 @@
 //! again.
 //!
 //! - `options`: the command line
+//! - `short_help`: the few options that `-h` shows
 //! - `presets`: the defaults of `--dev` and of the container image
 //! - `file`: reads the configuration file
 //! - `text_file`: reads text in the encodings in which people save it, also for the tools
@@ -65,6 +66,7 @@ mod reach;
 mod rest;
 pub mod security;
 pub mod settling;
+mod short_help;
 pub mod text_file;
 mod timings;
 mod web;

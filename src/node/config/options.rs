@@ -9,11 +9,13 @@ use super::byte_size::ByteSize;
 use super::first_settings::FirstSettings;
 use super::peers::PeerList;
 use super::security::SecurityOptions;
+use super::short_help;
 use hutong_protocol::model::units::milliseconds;
 
 /// The arguments of `hutong serve`.
 #[derive(Args, Debug, Default)]
 #[command(about = "Run a node until a signal stops it", long_about = None)]
+#[command(mut_args = short_help::shorten, after_help = short_help::MORE, after_long_help = "")]
 pub struct ServeArgs {
     /// Read settings from this TOML file. It takes the names of the options below (`data-dir =
     /// "/var/lib/hutong"`) and those of --set; an option given on the command line beats the file
@@ -122,11 +124,10 @@ pub struct RawConfig {
     #[arg(long, value_name = "N")]
     pub shards: Option<u16>,
 
-    /// Groups (journals) of a new cluster, the same for all nodes. More groups than shards let old
-    /// topics grow onto more CPUs later. While a node runs with this option, the cluster adds no
-    /// groups by itself [default: one for each shard
-    /// of the cluster, at least two for each node, and one for the catalog; at most 512. A node
-    /// that is alone has one for each shard]
+    /// Raft groups (journals) of a new cluster, the same for all nodes. More of them than shards
+    /// let old topics grow onto more CPUs later. While a node runs with this option, the cluster
+    /// adds none by itself [default: one for each shard of the cluster, at least two for each node,
+    /// and one for the catalog; at most 512. A node that is alone has one for each shard]
     #[arg(long, value_name = "N")]
     pub groups: Option<u32>,
 
@@ -152,8 +153,8 @@ pub struct RawConfig {
     pub segment_bytes: Option<ByteSize>,
 
     /// How much the journals of this node keep together; older records move to dense files. On
-    /// a large disk, each group keeps at least one segment [default: 1GiB, or an eighth of the disk
-    /// if that is less]
+    /// a large disk, each Raft group keeps at least one segment [default: 1GiB, or an eighth of the
+    /// disk if that is less]
     #[arg(long, value_name = "SIZE")]
     pub journal_bytes: Option<ByteSize>,
 

@@ -218,17 +218,18 @@ families! {
         "Bytes that sockets have taken for other nodes."
 
     LEADS "hutong_group_leader" Gauge ["shard", "group"]
-        "Whether this node leads the group."
+        "Whether this node leads the Raft group."
     TERM "hutong_group_term" Gauge ["shard", "group"]
-        "The group's Raft term; goes up when leadership changes, and at each start."
+        "The Raft group's term; goes up when leadership changes, and at each start."
     WON "hutong_group_elections_won_total" Counter ["shard", "group"]
         "Elections that this node won; the one at its start is among them if it is alone."
     LOST "hutong_group_leaderships_lost_total" Counter ["shard", "group"]
-        "How often this node stopped leading the group, or led it again in a later term."
+        "How often this node stopped leading the Raft group, or led it again in a later term."
     LEADER_MOVES "hutong_balance_leader_moves_total" Counter []
-        "Leaders that this node has moved off overloaded shards, as the leader of group 0."
+        "Leaders that this node has moved off overloaded shards, as the leader of Raft group 0."
     PARTITION_MOVES "hutong_balance_partition_moves_total" Counter []
-        "Moves of partitions off overloaded shards that this node has begun, as leader of group 0."
+        "Moves of partitions off overloaded shards that this node has begun, as leader of Raft \
+         group 0."
     REPLICA_LAG "hutong_group_replica_lag_entries" Gauge ["shard", "group", "node"]
         "Journal entries that aren't on a replica's disk, as its leader knows; told by the leader."
     REPLICA_LAG_BYTES "hutong_group_replica_lag_bytes" Gauge ["shard", "group", "node"]
@@ -236,7 +237,7 @@ families! {
     REPLICA_LOSES "hutong_group_replica_loses_ground" Gauge ["shard", "group", "node"]
         "Whether a replica's lag grows while its leader brings it up to date."
     REPLICA_SLOWS "hutong_group_replica_slows_producers" Gauge ["shard", "group", "node"]
-        "Whether the leader slows the group's producers until that replica gains."
+        "Whether the leader slows the Raft group's producers until that replica gains."
     CATCH_UP "hutong_group_catch_up_bytes_total" Counter ["shard", "group"]
         "Bytes sent to replicas that lack more than the recent entries, from cache or disk."
     SNAPSHOTS "hutong_group_snapshots_total" Counter ["shard", "group", "direction"]
@@ -246,19 +247,19 @@ families! {
     FILLING "hutong_group_filling" Gauge ["shard", "group"]
         "Whether this node's replica is being brought up by a snapshot, and takes no part yet."
     DISK_FULL "hutong_group_disk_full" Gauge ["shard", "group"]
-        "Whether the group's records are refused, or would be from here, as disks are full."
+        "Whether the Raft group's records are refused, or would be from here, as disks are full."
     DISK_HANGS "hutong_group_disk_hangs" Gauge ["shard", "group"]
-        "Whether the disk has finished no write of the group, or no read, for 6 seconds."
+        "Whether the disk has finished no write of the Raft group, or no read, for 6 seconds."
     DAMAGED_MESSAGES "hutong_group_damaged_messages_total" Counter ["shard", "group"]
         "Messages of other nodes whose entries were not what they said, and were dropped."
     POSITION "hutong_group_position_bytes" Gauge ["shard", "group", "position"]
-        "How far the group's journal is: a byte address that is the same on every replica."
+        "How far the Raft group's journal is: a byte address that is the same on every replica."
     LAG "hutong_group_lag_bytes" Gauge ["shard", "group", "position"]
         "Bytes by which a position is behind append."
     JOURNAL_BYTES "hutong_group_journal_bytes" Gauge ["shard", "group"]
         "Bytes of journal kept, from start to append."
     PARTITIONS "hutong_group_partitions" Gauge ["shard", "group"]
-        "Partitions of the group."
+        "Partitions of the Raft group."
     QUEUED "hutong_group_queue_batches" Gauge ["shard", "group"]
         "Produce batches that wait for the writer."
     QUEUED_BYTES "hutong_group_queue_bytes" Gauge ["shard", "group"]
@@ -281,7 +282,7 @@ families! {
         "Bytes of record batches appended."
 
     DENSE_FILES "hutong_group_dense_files" Gauge ["shard", "group"]
-        "Dense files of the group on this node."
+        "Dense files of the Raft group on this node."
     DENSE_BYTES "hutong_group_dense_bytes" Gauge ["shard", "group"]
         "Length of those files, with records that no longer count."
     SETTLED "hutong_group_settled_bytes_total" Counter ["shard", "group"]
@@ -321,17 +322,17 @@ families! {
         "Records in the bucket, of the partitions that this node leads."
 
     TRANSACTIONAL_IDS "hutong_transactional_ids" Gauge ["shard", "group"]
-        "Transactional ids whose coordinator is this group."
+        "Transactional ids whose coordinator is this Raft group."
     TRANSACTIONS_OPEN "hutong_transactions_open" Gauge ["shard", "group"]
         "Open transactions of those ids."
     OLDEST_TRANSACTION "hutong_transactions_longest_open_time_seconds" Gauge ["shard", "group"]
         "How long the oldest of them has been open, or 0."
     TRANSACTIONS_HANGING "hutong_transactions_hanging" Gauge ["shard", "group"]
-        "Transactions that are still open in this group 10 s after their time-out."
+        "Transactions that are still open in this Raft group 10 s after their time-out."
     TRANSACTIONS_UNCONFIRMED "hutong_transactions_unconfirmed_outcomes" Gauge ["shard", "group"]
-        "Commits and aborts that other groups haven't confirmed to this coordinator yet."
+        "Commits and aborts that other Raft groups haven't confirmed to this coordinator yet."
     ABORTED_KEPT "hutong_transactions_aborted_kept" Gauge ["shard", "group"]
-        "Aborted transactions that the group's partitions remember, once for each partition."
+        "Aborted transactions that the Raft group's partitions remember, once for each partition."
     TRANSACTIONS_COMMITTED "hutong_transactions_committed_total" Counter ["shard", "group"]
         "Transactions that this coordinator has committed."
     TRANSACTIONS_ABORTED "hutong_transactions_aborted_total" Counter ["shard", "group"]

@@ -18,12 +18,12 @@ pub(super) fn answer(shards: &[Option<Readiness>]) -> Response {
     let mut text = format!("{serving} of {} shards serve\n", shards.len());
     if full > 0 {
         text.push_str(&format!(
-            "the disk is full: records for {full} groups are refused until there is room. Delete a \
-             topic, lower retention.bytes or retention.ms, or give the disk more space\n"
+            "the disk is full: records for {full} Raft groups are refused until there is room. \
+             Delete a topic, lower retention.bytes or retention.ms, or give the disk more space\n"
         ));
     }
     for (group, why) in uncounted.iter().take(NAMED_MAX) {
-        text.push_str(&format!("the replica of group {group} {why}\n"));
+        text.push_str(&format!("the replica of Raft group {group} {why}\n"));
     }
     if uncounted.len() > NAMED_MAX {
         text.push_str(&format!("{} replicas don't count in all\n", uncounted.len()));

@@ -77,7 +77,7 @@ fn a_node_is_ready_once_all_its_replicas_count() {
     let text = str::from_utf8(&answer.body).unwrap();
     assert_eq!(answer.status, 503);
     assert!(
-        text.contains("2 of 2 shards serve\nthe replica of group 0 has no vote yet\n"),
+        text.contains("2 of 2 shards serve\nthe replica of Raft group 0 has no vote yet\n"),
         "{text}"
     );
     assert!(

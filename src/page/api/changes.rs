@@ -322,7 +322,7 @@ fn chosen_partitions(
         }
     };
     if chosen.is_empty() {
-        return Err(Problem::Bad("the group has no offsets: name a topic".into()));
+        return Err(Problem::Bad("the consumer group has no offsets: name a topic".into()));
     }
     if let Some(wanted) = form.optional::<i32>("partition")? {
         chosen.retain(|(_, partition)| *partition == wanted);

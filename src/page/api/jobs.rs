@@ -37,7 +37,7 @@ static SENDING: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 /// The queues of the form's `group`, and where its dead letters are.
 fn described(visitor: &mut Visitor<'_>, form: &Form) -> Result<(Queues, LetterTopics)> {
     let (queues, letters) = queues_and_letters(&mut visitor.cluster, form.text("group"))?;
-    Ok((queues, letters.context("the group's coordinator lists no jobs: upgrade its node")?))
+    Ok((queues, letters.context("the share group's coordinator lists no jobs: upgrade its node")?))
 }
 
 /// The first unfinished jobs of a `group`. With a `topic` and a `partition`, they are that
@@ -82,7 +82,7 @@ pub fn list(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
 pub fn settings(visitor: &mut Visitor<'_>, form: &Form) -> Result<Value> {
     let (_, letters) = described(visitor, form)?;
     if !letters.has_settings {
-        let empty = "to see the settings, you need the right DESCRIBE_CONFIGS on the group";
+        let empty = "to see the settings, you need the right DESCRIBE_CONFIGS on the share group";
         return Ok(json!({ "rows": [], "empty": empty }));
     }
     let mut told = describe(&mut visitor.cluster, &[Of::Group(form.text("group"))])?;
@@ -166,7 +166,7 @@ impl<'a> Turn<'a> {
         match SENDING.lock().unwrap_or_else(PoisonError::into_inner).insert(group.to_owned()) {
             true => Ok(Turn(group)),
             false => Err(Problem::Unavailable(
-                "letters of this group are being sent back: try again in a moment".into(),
+                "letters of this share group are being sent back: try again in a moment".into(),
             )),
         }
     }

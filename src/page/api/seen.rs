@@ -102,7 +102,7 @@ pub fn opened(record: &Record<'_>, decoder: Option<&Decoder<'_>>, is_whole: bool
     let count = record.headers.count();
     if is_whole && (bytes > PAGE_RECORD_BYTES_MAX || count > PAGE_HEADERS_MAX) {
         return Err(Problem::Bad(
-            "the record is too large for the page: use 'hutong consume'".into(),
+            "the record is too large for the web UI: use 'hutong consume'".into(),
         ));
     }
     let most = |usual| if is_whole { usize::MAX } else { usual };

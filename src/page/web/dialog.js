@@ -43,7 +43,7 @@ export const lines = (name, placeholder, text = "") =>
 export function changeButton(title, describe, label = title) {
   const open = () =>
     readOnly
-      ? openDialog(title, null, h("p", { class: "note" }, `The page only reads: ${readOnly}.`))
+      ? openDialog(title, null, h("p", { class: "note" }, `The web UI only reads: ${readOnly}.`))
       : openForm(title, describe());
   return button(label, open);
 }

@@ -45,7 +45,7 @@ function warning(late, isSilent, node) {
     return since
       ? `Some of what is shown is from ${since}. ${sentence(`${node} has sent nothing newer`)}`
       : "";
-  const cure = "Check the network, or open the page of another node.";
+  const cure = "Check the network, or open the web UI of another node.";
   const old = since ? `What is shown is from ${since}. ` : "";
   return `${old}${sentence(`${node} doesn't answer`)} ${cure}`;
 }

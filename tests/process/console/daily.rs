@@ -24,6 +24,32 @@ fn warning(at: &str, line: &str, input: &str) -> String {
 }
 
 #[test]
+fn a_topic_shows_its_default_settings_only_when_asked() {
+    let broker = Broker::small(1, &[]);
+    let at = &broker.address();
+    run(at, "topic create t -c retention.ms=30d");
+    let short = run(at, "topic describe t");
+    assert!(short.contains("retention.ms") && !short.contains("cleanup.policy"), "{short}");
+    assert!(short.contains("--all-settings"), "{short}");
+    let all = run(at, "topic describe t --all-settings");
+    assert!(all.contains("retention.ms") && all.contains("cleanup.policy"), "{all}");
+    assert!(!all.contains("--all-settings"), "{all}");
+}
+
+#[test]
+fn a_file_of_offsets_can_be_standard_input() {
+    let broker = Broker::small(1, &[]);
+    let at = &broker.address();
+    produce(at, "t", "one\ntwo\nthree\n");
+    let line = "group reset-offsets billing --from-file - --execute";
+    Tool::start(at, line).feed("t,0,2\n").ends_with(0);
+    assert_eq!(json_of(at, "group describe billing")[0]["partitions"][0]["committed"], 2);
+    let mut empty = Tool::start(at, line);
+    empty.ends_with(2);
+    assert!(empty.said().contains("standard input names no offsets"), "{}", empty.said());
+}
+
+#[test]
 fn a_cluster_gets_first_settings_and_keeps_its_own() {
     const TIMEOUT: &str = "transaction.max.timeout.ms";
     let dir = Scratch::new();

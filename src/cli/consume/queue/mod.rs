@@ -208,10 +208,13 @@ impl Worker<'_> {
         if !partitions.is_empty() && self.board.change(|state| state.set_topic(*id)) {
             let is_back = self.board.lock().former_topics.contains(id);
             complain(match is_back {
-                true => "the deleted topic is back; the group goes on with its unfinished jobs",
+                true => {
+                    "the deleted topic is back; the share group goes on with its unfinished jobs"
+                }
                 false => {
-                    "the topic was made anew; the group begins where its share.auto.offset.reset \
-                     says, and without one at the first record (Kafka: at the end)"
+                    "the topic was made anew; the share group begins where its \
+                     share.auto.offset.reset says, and without one at the first record (Kafka: at \
+                     the end)"
                 }
             });
         }

@@ -65,11 +65,12 @@ impl Policy {
         match &self.settings {
             _ if self.keeps_all_jobs() => None,
             None => Some(format!(
-                "group {group} may drop failed jobs, which the worker can't check without \
+                "share group {group} may drop failed jobs, which the worker can't check without \
                  DESCRIBE_CONFIGS on the group: {cure}"
             )),
             Some(Settings { limit, letter_topic: None }) => Some(format!(
-                "group {group} drops a job that is rejected or fails in delivery {limit}: {cure}"
+                "share group {group} drops a job that is rejected or fails in delivery {limit}: \
+                 {cure}"
             )),
             Some(_) => None,
         }

@@ -28,9 +28,8 @@ pub fn begin(
 ) -> Result<()> {
     ensure!(
         retry_timeout.retry(|| place(args, group, cluster, leaders))?,
-        "the group has members, so this broker can't let it begin the topic at --from: stop them \
-         once (a killed one counts until its session ends), or give the group \
-         {RESET}=earliest"
+        "the share group has members, so this broker can't let it begin the topic at --from: stop \
+         them once (a killed one counts until its session ends), or give the group {RESET}=earliest"
     );
     Ok(())
 }
@@ -57,7 +56,7 @@ fn place(
         // There, a group without that setting begins at the end anyway.
         None if args.from == Position::END => return Ok(true),
         None => complain(&format!(
-            "without DESCRIBE_CONFIGS on the group, --from counts, and not its {RESET}"
+            "without DESCRIBE_CONFIGS on the share group, --from counts, and not its {RESET}"
         )),
     }
     let partitions = Vec::from_iter(0..leaders.count());

@@ -88,15 +88,17 @@ pub fn groups<'a>(
         return Ok(());
     }
     let live = args.wait.until(|| groups::read(target, &|id| is_share.contains_key(id)));
-    for (id, group) in live.context("can't read the groups of the cluster")? {
+    for (id, group) in live.context("can't read the consumer groups of the cluster")? {
         let shown = printable(&id);
         ensure!(
             !group.has_members,
-            "group {shown} has members, so it can't get its offsets back: stop them, {LEAVE_OUT}"
+            "consumer group {shown} has members, so it can't get its offsets back: stop them, \
+             {LEAVE_OUT}"
         );
         ensure!(
             (group.kind == SHARE) == is_share[id.as_str()],
-            "the cluster has another type of group {shown} than the backup: delete it, {LEAVE_OUT}"
+            "the cluster has another type of consumer group {shown} than the backup: delete it, \
+             {LEAVE_OUT}"
         );
     }
     Ok(())

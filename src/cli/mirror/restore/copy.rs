@@ -330,11 +330,14 @@ fn copy_groups(pair: &mut Pair, ends: &AllEnds, args: &RestoreArgs) -> Result<()
         ensure!(
             !has_run,
             Hopeless(format!(
-                "group {shown} has begun to read before it had its offsets: stop it and delete \
-                 its offsets in these topics, {LEAVE_OUT}"
+                "consumer group {shown} has begun to read before it had its offsets: stop it and \
+                 delete its offsets in these topics, {LEAVE_OUT}"
             ))
         );
-        ensure!(is_whole, "group {shown} still changes in the cluster: stop it, {LEAVE_OUT}");
+        ensure!(
+            is_whole,
+            "consumer group {shown} still changes in the cluster: stop it, {LEAVE_OUT}"
+        );
     }
     notes.iter().for_each(|note| complain(note));
     Ok(())

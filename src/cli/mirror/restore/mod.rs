@@ -37,7 +37,7 @@ pub const BACKUP: &str = "backup:";
 
 #[derive(Debug, Args)]
 #[command(
-    about = "Bring topics back from a backup, with their offsets, settings and groups",
+    about = "Bring topics back from a backup, with their offsets, settings and consumer groups",
     long_about = "Bring topics back from a backup into the running cluster. Each record keeps its \
                   offset. The topics' settings, the offsets of their consumer groups and their \
                   queues come back too. Nothing else of the cluster changes.\n\n\
@@ -74,10 +74,10 @@ pub struct RestoreArgs {
     /// Go on although retention will delete the oldest records at once
     #[arg(long)]
     drop_expired: bool,
-    /// Leave out the offsets and queues of all groups
+    /// Leave out the offsets of all consumer groups, and the queues of all share groups
     #[arg(long)]
     no_groups: bool,
-    /// Leave out the groups with these ids or patterns
+    /// Leave out the consumer groups and share groups with these ids or patterns
     #[arg(long, value_name = "GROUP,...", value_parser = names_or_patterns)]
     exclude_groups: Vec<RegexSet>,
     /// Restore from a backup with ACLs into a cluster whose ACLs are off
@@ -199,6 +199,6 @@ fn outcome(Chosen { stored, name }: &Chosen, is_new: bool, args: &RestoreArgs) -
         "topic {name} is restored: {} in {}, {}\n",
         human_plural(stored.records, "record"),
         plural(stored.partitions, "partition"),
-        plural(groups.filter(|id| args.has_group(id)).count(), "group")
+        plural(groups.filter(|id| args.has_group(id)).count(), "consumer group")
     )
 }

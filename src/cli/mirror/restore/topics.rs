@@ -41,7 +41,7 @@ pub fn list(stored: &Stored, is_json: bool) -> Result<()> {
         is_json,
         || all.iter().map(json).collect(),
         || {
-            let headings = ["TOPIC", "PARTITIONS", "RECORDS", "GROUPS", "ID", ""];
+            let headings = ["TOPIC", "PARTITIONS", "RECORDS", "CONSUMER GROUPS", "ID", ""];
             format!("{}\n\n{}", described(stored), table(0, &headings, all.iter().map(row)))
         },
     )

@@ -186,7 +186,7 @@ export const resetOffsets = (group) =>
     name: "reset-offsets",
     given: { group },
     confirm: group,
-    warning: "The group will skip records, or get them again.",
+    warning: "The consumer group will skip records, or get them again.",
     fields: resetFields(),
     prepare: ({ time: at, ...rest }) => (at ? { ...rest, at: new Date(at).getTime() } : rest),
     async preview(fields) {

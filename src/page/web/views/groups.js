@@ -53,7 +53,7 @@ const lag = (row) => [lagOf(row), row.held != null && badge("held back", "warn")
 
 const PARTITIONS = {
   title: "Partitions",
-  empty: "The group has no offsets and no partitions.",
+  empty: "The consumer group has no offsets and no partitions.",
   nameOf: (row) => `${row.topic} ${row.partition}`,
   columns: [
     { title: "Topic", key: "topic", cell: (row) => topicLink(row.topic), style: "name" },
@@ -67,7 +67,7 @@ const PARTITIONS = {
 
 const queuesOf = (group) => ({
   title: "Queues",
-  empty: "The group reads no topic.",
+  empty: "The share group reads no topic.",
   nameOf: PARTITIONS.nameOf,
   columns: [
     PARTITIONS.columns[0],

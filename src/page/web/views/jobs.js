@@ -59,7 +59,7 @@ const JOBS = {
 
 const SETTINGS = {
   title: "Settings",
-  empty: "The group has no settings.",
+  empty: "The share group has no settings.",
   columns: [
     { title: "Setting", cell: (row) => row.name, style: "name" },
     {
@@ -137,7 +137,7 @@ function told({ sent, failed, isCutShort, problems }) {
 const resend = (group, letters, what) => ({
   name: "resend-letters",
   given: { group, letters: JSON.stringify(letters) },
-  warning: `${what} Every group that reads the job's topic gets it again.`,
+  warning: `${what} Every consumer group or share group of the job's topic gets it again.`,
   done: told,
 });
 

@@ -51,7 +51,7 @@ function partitions({ topic }, signal) {
 
 const CONSUMERS = {
   ...GROUPS,
-  empty: "No group reads this topic.",
+  empty: "No consumer group reads this topic.",
   columns: GROUPS.columns.filter((column) => column.title !== "Topics"),
 };
 

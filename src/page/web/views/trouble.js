@@ -79,7 +79,7 @@ const unread = (places) => sum(places, (place) => place.lag ?? place.end - place
 /** The warning for one group's partitions, which are all stalled or all wait for transactions. */
 function ofGroup(places) {
   const [{ group: name, topic, partition, next: offset, isHeld, isDue, holder }] = places;
-  const group = ["Group ", link(visible(name), "group", { group: name })];
+  const group = ["Consumer group ", link(visible(name), "group", { group: name })];
   const records = `, with ${plural(unread(places), "record")} to read`;
   if (isHeld) return line("warn", group, " waits for ", transactionLink(holder), records, ".");
   const record = { topic, partition, from: "offset", offset };
@@ -92,7 +92,7 @@ function ofGroup(places) {
     records,
     isDue
       ? ": it runs, but commits nothing there."
-      : ". They may be delayed or aborted: to tell, the page needs the right READ on the topic.",
+      : ". They may be delayed or aborted: to tell, you need the right READ on the topic.",
   );
 }
 
@@ -113,7 +113,7 @@ function ofQueues(all) {
   const lines = all.slice(0, GROUPS_NAMED).map(({ group, topic, records }) => {
     const name = link(visible(group), "group", { group });
     const what = ` keeps ${plural(records, "record")} of ${topic} beyond their retention`;
-    return line("warn", "Group ", name, what, ". Start its consumers, or delete it.");
+    return line("warn", "Share group ", name, what, ". Start its consumers, or delete it.");
   });
   const more = all.length - lines.length;
   return more ? [...lines, line("warn", `So do ${count(more)} more.`)] : lines;
