@@ -30,8 +30,57 @@ use hutong_schema::registry::limits::*;
 
 const BEGIN: &str = "<!-- generated: ";
 const END: &str = "<!-- end -->";
-/// The heading of the options that all clients of a cluster have.
-const LOGIN: &str = "Login";
+
+/// Options that many commands have in the same form. They stand once, at the end of `commands.md`.
+struct Shared {
+    /// The first word of their heading.
+    title: &'static str,
+    /// A command that has them.
+    model: &'static str,
+    /// Their long names, with spaces between.
+    names: &'static str,
+}
+
+const SHARED: [Shared; 12] = [
+    Shared { title: "Connection", model: "topic list", names: "bootstrap timeout" },
+    Shared { title: "Cluster", model: "cluster status", names: "bootstrap timeout" },
+    Shared {
+        title: "Login",
+        model: "topic list",
+        names: "command-config user password-file sasl-mechanism ssl ssl-ca ssl-certificate \
+                ssl-key",
+    },
+    Shared {
+        title: "Registry",
+        model: "schema list",
+        names: "registry registry-password-file registry-same-login registry-ca \
+                registry-certificate registry-key",
+    },
+    Shared {
+        title: "Bucket",
+        model: "bucket status",
+        names: "bucket-endpoint bucket-region bucket-ca bucket-credentials",
+    },
+    Shared {
+        title: "Backup",
+        model: "cluster verify",
+        names: "before ignore-checksums-file backup",
+    },
+    Shared { title: "Resource", model: "acl allow", names: "topic group transactional-id cluster" },
+    Shared {
+        title: "Quota",
+        model: "quota list",
+        names: "for-user default-user client-id default-client-id ip default-ip",
+    },
+    Shared { title: "Wait", model: "cluster add", names: "wait" },
+    Shared { title: "Schema", model: "schema register", names: "format reference" },
+    Shared { title: "Source", model: "mirror run", names: "from from-config" },
+    Shared {
+        title: "Selection",
+        model: "mirror run",
+        names: "topics exclude no-groups exclude-groups no-acls no-quotas",
+    },
+];
 
 #[test]
 fn the_reference_says_what_the_code_does() {
@@ -59,12 +108,12 @@ fn with_parts(page: &str) -> String {
             "apis" => apis(),
             "commands" => commands(),
             "serve" => serve(),
-            "cluster-settings" => settings(cluster_settings()),
+            "cluster-settings" => settings(cluster_settings(), &topic_settings(true)),
             "group-settings" => {
                 let brokers = BrokerConfig::default();
-                settings(GroupConfigs::default().describe("", &brokers))
+                settings(GroupConfigs::default().describe("", &brokers), &[])
             }
-            "topic-settings" => settings(topic_settings(true)),
+            "topic-settings" => settings(topic_settings(true), &[]),
             "topic-settings-without-effect" => {
                 let names = topic_settings(false).into_iter().map(|it| format!("`{}`", it.name));
                 names.collect::<Vec<_>>().join(", ") + "\n"
@@ -78,15 +127,23 @@ fn with_parts(page: &str) -> String {
 }
 
 fn apis() -> String {
-    let rows = APIS.iter().zip(&NEEDS).map(|(api, needs)| {
+    let lines = APIS.iter().zip(&NEEDS).map(|(api, needs)| {
         let last = if api.min == api.max { String::new() } else { format!("-{}", api.max) };
-        let [topic, group, id, mut cluster] =
-            [needs.topic, needs.group, needs.transactional_id, needs.cluster]
-                .map(|operation| operation.map_or(String::new(), |it| it.to_string()));
-        cluster.extend(needs.or_cluster.map(|operation| format!(" or {operation}")));
-        [api.name.to_owned(), format!("{}{last}", api.min), topic, group, id, cluster]
+        let resources = [
+            ("topic", needs.topic),
+            ("consumer group", needs.group),
+            ("transactional id", needs.transactional_id),
+            ("cluster", needs.cluster),
+        ];
+        let rights = resources
+            .into_iter()
+            .filter_map(|(resource, operation)| Some(format!("{} ({resource})", operation?)));
+        let all = Vec::from_iter(rights).join(", ");
+        let other = needs.or_cluster.map(|operation| format!(", or {operation} (cluster)"));
+        let rights = if all.is_empty() { all } else { format!(": {all}") };
+        format!("- **{}** {}{last}{rights}{}\n", api.name, api.min, other.unwrap_or_default())
     });
-    table(["API", "versions", "topic", "consumer group", "transactional id", "cluster"], rows)
+    lines.collect()
 }
 
 /// All commands that do something, with the words that call them.
@@ -107,57 +164,88 @@ pub fn all_commands() -> Vec<(String, Command)> {
 }
 
 fn commands() -> String {
-    let is_login = |arg: &&Arg| arg.get_help_heading() == Some(LOGIN);
-    let (mut text, mut login) = (String::new(), String::new());
-    for (words, command) in all_commands().iter().filter(|it| it.0 != "hutong serve") {
-        let about = command.get_long_about().or(command.get_about()).unwrap().to_string();
-        // The help indents its examples by two spaces, and Markdown by four.
-        let lines = about.lines().map(|line| match line.starts_with("  ") {
-            true => format!("  {line}\n"),
-            false => format!("{}\n", plain(line)),
-        });
-        text += &format!("## `{words}`\n\n{}\n", lines.collect::<String>());
-        text += &options(command.get_arguments().filter(|arg| !is_login(arg)));
-        if command.get_arguments().any(|arg| is_login(&arg)) {
-            text += "\nIt takes the [login options](#login-options).\n";
-            login = options(command.get_arguments().filter(is_login));
+    let all = all_commands();
+    let shared = SHARED.map(|shared| (shared.title, shared_lines(&shared, &all)));
+    let mut text = String::new();
+    for (words, command) in all.iter().filter(|(words, _)| words != "hutong serve") {
+        let mut own = options(command.get_arguments());
+        let mut links = Vec::new();
+        for (title, lines) in &shared {
+            if lines.iter().all(|line| own.contains(line)) {
+                own.retain(|line| !lines.contains(line));
+                links.push(format!("[{0}](#{0}-options)", title.to_lowercase()));
+            }
         }
-        text += "\n";
+        text += &format!("## `{words}`\n\n{}\n", description(command));
+        if !own.is_empty() {
+            text += &format!("{}\n", own.concat());
+        }
+        if !links.is_empty() {
+            text += &format!("Shared options: {}.\n\n", links.join(", "));
+        }
     }
-    format!("{text}## Login options\n\n{login}")
+    let sections = shared.map(|(title, lines)| format!("## {title} options\n\n{}", lines.concat()));
+    text + &sections.join("\n")
+}
+
+fn shared_lines(shared: &Shared, all: &[(String, Command)]) -> Vec<String> {
+    let model = format!("hutong {}", shared.model);
+    let (_, command) = all.iter().find(|(words, _)| *words == model).expect(shared.model);
+    let find = |name| command.get_arguments().find(|arg| arg.get_long() == Some(name)).expect(name);
+    options(shared.names.split(' ').map(find))
+}
+
+/// The text of a command's help, without the examples.
+fn description(command: &Command) -> String {
+    let about = command.get_long_about().or(command.get_about()).unwrap().to_string();
+    let without_examples = about.split("\n\nExample").next().unwrap();
+    // The help indents a command line by two spaces, and Markdown by four.
+    let lines = without_examples.lines().map(|line| match line.starts_with("  ") {
+        true => format!("  {line}\n"),
+        false => format!("{}\n", plain(line)),
+    });
+    lines.collect()
 }
 
 fn serve() -> String {
-    options(hutong::cli::command().find_subcommand("serve").unwrap().get_arguments())
+    options(hutong::cli::command().find_subcommand("serve").unwrap().get_arguments()).concat()
 }
 
-fn options<'a>(args: impl Iterator<Item = &'a Arg>) -> String {
-    let rows = args.filter(|arg| !arg.is_hide_set() && arg.get_id() != "help").map(|arg| {
-        let mut words = Vec::from_iter(arg.get_short().map(|short| format!("-{short},")));
-        words.extend(arg.get_long().map(|long| format!("--{long}")));
-        // A switch of `serve` may have a value, with which it overrides the file.
-        if arg.get_action().takes_values() && !arg.is_require_equals_set() {
-            let name = arg.get_value_names().map(|names| names[0].to_string());
-            words.push(name.unwrap_or_else(|| arg.get_id().as_str().to_uppercase()));
+/// A line for each option.
+fn options<'a>(args: impl Iterator<Item = &'a Arg>) -> Vec<String> {
+    args.filter(|arg| !arg.is_hide_set() && arg.get_id() != "help").map(option).collect()
+}
+
+fn option(arg: &Arg) -> String {
+    let mut words = Vec::from_iter(arg.get_short().map(|short| format!("-{short},")));
+    words.extend(arg.get_long().map(|long| format!("--{long}")));
+    let help = arg.get_long_help().or(arg.get_help()).unwrap().to_string();
+    let (mut help, mut default) = match help.split_once("[default: ") {
+        Some((help, rest)) => (help.to_owned(), rest.trim_end_matches(']').to_owned()),
+        None => (help, String::new()),
+    };
+    // A switch of `serve` may have a value, with which it overrides the file.
+    if arg.get_action().takes_values() && !arg.is_require_equals_set() {
+        let name = arg.get_value_names().map(|names| names[0].to_string());
+        words.push(name.unwrap_or_else(|| arg.get_id().as_str().to_uppercase()));
+        let shown = arg.get_default_values().iter().filter(|_| !arg.is_hide_default_value_set());
+        default.extend(shown.map(|value| value.to_string_lossy()));
+        let values = arg.get_possible_values().into_iter().filter(|value| !value.is_hide_set());
+        let values: Vec<String> = values.map(|value| value.get_name().to_owned()).collect();
+        if values.iter().any(|value| !help.contains(value)) {
+            help = format!("{}: {}", help.trim_end(), values.join(", "));
         }
-        let help = arg.get_long_help().or(arg.get_help()).unwrap().to_string();
-        let (mut help, mut default) = match help.split_once("[default: ") {
-            Some((help, rest)) => (help.to_owned(), rest.trim_end_matches(']').to_owned()),
-            None => (help, String::new()),
-        };
-        if arg.get_action().takes_values() && !arg.is_require_equals_set() {
-            let shown =
-                arg.get_default_values().iter().filter(|_| !arg.is_hide_default_value_set());
-            default.extend(shown.map(|it| it.to_string_lossy()));
-            let values = arg.get_possible_values().into_iter().filter(|it| !it.is_hide_set());
-            let values: Vec<String> = values.map(|it| it.get_name().to_owned()).collect();
-            if values.iter().any(|value| !help.contains(value)) {
-                help = format!("{}: {}", help.trim_end(), values.join(", "));
-            }
-        }
-        [format!("`{}`", words.join(" ").replace('|', "\\|")), plain(&default), plain(&help)]
-    });
-    table(["option", "default", "meaning"], rows)
+    }
+    item(&words.join(" "), &default, &help)
+}
+
+/// The line of an option or a setting in a list.
+fn item(name: &str, default: &str, meaning: &str) -> String {
+    let default = match plain(default) {
+        default if default.is_empty() => default,
+        default => format!(" Default: {default}."),
+    };
+    format!("- `{name}`: {}.{default}\n", plain(meaning).trim_end_matches('.'))
 }
 
 fn cluster_settings() -> Vec<DescribedConfig> {
@@ -183,19 +271,23 @@ fn topic_settings(has_effect: bool) -> Vec<DescribedConfig> {
     all
 }
 
-fn settings(mut all: Vec<DescribedConfig>) -> String {
+/// A setting that is described like one in `of_topics` only points to that one.
+fn settings(mut all: Vec<DescribedConfig>, of_topics: &[DescribedConfig]) -> String {
     all.sort_by_key(|setting| setting.name);
-    let row = |it: DescribedConfig| [format!("`{}`", it.name), it.value, plain(it.documentation)];
-    table(["setting", "default", "meaning"], all.into_iter().map(row))
+    let lines = all.iter().map(|setting| {
+        let same = of_topics.iter().find(|other| other.documentation == setting.documentation);
+        let pointer = same.map(|other| format!("As `{}` of a topic, for all topics", other.name));
+        item(setting.name, &setting.value, pointer.as_deref().unwrap_or(setting.documentation))
+    });
+    lines.collect()
 }
 
 fn metrics() -> String {
-    let rows = FAMILIES.iter().map(|family| {
-        let labels: Vec<String> = family.labels.iter().map(|it| format!("`{it}`")).collect();
-        let name = format!("`{}`", family.name);
-        [name, family.kind.name().to_owned(), labels.join(", "), family.help.to_owned()]
+    let lines = FAMILIES.iter().map(|family| {
+        let labels = String::from_iter(family.labels.iter().map(|label| format!(", `{label}`")));
+        format!("- `{}` ({}{labels}): {}\n", family.name, family.kind.name(), family.help)
     });
-    table(["metric", "type", "labels", "meaning"], rows)
+    lines.collect()
 }
 
 fn with_limits(page: &str) -> String {
@@ -263,23 +355,11 @@ fn limit(name: &str) -> String {
 fn plain(text: &str) -> String {
     let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
     let escape = |text: &str| {
-        let marks = ["\\", "*", "<", "|"];
+        let marks = ["\\", "*", "<"];
         marks.iter().fold(text.to_owned(), |text, mark| text.replace(mark, &format!("\\{mark}")))
     };
     // Every second part is code already.
     let parts = words.split('`').enumerate();
     let parts = parts.map(|(at, part)| if at % 2 == 0 { escape(part) } else { part.to_owned() });
     parts.collect::<Vec<_>>().join("`")
-}
-
-fn table<const N: usize>(head: [&str; N], rows: impl Iterator<Item = [String; N]>) -> String {
-    let line = |cells: [String; N]| {
-        let cells: String = cells.iter().map(|cell| format!("| {} ", cell.trim())).collect();
-        cells.replace("|  ", "| ") + "|\n"
-    };
-    let rows: String = rows.map(line).collect();
-    match rows.is_empty() {
-        true => rows,
-        false => format!("{}{}|\n{rows}", line(head.map(String::from)), "|---".repeat(N)),
-    }
 }

@@ -307,13 +307,13 @@ fn the_documents_name_what_there_is() {
     let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
     let document = std::fs::read_to_string(root.join("docs/reference/metrics.md")).unwrap();
     let mut documented = BTreeSet::new();
-    for line in document
-        .lines()
-        .filter(|line| line.starts_with("| `hutong_") || line.starts_with("| `process_"))
-    {
-        let cells: Vec<&str> = line.trim_matches('|').split('|').map(str::trim).collect();
-        let [name, kind, labels, meaning] = cells[..] else { panic!("{line}") };
-        let name = name.trim_matches('`');
+    let is_metric = |line: &&str| line.starts_with("- `hutong_") || line.starts_with("- `process_");
+    let generated = document.split("<!-- end -->").next().unwrap();
+    for line in generated.lines().filter(is_metric) {
+        // A line has the form: - `NAME` (KIND, `LABEL`, `LABEL`): MEANING
+        let (name, rest) = line["- `".len()..].split_once("` (").expect(line);
+        let (kind_and_labels, meaning) = rest.split_once("): ").expect(line);
+        let (kind, labels) = kind_and_labels.split_once(", ").unwrap_or((kind_and_labels, ""));
         documented.insert(name.to_string());
         let (told_kind, help) = told.families.get(name).unwrap_or_else(|| panic!("no {name}"));
         assert_eq!((kind, meaning), (told_kind.as_str(), help.as_str()), "{name}");
