@@ -1,5 +1,5 @@
 //! What it costs to count the records of compressed batches on their way in, and what a batch that
-//! is large only inside can cost. `docs/dev/decisions.md` says why records are counted.
+//! is large only inside can cost. `docs/dev/design.md` says why records are counted.
 //!
 //! `cargo bench --bench record_check`
 

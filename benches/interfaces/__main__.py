@@ -1,7 +1,7 @@
 """Times each command of `hutong`, and each route of its web UI and its metrics, at the usual size and at ten times that.
 
 `rig` runs and times things, `table` shows the figures, `inputs` makes the data, and `kafka` has a few requests that no
-command sends. The rows are in `records`, `objects` and `operations`. docs/dev/benches.md says how to read them.
+command sends. The rows are in `records`, `objects` and `operations`. docs/dev/tools.md says how to read them.
 """
 
 import argparse

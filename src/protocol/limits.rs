@@ -219,7 +219,7 @@ pub const LOOKUP_BYTES_MAX: u64 = 128 << 20;
 
 /// How much of one Produce request may be decompressed to count its records: eight times the
 /// largest batch. A request that needs more is refused. This limits how long one request keeps a
-/// shard busy. `docs/dev/decisions.md` has the reason.
+/// shard busy. `docs/dev/design.md` has the reason.
 pub const PRODUCE_DECOMPRESSED_BYTES_MAX: u64 = 128 << 20;
 
 /// Once this much was decompressed in a turn, the remaining requests wait for the next turn.

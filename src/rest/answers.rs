@@ -3,6 +3,9 @@
 //! A write has one of three fates. With 200 it is durable. With 504 it is unknown, and may still
 //! appear. With any other status it was certainly not written. Only a request whose records have
 //! different fates gets 500.
+//!
+//! A request with a failed record never gets 200, because callers such as log shippers only look at
+//! the status. There is no `Idempotency-Key`, since all nodes would have to remember the keys.
 
 use std::io::Write;
 

@@ -1,4 +1,7 @@
 //! One end of a TLS connection after its handshake, without a socket.
+//!
+//! rustls encrypts and decrypts all records. A record layer of our own would copy each byte less
+//! often. But this way the rules of TLS stay with a library that many others check.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;

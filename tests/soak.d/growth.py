@@ -6,6 +6,9 @@ SECONDS is the length of the soak. Each line of SAMPLES has the seconds since it
 
 The run is divided into six windows. The first two are left out, since caches and retention fill then. The mean of the
 last window is compared with that of the third.
+
+Memory swings with the shard's two caches of blocks, from dense files and from the bucket. Each takes up to 64 MiB while
+consumers or moves read old records. So the share of the memory that is in buffers is shown too, without a limit.
 """
 
 import math

@@ -1,4 +1,7 @@
 //! Reads around the blocks that a disk can't read, so that a start treats them like other damage.
+//!
+//! An unreadable block in unused space is only logged, since the next write heals it. An unreadable
+//! segment header is written again.
 
 use std::collections::BTreeSet;
 

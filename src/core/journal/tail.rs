@@ -8,6 +8,9 @@
 //! The previous content is unknown in a recycled segment, and after a truncation. A cluster must
 //! recover from a loss of power there, too. So an entry counts as unfinished unless it has a
 //! [`Sign`] of damage.
+//!
+//! A torn entry looks like a flipped bit by chance, once in 500 times for each MiB of its size. The
+//! node then waits for the other voters, and loses nothing.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! The records about moves, and their bytes. `docs/dev/journal-format.md` shows the format.
+//! The records about moves, and their bytes. `docs/dev/formats.md` shows the format.
 
 use super::image::ImagePart;
 use super::source_ends::SourceEnds;

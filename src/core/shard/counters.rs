@@ -1,4 +1,7 @@
 //! The metrics of a shard. They are plain integers and histograms, which `report` copies.
+//!
+//! The core only knows when a turn began, so it only times the stages that wait for something. The
+//! driver times the turn itself, and the connection times the socket.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The records about transactions in a journal. `docs/dev/journal-format.md` shows their bytes.
+//! The records about transactions in a journal. `docs/dev/formats.md` shows their bytes.
 
 use std::rc::Rc;
 

@@ -1,5 +1,5 @@
-//! A node's work with the bucket of tiered storage. `docs/dev/bucket.md` has the names of the
-//! objects, and the rules.
+//! A node's work with the bucket of tiered storage. `docs/dev/formats.md` has the names of the
+//! objects, and `docs/dev/design.md` the rules.
 //!
 //! - `link`: opens the bucket when the node starts, and keeps what is known of its health
 //! - `requests`: sends the shards' requests to the bucket

@@ -7,6 +7,9 @@
 //! A machine that opens thousands of connections in a *burst* may be slower than the shard. It
 //! would always lose the connection whose login it is about to finish. So while its logins make
 //! progress, no new connections are accepted.
+//!
+//! There is no fixed limit for each address. After a restart, it would refuse the many clients
+//! behind one gateway.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

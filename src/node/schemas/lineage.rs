@@ -3,6 +3,9 @@
 //! A backup, a standby or the last node of a cluster may lack the newest schemas, and a registry of
 //! others forgets the ids that it has deleted for good. Each such event changes the *lineage*. The
 //! registry stores the lineage under which it gives out ids, and skips some when it finds another.
+//!
+//! The command that restores can't skip the ids itself, since it writes files and can't append a
+//! record. A skip takes 5 million ids on average, so the ids last for about 400 restores.
 
 use std::hash::{BuildHasher, RandomState};
 

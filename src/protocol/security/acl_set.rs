@@ -2,6 +2,9 @@
 //!
 //! A decision only checks the ACLs that this principal or `User:*` has on this resource. So it
 //! hardly depends on how many others there are.
+//!
+//! A table for each connected principal would answer a little faster, but would have to be built
+//! again after each change. This index is changed in place.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;

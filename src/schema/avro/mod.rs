@@ -1,5 +1,7 @@
 //! Avro. Its rules are those of Java's Avro 1.12, which `tests/schemas/avro-oracle` compares with.
 //!
+//! The parser is our own, because the crate `apache-avro` refuses changes that Java's Avro accepts.
+//!
 //! - `syntax`, `text`: read and write JSON
 //! - `types`, `logical`: what a parsed schema consists of
 //! - `parse`, `layout`, `defaults`: read and validate a schema

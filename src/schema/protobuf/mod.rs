@@ -17,6 +17,9 @@
 //! - `indexes`: which message a record has
 //! - `encoding` and `values`: the binary encoding, without and with a type
 //! - `check`, `to_json` and `from_json`, with `json_scalars`, `well_known` and `mismatch`
+//!
+//! The code for records is our own. The JSON of the crate `prost-reflect` follows `Any` to any
+//! depth, and its errors name no field.
 
 mod builtin;
 mod check;

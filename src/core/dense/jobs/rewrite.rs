@@ -3,6 +3,9 @@
 //!
 //! A round of compaction writes several output files, and reports each one as soon as it is
 //! finished. So old files are deleted while it runs, and the disk needs no room for a second copy.
+//!
+//! One job writes all files of a round. With a job for each file, the keys would have to be read
+//! again each time, or every waiting group would hold its map of keys.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! The bytes of users, ACLs and quotas. `docs/dev/journal-format.md` shows them.
+//! The bytes of users, ACLs and quotas. `docs/dev/formats.md` shows them.
 //!
 //! A snapshot is the list of changes that lead to its state. So there is one format, and a snapshot
 //! is checked by the same rules as a command.

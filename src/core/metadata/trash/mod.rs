@@ -5,6 +5,8 @@
 //! towards their groups. `Catalog::was_deleted` stays false for them, and all code that cleans up
 //! waits until the topic is *purged*.
 //!
+//! These topics have a table of their own, because a flag would cost each request a comparison.
+//!
 //! - `change`: the commands and their bytes
 //! - `words`: describes them for the audit log
 //! - `apply`: checks the commands, and carries them out

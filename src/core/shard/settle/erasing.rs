@@ -16,6 +16,8 @@
 //! A kept segment has *dead extents* where records of compacted topics were copied out of it. It
 //! isn't rewritten if its old values are only in those. The extents are erased in the disk's idle
 //! time once the segment has left the journal, and at once after a round of compaction.
+//!
+//! Small dead extents get zeros and not holes, which would scatter the disk's free space.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

@@ -5,6 +5,10 @@
 //! it uses the newest layout that any node has. It asks the leader about each group that it should
 //! not hold, or whose leader it doesn't hear. It deletes a group only after the leader has
 //! confirmed that the node is no member.
+//!
+//! That confirmation only counts if the node's own layout doesn't assign the group to it, and the
+//! leader's layout isn't newer. The leader must also be current: its term isn't below that of the
+//! node's last entry, and its members aren't older than those that the node has applied.
 
 use std::collections::BTreeSet;
 

@@ -4,6 +4,12 @@
 //! group: to group 0's to find or create the topic, and to the topic's leader for all else. Reads
 //! are linearizable: a leader first runs Raft's read index check, so its answer includes all that
 //! was acknowledged before the request. Nothing is retried here: the registry asks again.
+//!
+//! The requests go through the shards, because a Kafka connection would need a login, and an admin
+//! call would fail when one link does.
+//!
+//! A read barrier could also confirm that the topic is missing. But it notes the ends of all
+//! partitions, and some serializers ask for a missing thing at each start.
 
 use std::collections::BTreeMap;
 

@@ -10,7 +10,7 @@
 //!   journal writes take a fifth longer than the baseline, and otherwise rises.
 //!
 //! The work between two rests stays short (`kernel-notes/011-*`). This baseline differs from the
-//! window's on purpose: with only one, replays were slower (`docs/dev/decisions.md`).
+//! window's on purpose: with only one, replays were slower (`docs/dev/design.md`).
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};

@@ -2,6 +2,8 @@
 //!
 //! An [`Application`] says what each producer does next. The [`Driver`] carries that out, and tries
 //! again for as long as an error may pass.
+//!
+//! Retries follow Java's client, except that the pause never grows. They count in the latency.
 
 mod driver;
 mod producer;

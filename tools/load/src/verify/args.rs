@@ -17,7 +17,7 @@ const IN_FLIGHT_MAX_IDEMPOTENT: usize = 5;
 #[command(
     about = "Send numbered records through kills and fail-overs, and tell what became of each",
     long_about = "Send numbered records through kills and fail-overs, and tell what became of \
-                  each: lost, duplicated, reordered, corrupt and more, see docs/dev/verify.md.\n\n\
+                  each: lost, duplicated, reordered, corrupt and more, see docs/dev/tools.md.\n\n\
                   Kill, pause and restart brokers while it runs. It keeps trying; when --duration \
                   is over it waits until the cluster has settled, reads the topic from its \
                   beginning to its end, and compares.",

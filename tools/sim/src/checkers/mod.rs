@@ -14,6 +14,25 @@
 //! `balancer` checks why it moves. `replicas` compares the replicas that clients are told with the
 //! voters of their groups. `trash` checks that a deleted topic is either purged or whole.
 //! `schemas` checks the registry's appends, and that no record passes unchecked.
+//!
+//! The checks allow these things, because the product promises no more:
+//!
+//! - A record of `acks=4` is lost in one crash, if another node couldn't answer in the 2 s before
+//!   the election.
+//! - A queue stands still after the faults, if a disk is kept full and has refused space.
+//! - KAFKA_STORAGE_ERROR comes for 5 s after a pause, if a disk has refused space. Its report may
+//!   have waited through the pause.
+//! - A repair writes into a journal that waits for a snapshot, if the same entry was flushed there
+//!   and the removal of its segment hasn't begun.
+//! - A static member with a new id counts as owning nothing, if its consumer group switches between
+//!   the protocols.
+//! - A log start passes a record that no retention lets go, if compaction has taken that record on
+//!   some node.
+//! - A record's age counts from its write if its timestamp lay in the future. It counts from the
+//!   timestamp alone if the cluster was formed below level 6.
+//! - A damaged block isn't repaired, if its node knows that a committed pack has all its records.
+//! - A consumer is sent to a node of another rack, if that node has led the partition and the
+//!   sender hasn't served it as its leader since the request.
 
 pub mod access;
 pub mod balancer;

@@ -6,6 +6,9 @@
 //!   reaches a node that knows of that.
 //!
 //! Both deadlines count from when the faults last changed, since each change may cost an election.
+//!
+//! A replica that reaches no majority of group 0 only counts if it serves already, knows the topic,
+//! and has heard of no newer catalog.
 
 use std::collections::BTreeSet;
 

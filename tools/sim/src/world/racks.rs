@@ -1,4 +1,7 @@
 //! The racks of the nodes: whether replicas are apart, and which rack the cluster can do without.
+//!
+//! In the end, each group without a pinned partition must lie in as many racks as it can. The last
+//! audit runs without a rack of which the layout says that its loss stops nothing.
 
 use std::collections::BTreeSet;
 

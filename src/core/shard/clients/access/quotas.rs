@@ -5,6 +5,9 @@
 //! bucket, called a *budget*, stores the time until which it is used up. A connection whose budget
 //! is used up gets its response at once, and isn't read until then. Shards tell each other what
 //! they have spent, so each has the budgets of the whole node.
+//!
+//! A fetch over its quota gets its records, where Kafka sends an empty response. The response holds
+//! at most a quarter of a second of the quota. So nothing is read twice.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

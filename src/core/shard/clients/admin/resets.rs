@@ -4,6 +4,9 @@
 //!
 //! The request waits while the Raft groups of these topics are asked (`losses`). It is also refused
 //! if a group doesn't answer.
+//!
+//! Refusing every reset that shortens a retention would break Terraform, which removes a setting by
+//! leaving it out.
 
 use kafka_protocol::messages::AlterConfigsResponse;
 

@@ -4,6 +4,9 @@
 //! order. Its batches for other topics are queued at once. Once the result of the check (its
 //! *verdict*) has come, a batch goes through all other checks, as if it had just arrived. Only the
 //! client's right was checked before.
+//!
+//! Single batches are held. To hold whole requests, a shard would have to look through all topics
+//! of each request before it queues any batch, and every producer would pay for that.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -2,11 +2,15 @@
 //! the findings.
 //!
 //! The rules are those of Jepsen's workload for Kafka, as far as they apply to this program. Its
-//! consumers keep their partitions. `docs/dev/verify.md` explains the rules.
+//! consumers keep their partitions. `docs/dev/tools.md` explains the rules.
 //!
 //! Everything is compared with one read of the whole log, which is made when nothing changes any
 //! more. That read is the truth. The broker's responses to producers, and what consumers saw
 //! earlier, must agree with it.
+//!
+//! A record is checked in three respects, and counts once in each: in the log by itself, against
+//! its acknowledgement, and against each consumer. So if a broker loses the end of a log and uses
+//! the same offsets again, the records are both lost and divergent.
 
 mod cursor;
 mod findings;
