@@ -490,13 +490,13 @@ fn anchor(heading: &str) -> String {
 #[test]
 fn troubleshooting_has_the_lines_that_are_logged() {
     let logged: String = sources().iter().map(|file| filled_in(&file.text)).collect();
-    let page = read("docs/operate/troubleshooting.md");
+    let page = read("docs/reference/log-messages.md");
     let lines = page.split("**`").skip(1).filter_map(|rest| rest.split('`').next());
     let lines: Vec<&str> = lines.collect();
     assert!(lines.len() > 40, "the lines could be read");
     let missing = lines.iter().filter(|line| !logged.contains(*line));
     let broken: Vec<String> = missing
-        .map(|line| format!("docs/operate/troubleshooting.md: `{line}` is nowhere in src/"))
+        .map(|line| format!("docs/reference/log-messages.md: `{line}` is nowhere in src/"))
         .collect();
     report("an operator finds a line as the log has it", &broken);
 }
