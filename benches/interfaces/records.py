@@ -74,7 +74,7 @@ def lines(bench: Bench, line: Callable[[], str], megabytes: int) -> None:
     serve(bench, "plain", "zstd", "copy")
     bench.row("hutong produce plain lines", f"{KCAT_WRITES} -l lines")
     bench.row("hutong produce zstd -z zstd lines", f"{KCAT_WRITES} -z zstd -l lines")
-    bench.run("rm lines && hutong topic trim other --before end --execute && hutong consume plain -e --json >objects")
+    bench.run("hutong topic trim other --before end --execute && hutong consume plain -e --json >objects")
     bench.row("hutong produce copy --json objects")
     bench.run("rm objects")
     bench.row("hutong consume plain -e", f"{KCAT_READS} -t plain")
