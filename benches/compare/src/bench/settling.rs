@@ -409,7 +409,7 @@ impl Settling {
     }
 }
 
-/// How many blocks the directories of the dense files list. docs/dev/journal-format.md draws them.
+/// How many blocks the directories of the dense files list. docs/dev/formats.md draws them.
 fn blocks() -> Result<u64> {
     let mut count = 0;
     for path in named("data", "dense-", ".records") {

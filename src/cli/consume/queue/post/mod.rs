@@ -3,6 +3,10 @@
 //! - `url` parses the URL, and `request` encodes a record
 //! - `answer` reads the response, and `retry_after` that header of it
 //! - `pool` keeps connections, `connection` makes them, and `socket` moves their bytes
+//!
+//! This module speaks HTTP itself, and receives while it sends. ureq reads no answer after a failed
+//! write, and refuses folded headers and long chunk extensions. A worker would then give a job up,
+//! or post it again although it is done.
 
 mod answer;
 mod connection;
