@@ -99,7 +99,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The group {{ $labels.consumer_group }} stands still in {{ $value }} partitions of {{ $labels.topic }}."
+          summary: "The consumer group {{ $labels.consumer_group }} stands still in {{ $value }} partitions of {{ $labels.topic }}."
           runbook: docs/operate/alerts.md#hutongconsumerstuck
 
       - alert: HutongJobsLate

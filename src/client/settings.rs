@@ -185,7 +185,7 @@ pub fn groups(cluster: &mut Cluster) -> Result<Vec<String>> {
     let kinds = vec![group_type];
     let answer =
         cluster.any().send(&ListConfigResourcesRequest::default().with_resource_types(kinds))?;
-    check(answer.error_code, None).context("can't list the groups (DESCRIBE_CONFIGS)")?;
+    check(answer.error_code, None).context("can't list the consumer groups (DESCRIBE_CONFIGS)")?;
     Ok(answer.config_resources.iter().map(|resource| resource.resource_name.to_string()).collect())
 }
 

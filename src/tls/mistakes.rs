@@ -93,7 +93,7 @@ fn of_certificate(error: &CertificateError) -> String {
         // Another CA of the same name makes a bad signature.
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
             "isn't signed by a CA that is trusted here: name that CA with --ssl-ca, with \
-             --peer-ca between nodes, or for the page append it to --ssl-certificate"
+             --peer-ca between nodes, or for the web UI append it to --ssl-certificate"
                 .into()
         }
         CertificateError::NotValidForNameContext { expected, presented } => {

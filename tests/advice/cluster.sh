@@ -163,12 +163,12 @@ part_mixed_backups() {
 
 part_leaders() {
     three_nodes
-    says 'fewer groups than there are shards' cluster status
+    says 'fewer Raft groups than there are shards' cluster status
     follow said 'cluster add-groups'
     await is_well
     follow said 'cluster balance'
     await is_well
-    if says 'fewer groups than there are shards' cluster status; then fail "the advice hasn't helped"; fi
+    if says 'fewer Raft groups than there are shards' cluster status; then fail "the advice hasn't helped"; fi
     spread t 31 60
     has t 1 60
 

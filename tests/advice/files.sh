@@ -10,7 +10,7 @@ part_lost_folder() {
     stop 1
     mv n1/group-1 away
     launch 1
-    is_turned_away 1 "Put the group's folder back.*'hutong cluster recover'"
+    is_turned_away 1 "Put the Raft group's folder back.*'hutong cluster recover'"
     # The command of the message gives nothing up by itself.
     refuses --give-up-lost-records cluster recover n1
     mv -T away n1/group-1

@@ -281,7 +281,7 @@ fn what_can_be_no_copy_is_refused_and_one_that_was_cut_off_is_none() {
     refuses(&to, "has a copy that was cut off");
     let mut serve = crate::broker::serve(&to, crate::broker::free_ports(1), 1);
     let ran = Ran::of(serve.arg("--no-pin"));
-    assert!(!ran.is_ok() && ran.err.contains("holds groups but no hutong.json"), "{ran:?}");
+    assert!(!ran.is_ok() && ran.err.contains("holds Raft groups but no hutong.json"), "{ran:?}");
 }
 
 #[test]

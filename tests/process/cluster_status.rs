@@ -35,7 +35,7 @@ fn a_node_that_dies_is_told_of_and_so_is_its_return() {
     let all = addresses.join(",");
     RawClient::connect(&addresses[0]).create_topic("t", 1, &[]);
     nodes.at_leader(PATIENCE, |client| client.produce("t", 0, one_record(100)).0 == 0);
-    let well = "all 3 groups have a leader and a majority; no replica lags";
+    let well = "all 3 Raft groups have a leader and a majority; no replica lags";
     let healthy = at_rest(&nodes, &all, well);
     assert_eq!(healthy["healthy"], Value::Bool(true), "{healthy}");
     assert_eq!(healthy["cluster_id"], "test");
@@ -56,7 +56,7 @@ fn a_node_that_dies_is_told_of_and_so_is_its_return() {
     let others = (0..3).filter(|at| at + 1 != leader).map(|at| addresses[at].clone());
     let others: Vec<String> = others.collect();
     let bootstrap = format!("{},{}", addresses[leader - 1], others.join(","));
-    let gone = format!("node {leader} is not reachable; all 3 groups have a leader");
+    let gone = format!("node {leader} is not reachable; all 3 Raft groups have a leader");
     wait_until("the others lead", PATIENCE, || verdict(&report(&all).1).starts_with(&gone));
     nodes.at_leader(PATIENCE, |client| client.produce("t", 0, one_record(100)).0 == 0);
     let lags = |report: &Value| {
@@ -147,7 +147,7 @@ fn without_a_majority_it_names_the_groups_and_fails() {
     nodes.all[1].kill();
     let status = || ask(&last, "cluster status");
     wait_until("nobody leads", PATIENCE, || {
-        status().err.contains("3 of 3 groups without a leader")
+        status().err.contains("3 of 3 Raft groups without a leader")
     });
     let Ran { code, out: told, err: said } = status();
     assert_eq!(code, 1, "{told}{said}");
@@ -158,7 +158,7 @@ fn without_a_majority_it_names_the_groups_and_fails() {
     assert_eq!((code, &report["healthy"]), (1, &Value::Bool(false)));
     nodes.all[0].spawn();
     nodes.all[1].spawn();
-    let well = "all 3 groups have a leader and a majority; no replica lags";
+    let well = "all 3 Raft groups have a leader and a majority; no replica lags";
     wait_until("all is well again", PATIENCE, || {
         ask(&last, "cluster status --json").is_ok() && verdict(&self::report(&last).1) == well
     });
@@ -169,7 +169,7 @@ fn a_lone_node_is_its_own_majority() {
     let broker = Broker::small(2, &[]);
     for shard in 0..2 {
         let (code, report) = report(&broker.shard_address(shard));
-        let well = "all 2 groups have a leader and a majority; no replica lags";
+        let well = "all 2 Raft groups have a leader and a majority; no replica lags";
         assert_eq!((code, verdict(&report)), (0, well));
         assert_eq!(report["nodes"][0]["shards"], 2);
         let leaders: Vec<&Value> = groups(&report).iter().map(|group| &group["leader"]).collect();

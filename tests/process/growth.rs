@@ -49,7 +49,7 @@ fn one_node_of_two_shards_becomes_three_of_four_and_new_and_old_topics_use_all_t
         Broker::member(at, &ports).with_flags(&FAST).with_flags(&["--join"]).with_shards(4)
     });
     for ((id, node), added) in
-        (2..).zip(&mut others).zip(["5 groups for its 8", "4 groups for its 12"])
+        (2..).zip(&mut others).zip(["5 Raft groups for its 8", "4 Raft groups for its 12"])
     {
         node.spawn();
         let told = changed(&address, &["add", &format!("{id}@{}", node.address())]);
@@ -89,7 +89,7 @@ fn balance_across_a_failed_link() {
         }
         since.elapsed() > Duration::from_secs(2)
     });
-    let waiting = "not led by the planned node yet: group ";
+    let waiting = "not led by the planned node yet: Raft group ";
     let shown = changed(&middle.address(), &["balance", "--dry-run"]);
     assert!(shown.starts_with(waiting) && !shown.contains("nothing to move"), "{shown}");
     ask(&middle.address(), "cluster balance --wait 1").expect(1, "while its disk and its links");

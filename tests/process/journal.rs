@@ -135,7 +135,7 @@ fn a_journal_is_inspected_verified_and_its_damage_named() {
         }
     }
     let said = dir.journal("verify", &[]);
-    assert!(String::from_utf8_lossy(&said.stdout).contains("BAD: group 0"));
+    assert!(String::from_utf8_lossy(&said.stdout).contains("BAD: Raft group 0"));
 }
 
 fn assert_inspected(inspected: &Value) {

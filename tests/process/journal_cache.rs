@@ -47,7 +47,7 @@ fn disk_bytes_of_fetch(node: &Broker, offset: i64) -> f64 {
 #[test]
 fn by_default_the_process_grows_only_while_a_consumer_is_behind() {
     let node = Broker::small(1, &[&METRICS[..], &["--journal-bytes", "32MiB"]].concat());
-    assert!(node.said().contains("the journal cache holds the last 5 minutes"), "{}", node.said());
+    assert!(node.said().contains("the last 5 minutes stay in memory"), "{}", node.said());
     let (mut producer, mut consumer) = (node.with_topic("t", 1, &[]), node.client());
     let mut read = |offset| {
         consumer.send(&frame_of(FETCH, 1, &fetch("t", 0, offset, 4 << 20, 30_000)));

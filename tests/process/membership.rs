@@ -44,13 +44,13 @@ fn a_balance_shows_what_it_moves() {
     // This waits for the new cluster's own first plan, which would undo the transfer.
     changed(&all, &["balance"]);
     changed(&all, &["transfer", "1", "1", "--wait", "0"]);
-    let moves = "GROUP  LEADING NODE  NODES WITH A REPLICA\n\
-                 1      1 -> 2        1, 2, 3\n\n1 leader and 0 replicas";
+    let moves = "RAFT GROUP  LEADING NODE  NODES WITH A REPLICA\n\
+                 1           1 -> 2        1, 2, 3\n\n1 leader and 0 replicas";
     let shown = changed(&all, &["balance", "--dry-run"]);
     assert_eq!(shown, format!("{moves} would move; nothing was changed\n"));
     let told = changed(&all, &["balance"]);
     assert!(told.ends_with(&format!("{moves} will move\ndone: all shards have their share\n")));
-    let even = "nothing to move: the groups are spread as evenly as they can be\n";
+    let even = "nothing to move: the Raft groups are spread as evenly as they can be\n";
     assert_eq!(changed(&all, &["balance"]), even);
 }
 
@@ -70,7 +70,7 @@ fn nodes_come_and_go_under_load_and_no_record_is_lost() {
     node.spawn();
     let named = format!("4@{}", node.address());
     let told = changed(&all, &["add", &named]);
-    assert!(told.ends_with("done: it has its groups\n"), "{told}");
+    assert!(told.ends_with("done: it has its Raft groups\n"), "{told}");
     node.wait_for_line("hutong ready: node 4", LONG_PATIENCE);
     assert!(refused(&all, &["add", &named]).contains("node 4 is in the cluster already"));
     wait_for_records(&running, 500);
@@ -139,7 +139,7 @@ fn the_last_node_becomes_a_cluster_of_its_own_and_another_one_joins_it() {
     let why = refused(&address, &recover[..2]);
     assert!(why.contains("what only nodes 2, 3 had would be lost for good"), "{why}");
     let told = changed(&address, &recover);
-    assert!(told.starts_with("node 1 is a cluster of its own now, with 1 topic in 3 groups"));
+    assert!(told.starts_with("node 1 is a cluster of its own now, with 1 topic in 3 Raft groups"));
     assert!(refused(&address, &recover).contains("node 1 is a cluster of its own already"));
     nodes.all[0].restart();
     assert_eq!(read_partition(&address, "t", 0), [(0, "kept".to_string())]);
@@ -147,7 +147,7 @@ fn the_last_node_becomes_a_cluster_of_its_own_and_another_one_joins_it() {
     let mut node = newcomer(&nodes);
     node.spawn();
     let told = changed(&address, &["add", &format!("4@{}", node.address())]);
-    assert!(told.ends_with("done: it has its groups\n"), "{told}");
+    assert!(told.ends_with("done: it has its Raft groups\n"), "{told}");
 }
 
 /// Release 0.1.0 leaves the file that marks a new backup in its place. A later release finds the
@@ -208,13 +208,13 @@ fn a_topic_has_as_many_copies_as_it_asks_for_and_wiped_nodes_are_turned_away() {
             && nodes.all.iter().all(|node| (3..6).filter(|group| has(node, *group)).count() == 1)
     });
     let told = changed(&all, &["add-groups", "2"]);
-    assert_eq!(told, "2 groups more\ndone: each has a leader\n");
+    assert_eq!(told, "2 Raft groups more\ndone: each has a leader\n");
     let told = changed(&all, &["drain", "1"]);
     assert!(told.ends_with("done: it leads nothing that another could lead\n"), "{told}");
     changed(&all, &["drain", "1", "--undo"]);
     let told = changed(&all, &["transfer", "1", "3"]);
-    assert!(told.ends_with("done: node 3 leads group 1\n"), "{told}");
-    assert!(refused(&all, &["transfer", "1", "9"]).contains("node 9 doesn't hold group 1"));
+    assert!(told.ends_with("done: node 3 leads Raft group 1\n"), "{told}");
+    assert!(refused(&all, &["transfer", "1", "9"]).contains("node 9 doesn't hold Raft group 1"));
 
     nodes.all[1].with_topic("t", 1, &[]);
     // The two wiped nodes would be a majority of the three, and would have none of the data.

@@ -319,7 +319,7 @@ fn mistakes_get_a_sentence() {
         ("promote taken --topics other", 1, "--topics leaves out topic taken"),
         ("promote taken", 1, "ends at offset 0 of 10"),
         ("promote --all --exclude taken", 0, "no copy is left"),
-        ("move-group nobody", 1, "the source has no group nobody"),
+        ("move-group nobody", 1, "the source has no consumer group nobody"),
     ] {
         sites.ask(line).expect_line(code, words);
     }

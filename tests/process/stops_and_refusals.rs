@@ -123,7 +123,7 @@ fn a_disk_too_small_for_its_journals_is_told_before_anything_is_written() {
     let mut command = serve(&dir, free_ports(1), 1);
     // The segments would fit, but such journals couldn't go on.
     let said = refusal(command.args(["--no-pin", "--segment-bytes", "32MiB", "--groups", "6"]), 1);
-    for part in [dir.to_str().unwrap(), "64MiB", "6 groups", "free some space", "--groups"] {
+    for part in [dir.to_str().unwrap(), "64MiB", "6 Raft groups", "free some space", "--groups"] {
         assert!(said.contains(part), "{part}: {said}");
     }
     assert!(!dir.join("hutong.json").exists(), "it can be started with smaller ones");

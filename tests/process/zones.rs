@@ -39,7 +39,10 @@ fn a_cluster_grows_to_six_under_load_and_goes_on_without_any_one_rack() {
         changed(&nodes.bootstrap(), &["add", &format!("{number}@{}", node.address())]);
         nodes.all.push(node);
         if number == 4 {
-            wait_for_status(&nodes, "the loss of rack a would stop 1 of the 7 groups: group 0");
+            wait_for_status(
+                &nodes,
+                "the loss of rack a would stop 1 of the 7 Raft groups: Raft group 0",
+            );
             let risks = Scrape::of(&nodes.all[0]);
             assert_eq!(
                 RACKS.map(|it| risks.sum("hutong_rack_groups_at_risk", &[("rack", it)])),
@@ -56,7 +59,7 @@ fn a_cluster_grows_to_six_under_load_and_goes_on_without_any_one_rack() {
     });
     for (rack, down) in RACKS.into_iter().enumerate() {
         [rack, rack + 3].into_iter().for_each(|node| nodes.all[node].kill());
-        wait_for_status(&nodes, "all 7 groups have a leader and a majority");
+        wait_for_status(&nodes, "all 7 Raft groups have a leader and a majority");
         let others = Vec::from_iter(RACKS.into_iter().filter(|it| *it != down)).join(", ");
         wait_for_status(&nodes, &format!("the cluster needs each of these racks: {others}\n"));
         wait_for_records(&running, RECORDS);

@@ -121,7 +121,10 @@ const MEANINGS: &[(&[ErrorCode], &str)] = &[
         &[ErrorCode::GROUP_ID_NOT_FOUND],
         "there is no such group, or it is of another kind; 'hutong group list' shows all",
     ),
-    (&[ErrorCode::INVALID_GROUP_ID], "the group's name is empty or too long; choose another"),
+    (
+        &[ErrorCode::INVALID_GROUP_ID],
+        "the consumer group's name is empty or too long; choose another",
+    ),
     (
         &[ErrorCode::NON_EMPTY_GROUP, ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC],
         "consumers of the group are running; stop them first",
@@ -134,20 +137,25 @@ const MEANINGS: &[(&[ErrorCode], &str)] = &[
             ErrorCode::FENCED_MEMBER_EPOCH,
             ErrorCode::STALE_MEMBER_EPOCH,
         ],
-        "the group's members have changed; try again",
+        "the consumer group's members have changed; try again",
     ),
     (
         &[ErrorCode::INCONSISTENT_GROUP_PROTOCOL],
-        "the group's members use another protocol or assignor; choose another group",
+        "the consumer group's members use another protocol or assignor; choose another group",
     ),
-    (&[ErrorCode::GROUP_MAX_SIZE_REACHED], "the group takes no more members; stop some of them"),
+    (
+        &[ErrorCode::GROUP_MAX_SIZE_REACHED],
+        "the consumer group takes no more members; stop some of them",
+    ),
     (
         &[ErrorCode::INVALID_COMMIT_OFFSET_SIZE],
-        "the offsets are too many to be stored; set fewer at once, or delete unused groups",
+        "the offsets are too many to be stored; set fewer at once, or delete unused consumer \
+         groups",
     ),
     (
         &[ErrorCode::UNSTABLE_OFFSET_COMMIT],
-        "an open transaction may still change the group's offsets; try again when it has ended",
+        "an open transaction may still change the consumer group's offsets; try again when it has \
+         ended",
     ),
     (
         &[ErrorCode::INVALID_RECORD_STATE],

@@ -150,8 +150,8 @@ pub fn fetch_offsets(
     let request = offsets_request(version, &[id.to_owned()], stable);
     let answer = Subject::Group(id).ask(cluster, &request, |answer| vec![code_of(answer)])?;
     let (_, told) = commits_in(answer, id).swap_remove(0);
-    let told =
-        told.with_context(|| format!("can't read the offsets of group {}", printable(id)))?;
+    let told = told
+        .with_context(|| format!("can't read the offsets of consumer group {}", printable(id)))?;
     Ok((
         told.offsets.into_iter().map(|(key, commit)| (key, commit.offset)).collect(),
         told.unstable,

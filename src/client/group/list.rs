@@ -36,13 +36,13 @@ pub fn groups_of_all(
         let texts = |words: &[String]| words.iter().cloned().map(StrBytes::from_string).collect();
         if !filter.states.is_empty() {
             if version < STATES_FROM {
-                bail!("broker {broker} is too old to tell groups by their states");
+                bail!("broker {broker} is too old to tell consumer groups by their states");
             }
             request.states_filter = texts(filter.states);
         }
         if !filter.kinds.is_empty() {
             if version < TYPES_FROM {
-                bail!("broker {broker} is too old to tell groups by their protocols");
+                bail!("broker {broker} is too old to tell consumer groups by their protocols");
             }
             request.types_filter = texts(filter.kinds);
         }
@@ -53,7 +53,10 @@ pub fn groups_of_all(
             ErrorCode(answer.error_code) == ErrorCode::COORDINATOR_LOAD_IN_PROGRESS
         })?;
         if answer.error_code != 0 {
-            bail!("broker {broker} can't list its groups: {}", in_words(answer.error_code));
+            bail!(
+                "broker {broker} can't list its consumer groups: {}",
+                in_words(answer.error_code)
+            );
         }
         found.extend(answer.groups.into_iter().map(|group| (broker, group)));
     }

@@ -123,7 +123,7 @@ impl<'a> Member<'a> {
             let stays = self.last_beat.elapsed() < BEAT
                 || self
                     .retry(|member| member.beat(cluster, &offsets()))
-                    .with_context(|| format!("can't stay in group {group}"))?;
+                    .with_context(|| format!("can't stay in consumer group {group}"))?;
             if stays && !self.must_join && self.topics == self.subscribed {
                 return Ok(Assigned::new());
             }
@@ -136,7 +136,7 @@ impl<'a> Member<'a> {
         // to join its group again is stripped of its code.
         let passing = |error| if asks_to_join(&error) { anyhow!("{error:#}") } else { error };
         self.retry(|member| member.join(cluster).map_err(passing))
-            .with_context(|| format!("can't join group {group}"))
+            .with_context(|| format!("can't join consumer group {group}"))
     }
 
     /// Commits these offsets and leaves, so that the others needn't wait for the session's end.
@@ -192,7 +192,10 @@ impl<'a> Member<'a> {
     /// Commits before the partitions go to others.
     fn commit_last(&mut self, cluster: &mut Cluster, offsets: &Offsets) -> Result<()> {
         self.retry(|member| member.commit(cluster, offsets)).map_err(|error| {
-            anyhow!("the commit failed, so group {} gets some records again: {error:#}", self.group)
+            anyhow!(
+                "the commit failed, so consumer group {} gets some records again: {error:#}",
+                self.group
+            )
         })
     }
 
@@ -294,8 +297,9 @@ impl<'a> Member<'a> {
                     .collect());
             }
             if !std::mem::replace(&mut has_waited, true) {
-                self.retry_timeout
-                    .warn(&format!("an open transaction has offsets of group {group}; waiting"));
+                self.retry_timeout.warn(&format!(
+                    "an open transaction has offsets of consumer group {group}; waiting"
+                ));
             }
             std::thread::sleep(UNSTABLE_PAUSE);
             self.retry_timeout.check_stop()?;

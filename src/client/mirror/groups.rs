@@ -126,7 +126,7 @@ fn of_topic(name: &TopicName) -> Range<Key> {
 pub fn read(cluster: &mut Cluster, is_wanted: &dyn Fn(&str) -> bool) -> Result<Groups> {
     let note = |id: &str, group: &mut Group, read: Result<()>| {
         group.is_hidden = read.as_ref().is_err_and(|why| code_of(why).is_some_and(is_denial));
-        if group.is_hidden { Ok(()) } else { read.with_context(|| format!("group {id}")) }
+        if group.is_hidden { Ok(()) } else { read.with_context(|| format!("consumer group {id}")) }
     };
     let (mut all, mut consumers) = (Groups::new(), Vec::new());
     let listed = groups_of_all(cluster, Filter::default())?;
@@ -168,7 +168,8 @@ fn read_target(target: &mut Cluster, is_wanted: &dyn Fn(&str) -> bool) -> Result
 /// Returns a message for each group whose offsets the mirror's user may not see at the source.
 pub fn hidden(groups: &Groups) -> Vec<String> {
     let ids = groups.iter().filter(|(_, group)| group.is_hidden).map(|(id, _)| id);
-    ids.map(|id| format!("group {id} is left behind: the source's user lacks DESCRIBE")).collect()
+    ids.map(|id| format!("consumer group {id} is left behind: the source's user lacks DESCRIBE"))
+        .collect()
 }
 
 /// The groups of both clusters.
@@ -205,7 +206,7 @@ impl Compared {
 impl Sides {
     /// Reads the groups of both clusters for which `is_wanted` is true.
     pub fn read(pair: &mut Pair, is_wanted: &dyn Fn(&str) -> bool) -> Result<Sides> {
-        let failed = |side| format!("can't read the groups of the {side}");
+        let failed = |side| format!("can't read the consumer groups of the {side}");
         let target = read_target(&mut pair.target, is_wanted).with_context(|| failed("target"))?;
         let source = read(&mut pair.source, is_wanted).with_context(|| failed("source"))?;
         Ok(Sides { source, target })
@@ -255,11 +256,15 @@ impl Sides {
         renews: bool,
     ) -> Result<Vec<(&str, Result<bool>)>> {
         let is_wanted = |id: &str| self.source.get(id).is_some_and(|group| group.reads(bounds));
-        let now = read_target(target, &is_wanted).context("can't read the groups of the target")?;
+        let now = read_target(target, &is_wanted)
+            .context("can't read the consumer groups of the target")?;
         let none = Group::default();
         let each = self.source.keys().filter(|id| is_wanted(id)).map(|id| {
             let done = self.copy_one(target, id, now.get(id).unwrap_or(&none), bounds, renews);
-            (id.as_str(), done.with_context(|| format!("can't copy the offsets of group {id}")))
+            (
+                id.as_str(),
+                done.with_context(|| format!("can't copy the offsets of consumer group {id}")),
+            )
         });
         Ok(each.collect())
     }
@@ -272,7 +277,7 @@ impl Sides {
         bounds: &Bounds,
         renews: bool,
     ) -> Result<bool> {
-        ensure!(!here.is_hidden, "the target's user lacks READ on the group");
+        ensure!(!here.is_hidden, "the target's user lacks READ on the consumer group");
         let (there, mut new) = (&self.source[id], Vec::new());
         let mut is_whole = !here.unsettled.iter().any(|key| bounds.contains_key(key));
         for Compared { key, relation, source, .. } in self.compare_with(id, here, bounds) {
@@ -335,7 +340,7 @@ pub fn copy_settings(
             // A value that a user has set may mean more than an equal default, so it is set too.
             copy.retain(|setting| setting.config_source == SOURCE_GROUP);
             if let Err(why) = &source {
-                notes.push(format!("the settings of group {id} are unknown: {why}"));
+                notes.push(format!("the settings of consumer group {id} are unknown: {why}"));
             }
             for own in
                 source.iter().flatten().filter(|setting| setting.config_source == SOURCE_GROUP)
@@ -346,7 +351,7 @@ pub fn copy_settings(
                     && (wins == Wins::Source || here.is_none())
                     && let Err(why) = alter(&mut pair.target, Of::Group(&id), [(name, value)])
                 {
-                    notes.push(format!("{name} of group {id} is left behind: {why:#}"));
+                    notes.push(format!("{name} of consumer group {id} is left behind: {why:#}"));
                 }
             }
         }

@@ -388,8 +388,9 @@ impl Mirror {
             for (id, outcome) in all {
                 match outcome {
                     Ok(false) if is_disputed(id) => {
-                        let line =
-                            format!("group {id} isn't copied: 'hutong mirror status' says why");
+                        let line = format!(
+                            "consumer group {id} isn't copied: 'hutong mirror status' says why"
+                        );
                         self.notes.tell(line);
                     }
                     Ok(_) => {}

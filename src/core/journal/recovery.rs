@@ -104,8 +104,8 @@ pub struct Later {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum RecoverError {
     #[error(
-        "group {group}: damaged entry in segment {segment} at position {position}: a whole entry \
-         with index {later_index} follows at position {later}, so this one was on disk once. \
+        "Raft group {group}: damaged entry in segment {segment} at position {position}: a whole \
+         entry with index {later_index} follows at position {later}, so this one was on disk once. \
          Nothing was changed. If the node has others in its cluster, start it with this directory \
          as it is: they give it what is damaged. If it is alone, restore the segment file from a \
          copy"
@@ -118,12 +118,12 @@ pub enum RecoverError {
         later_index: LogIndex,
         later_term: Term,
     },
-    #[error("group {group}: segment {segment} is missing, though later segments are there")]
+    #[error("Raft group {group}: segment {segment} is missing, though later segments are there")]
     Missing { group: RaftGroupId, segment: SegmentId },
-    #[error("group {group}: segment {segment} can't be used: {problem}")]
+    #[error("Raft group {group}: segment {segment} can't be used: {problem}")]
     Segment { group: RaftGroupId, segment: SegmentId, problem: String },
     #[error(
-        "group {group}: the checkpoint is missing or damaged ({problem}), and the journal's \
+        "Raft group {group}: the checkpoint is missing or damaged ({problem}), and the journal's \
          beginning has been trimmed, so what came before segment {first} is unknown"
     )]
     Checkpoint { group: RaftGroupId, first: SegmentId, problem: String },

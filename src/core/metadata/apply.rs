@@ -500,7 +500,8 @@ impl Catalog {
         let is_held =
             self.layout.groups.get(group.0 as usize).is_some_and(|place| !place.nodes.is_empty());
         if !is_held || partitions.iter().any(|partition| partition.group == group) {
-            let why = format!("Group {group} is gone, or has a partition of the topic already.");
+            let why =
+                format!("Raft group {group} is gone, or has a partition of the topic already.");
             return Err(CatalogError::InvalidPartitions(why));
         }
         Ok(self.checked_growth(id, partitions.len() as i32 + 1)?.0)

@@ -266,7 +266,8 @@ impl Catalog {
         }
         self.check_new_id(&new.id)?;
         if source.partitions.iter().all(|partition| partition.group != new.group) {
-            let why = format!("Topic {} has no partition in group {}.", source.name, new.group);
+            let why =
+                format!("Topic {} has no partition in Raft group {}.", source.name, new.group);
             return Err(CatalogError::InvalidPartitions(why));
         }
         self.checked_room(1)?;

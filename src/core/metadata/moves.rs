@@ -148,7 +148,7 @@ impl Catalog {
         let Some(Move { from, target, .. }) = stranded else { return Ok(()) };
         let name = &self.stored_partition(*from).expect("a move has a partition").0.name;
         Err(format!(
-            "topic {name} is moving to group {target}, of whose nodes too few can be reached: \
+            "topic {name} is moving to Raft group {target}, of whose nodes too few can be reached: \
              that is no majority. The topic still has its records, so run \
              'hutong topic move {name} --cancel', and try again"
         ))

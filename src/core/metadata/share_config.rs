@@ -73,8 +73,8 @@ pub(super) const SHARE_SETTINGS: &[Setting] = &[
     ),
     boolean(PAUSED, false).about("Whether deliveries are paused. Acknowledgements still count."),
     text(FILTER, "", Rule::Any).about(
-        "With NAME=A,B the group only gets records whose header NAME is A or B, and passes over \
-         all others.",
+        "With NAME=A,B the share group only gets records whose header NAME is A or B, and passes \
+         over all others.",
     ),
     text(ORDER, "none", Rule::OneOf(&["none", "key"])).about(
         "With key, a record is only delivered once the earlier ones with its key are finished.",

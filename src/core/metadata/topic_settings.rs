@@ -383,7 +383,7 @@ pub(super) const TOPIC_SETTINGS: &[Setting] = &[
 ];
 
 const SEGMENTS_ARE_SHARED: &str = "Accepted for compatibility, without effect: the partitions of a \
-     group share one journal, whose segments are set for the whole broker.";
+     Raft group share one journal, whose segments are set for the whole broker.";
 const INDEX_IN_MEMORY: &str =
     "Accepted for compatibility, without effect: partitions have no index files.";
 const ALWAYS_FLUSHED: &str = "Accepted for compatibility, without effect: everything is flushed at \

@@ -124,7 +124,7 @@ impl Live {
             } else if missing > 0 && missing != self.lost_by(member, &offsets) {
                 return Err(NOT_LOCKED);
             } else if verdict == Verdict::Renew && !env.rules.may_renew {
-                let why = "The group's share.renew.acknowledge.enable is false.";
+                let why = "The share group's share.renew.acknowledge.enable is false.";
                 return Err((ErrorCode::INVALID_RECORD_STATE, why));
             }
         }

@@ -169,11 +169,12 @@ impl Members {
         let had = member.map_or(0, |member| 1 + member.topics.len());
         let has = beat.topics.as_ref().map_or(had, |topics| 1 + topics.len());
         match member {
-            None if beat.epoch != 0 => {
-                Err((ErrorCode::UNKNOWN_MEMBER_ID, "The group has no such member: join again."))
-            }
+            None if beat.epoch != 0 => Err((
+                ErrorCode::UNKNOWN_MEMBER_ID,
+                "The share group has no such member: join again.",
+            )),
             None if group.is_some_and(|group| group.members.len() >= SHARE_GROUP_MEMBERS_MAX) => {
-                Err((ErrorCode::GROUP_MAX_SIZE_REACHED, "The group has too many members."))
+                Err((ErrorCode::GROUP_MAX_SIZE_REACHED, "The share group has too many members."))
             }
             Some(member) if ![0, member.epoch, member.previous_epoch].contains(&beat.epoch) => {
                 Err((ErrorCode::FENCED_MEMBER_EPOCH, "The member has another epoch: join again."))

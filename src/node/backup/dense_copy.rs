@@ -113,7 +113,10 @@ impl DenseCopy {
             self.wanted = again;
         }
         let DenseCopy { group, from, .. } = self;
-        bail!("the dense files of group {group} of {from} keep changing: try again with less load")
+        bail!(
+            "the dense files of Raft group {group} of {from} keep changing: try again with less \
+             load"
+        )
     }
 
     /// Copies the files that `hold` has opened, and removes the copies of files that the node has
@@ -192,7 +195,7 @@ impl DenseCopy {
     }
 
     fn unreadable(&self, id: DenseId) -> String {
-        format!("can't read dense file {id} of group {} of {}", self.group, self.from)
+        format!("can't read dense file {id} of Raft group {} of {}", self.group, self.from)
     }
 
     fn copy(&mut self, id: DenseId, file: &dyn OpenFile, pace: &mut Pace<'_>) -> Result<u64> {

@@ -28,7 +28,7 @@ pub(crate) struct Original<'a> {
 
 impl Original<'_> {
     fn unreadable(&self) -> String {
-        format!("can't read dense file {} of group {} of {}", self.id, self.group, self.from)
+        format!("can't read dense file {} of Raft group {} of {}", self.id, self.group, self.from)
     }
 
     /// Reads from the file, with zeros in place of bad sectors. So a bad sector only spoils the

@@ -280,8 +280,8 @@ impl JournalCopy {
         }
         if self.beginnings == BEGINNINGS_MAX {
             bail!(
-                "group {} of {} lets go of its journal faster than it can be copied: allow more \
-                 with --per-second, choose a faster disk, or try again when less is produced",
+                "Raft group {} of {} lets go of its journal faster than it can be copied: allow \
+                 more with --per-second, choose a faster disk, or try again when less is produced",
                 self.group,
                 self.from
             );
@@ -368,7 +368,7 @@ impl JournalCopy {
     fn waiting_for(&self, walked: &Walked) -> String {
         let JournalCopy { group, from, end, .. } = self;
         let waits = format!("the backup waits up to {} s", self.timeout.as_secs());
-        let entry = format!("the entry at position {end} of group {group}");
+        let entry = format!("the entry at position {end} of Raft group {group}");
         match walked {
             Walked::End => format!("{from} lacks {entry}; {waits} for it"),
             Walked::Unfinished | Walked::Gap(_) => {
@@ -381,8 +381,8 @@ impl JournalCopy {
     fn beyond_repair(&self) -> Final {
         let JournalCopy { group, from, end, .. } = self;
         Final(format!(
-            "{from} can't be copied: the entry at position {end} of group {group} is damaged, and \
-             no other node can repair it; keep the earlier backups, and run 'hutong journal \
+            "{from} can't be copied: the entry at position {end} of Raft group {group} is damaged, \
+             and no other node can repair it; keep the earlier backups, and run 'hutong journal \
              verify' once the node is stopped"
         ))
     }
@@ -392,11 +392,12 @@ impl JournalCopy {
         let JournalCopy { group, from, .. } = self;
         match (walked, until) {
             (Walked::End, Some(until)) => anyhow!(
-                "group {group} of {from} doesn't get entry {until}, which is committed: the node \
-                 doesn't run, or can't keep up ('hutong cluster status' tells). Copy another node"
+                "Raft group {group} of {from} doesn't get entry {until}, which is committed: the \
+                 node doesn't run, or can't keep up ('hutong cluster status' tells). Copy another \
+                 node"
             ),
             (Walked::End, None) | (Walked::Unfinished, _) => anyhow!(
-                "group {group} of {from} has no whole entry at position {}: 'hutong journal \
+                "Raft group {group} of {from} has no whole entry at position {}: 'hutong journal \
                  verify' tells more once the node is stopped",
                 self.end
             ),

@@ -215,7 +215,10 @@ impl SegmentSource for LiveSource<'_, '_> {
             return Ok(());
         }
         self.fill(group, segment, at, into).map_err(|error| {
-            format!("can't read segment {} of group {group} of {}: {error}", segment.0, self.from)
+            format!(
+                "can't read segment {} of Raft group {group} of {}: {error}",
+                segment.0, self.from
+            )
         })
     }
 

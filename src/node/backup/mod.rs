@@ -325,7 +325,8 @@ impl Backup {
         match groups.first() {
             Some(&CATALOG_GROUP) => Ok(groups),
             _ => bail!(
-                "{} lacks group 0, which has the catalog: start the node first, or copy another",
+                "{} lacks Raft group 0, which has the catalog: start the node first, or copy \
+                 another",
                 self.from.display()
             ),
         }
@@ -342,8 +343,8 @@ impl Backup {
         match self.is_alone || last.is_some() {
             true => Ok(last),
             false => bail!(
-                "group {group} has no leader, who would know what is committed: try again when \
-                 'hutong cluster status' finds nothing wrong"
+                "Raft group {group} has no leader, who would know what is committed: try again \
+                 when 'hutong cluster status' finds nothing wrong"
             ),
         }
     }
@@ -409,8 +410,8 @@ impl Backup {
         match committed.get(&group).is_some_and(|(_, term)| copy.term() < *term) {
             false => Ok(()),
             true => bail!(
-                "group {group} of {} ends with entries that the other nodes have replaced: start \
-                 the node and try again, or copy another",
+                "Raft group {group} of {} ends with entries that the other nodes have replaced: \
+                 start the node and try again, or copy another",
                 self.from.display()
             ),
         }

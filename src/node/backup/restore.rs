@@ -162,7 +162,7 @@ impl Stored {
         journal.timeout = Duration::ZERO;
         if !group_files(&self.dir, group)?.segments.is_empty() {
             let copied = journal.go_on(Some(checkpoint.applied.index), pace);
-            copied.with_context(|| format!("can't restore group {group} from {source}"))?;
+            copied.with_context(|| format!("can't restore Raft group {group} from {source}"))?;
         }
         let mut dense = DenseCopy::new(source, group, target.room());
         dense.catch_up(pace)?;

@@ -53,7 +53,7 @@ pub(crate) trait Source: fmt::Display {
             }
         };
         unless_gone(read())
-            .with_context(|| format!("can't read the checkpoint of group {group} of {self}"))
+            .with_context(|| format!("can't read the checkpoint of Raft group {group} of {self}"))
     }
 }
 

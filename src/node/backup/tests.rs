@@ -362,7 +362,7 @@ fn a_damaged_entry_is_told_of_and_not_taken_for_the_end() {
     // Damages the third entry of the journal's second segment.
     node.overwrite(SEGMENT_BYTES + 3 * 4096 + 20, &[1]);
     let why = copy.go_on(None, &mut Pace::new(None, &mut |_| ())).unwrap_err().to_string();
-    assert!(why.contains("can't be copied: group 3: damaged entry in segment 1"), "{why}");
+    assert!(why.contains("can't be copied: Raft group 3: damaged entry in segment 1"), "{why}");
 }
 
 #[test]

@@ -29,7 +29,7 @@ pub(super) fn check_all<'a>(
         let Some(checkpoint) = checkpoint_of(alone, group)? else { continue };
         let wanted = checkpoint.partitions.first_wanted().map(|at| SegmentId(at.0 / segment_bytes));
         if let Some(lost) = wanted.filter(|segment| !files.segments.contains(segment)) {
-            return Err(format!("group {group}: segment {lost} is missing: {CURE}"));
+            return Err(format!("Raft group {group}: segment {lost} is missing: {CURE}"));
         }
         check_group(dir, &dense.rotten(), files, &checkpoint, &first)
             .map_err(|why| format!("{why}: {CURE}"))?;
@@ -66,8 +66,8 @@ pub(super) fn check_trash_in(unled: &[RaftGroupId], first: &Checkpoint) -> anyho
     let names = BTreeSet::from_iter(topics().map(|topic| &*topic.name));
     let names = Vec::from_iter(names.into_iter().take(NAMED_TOPICS_MAX)).join(" ");
     anyhow::bail!(
-        "group {group} has no leader, and only has topics that are in the trash: start its nodes, \
-         or delete those for good with 'hutong topic purge {names}'"
+        "Raft group {group} has no leader, and only has topics that are in the trash: start its \
+         nodes, or delete those for good with 'hutong topic purge {names}'"
     )
 }
 
@@ -91,7 +91,7 @@ pub(super) fn check_group(
         let settled = partition.log_start().max(checkpoint.stores.packs.end(partition.key))
             ..partition.journal_from();
         check(&manifest, partition.key, &name, settled, partition.log_end())
-            .map_err(|why| format!("group {}: {why}", files.group))?;
+            .map_err(|why| format!("Raft group {}: {why}", files.group))?;
     }
     Ok(())
 }

@@ -60,8 +60,8 @@ impl CacheBounds {
             (self.age?.as_secs() / 60, ByteSize((self.node_bytes + recent) as u64));
         (self.node_bytes > 0).then(|| {
             format!(
-                "the journal cache holds the last {minutes} minutes as far as somebody still needs \
-                 them, in up to {size}, and gives memory back when it is short"
+                "records of the last {minutes} minutes stay in memory while a reader still needs \
+                 them, in up to {size}, or less if the machine runs low"
             )
         })
     }

@@ -36,7 +36,7 @@ pub(super) fn check(
     check_nodes(facts, known, config, path)?;
     if let Some(groups) = config.groups.filter(|groups| *groups != facts.groups) {
         tracing::warn!(
-            "--groups {groups} is not followed: the data directory was made with {} groups",
+            "--groups {groups} is not followed: the data directory was made with {} Raft groups",
             facts.groups
         );
     }

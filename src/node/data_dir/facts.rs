@@ -206,7 +206,7 @@ pub fn read_facts(path: &Path) -> Result<Option<DirFacts>> {
     }
     let facts: DirFacts = serde_json::from_slice(&bytes).map_err(wrong)?;
     if facts.nodes.is_empty() || facts.groups == 0 {
-        bail!("{} is damaged (it names no nodes or no groups): restore it", file.display());
+        bail!("{} is damaged (it names no nodes or no Raft groups): restore it", file.display());
     }
     Ok(Some(facts))
 }
@@ -221,8 +221,8 @@ pub(super) fn make_facts(
     // would be read with the wrong segment size.
     if names_in(path)?.iter().any(|name| name.starts_with("group-")) {
         bail!(
-            "{} holds groups but no hutong.json: restore that file, or choose another directory \
-             with --data-dir",
+            "{} holds Raft groups but no hutong.json: restore that file, or choose another \
+             directory with --data-dir",
             path.display()
         );
     }

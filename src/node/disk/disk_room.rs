@@ -352,7 +352,7 @@ pub(crate) fn check_first(data_dir: &Path, facts: &DirFacts, can_choose: bool) -
     let otherwise = if can_choose { "take fewer --shards or --groups, " } else { "" };
     bail!(
         "the disk of {} has {} left, and a new data directory there takes {}, with {} for each of \
-         {count} groups: free some space, {otherwise}or choose another disk with --data-dir",
+         {count} Raft groups: free some space, {otherwise}or choose another disk with --data-dir",
         data_dir.display(),
         ByteSize(free >> 20 << 20),
         ByteSize(needed),

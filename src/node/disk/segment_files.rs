@@ -252,7 +252,7 @@ fn run(
         FileJob::RemoveGroup { group, checkpoint } => {
             erasing.set(group, false);
             let removed = group_dirs::remove(data_dir, group, &checkpoint);
-            warn_if_failed(format_args!("delete group {group}"), removed)
+            warn_if_failed(format_args!("delete Raft group {group}"), removed)
         }
         FileJob::RememberNodes { nodes } => {
             warn_if_failed("keep the nodes of the cluster", known_nodes::write(data_dir, &nodes))
@@ -267,7 +267,7 @@ fn run(
         FileJob::CopyVote { group, vote } => {
             // An older copy does no harm, and a full disk is reported elsewhere.
             if let Err(error) = vote_copies::write(data_dir, &[(group, vote)]) {
-                tracing::debug!("can't copy the vote of group {group}: {error}");
+                tracing::debug!("can't copy the vote of Raft group {group}: {error}");
             }
             None
         }

@@ -34,11 +34,11 @@ pub fn choose(asked: JournalSync, data_dir: &Path) -> (Durability, String) {
                 // faster.
                 Ok((dsync, fdatasync)) if fdatasync * 5 < dsync * 4 => (
                     Durability::Fdatasync,
-                    format!("writes and fdatasync ({fdatasync:?}; O_DSYNC took {dsync:?})"),
+                    format!("writes and fdatasync ({fdatasync:?} each; O_DSYNC took {dsync:?})"),
                 ),
                 Ok((dsync, fdatasync)) => (
                     Durability::Dsync,
-                    format!("O_DSYNC writes ({dsync:?}; with fdatasync {fdatasync:?})"),
+                    format!("O_DSYNC writes ({dsync:?} each; fdatasync took {fdatasync:?})"),
                 ),
                 Err(error) => {
                     (Durability::Dsync, format!("O_DSYNC writes (could not measure: {error})"))

@@ -165,7 +165,7 @@ async fn sync_files(io: &ShardIo, group: RaftGroupId, writes: &[Written]) -> Res
         io.counters.journal_syncs.up();
         if let Err(error) = file.fdatasync().await {
             return Err(IoFailure::Failed(format!(
-                "can't sync a segment of group {group}: {error}"
+                "can't sync a segment of Raft group {group}: {error}"
             )));
         }
     }
@@ -184,7 +184,10 @@ fn report(
     io.helper.note_written(took);
     if let Err(failure) = &result {
         let number = write.number;
-        tracing::error!(shard = io.shard.0, "journal write {number} of group {group}: {failure:?}");
+        tracing::error!(
+            shard = io.shard.0,
+            "journal write {number} of Raft group {group}: {failure:?}"
+        );
     }
     io.inbox.push(Input::JournalWritten { group, write, result });
 }
@@ -192,9 +195,9 @@ fn report(
 /// Describes a failure, with the file's name as the core knows it.
 pub fn failed(did: &str, key: FileKey, error: std::io::Error) -> IoFailure {
     let name = match key {
-        FileKey::Segment(group, segment) => format!("segment {segment} of group {group}"),
-        FileKey::Dense(group, file) => format!("dense file {file} of group {group}"),
-        FileKey::Vote(group) => format!("the vote of group {group}"),
+        FileKey::Segment(group, segment) => format!("segment {segment} of Raft group {group}"),
+        FileKey::Dense(group, file) => format!("dense file {file} of Raft group {group}"),
+        FileKey::Vote(group) => format!("the vote of Raft group {group}"),
     };
     failure(did, Path::new(&name), &error)
 }

@@ -37,7 +37,7 @@ impl Link {
         let (reply, answer) = flume::bounded(1);
         let mail = ShardMail::Schemas(Box::new(SchemaMail::Ask { group, request, reply }));
         let _ = self.shards[usize::from(shard.0)].unbounded_send(mail);
-        let late = |_| LogAnswer::Retry(format!("the leader of group {group} doesn't answer"));
+        let late = |_| LogAnswer::Retry(format!("the leader of Raft group {group} doesn't answer"));
         answer.recv_deadline(until).unwrap_or_else(late)
     }
 

@@ -174,7 +174,7 @@ pub fn run(asked: &Config, beside: impl FnOnce(Started)) -> Result<()> {
     let rest = config.rest.as_ref().map_or(Ok(None), bind_rest)?;
     let registry = config.registry.as_ref().map_or(Ok(None), bind_rest)?;
     let (durability, how) = sync_probe::choose(config.journal_sync, dir.path());
-    tracing::info!("journal: {how}");
+    tracing::info!("records are made durable by {how}");
     tell_of_peers(config, dir);
     exposure::report(&security.exposure, dir.path());
     let (running, until_dropped) = flume::bounded(0);
@@ -235,15 +235,15 @@ fn tell_of_journals(ring: Ring, journals: usize) {
     let least = journals as u64 * segment;
     match sizes.ahead_max {
         Some(ahead) => tracing::info!(
-            "journals: {journals} on {} of disk, so each uses {} of a segment, and takes at most \
-             {} ahead of its entries",
+            "journals (write-ahead logs): {journals}. The disk has only {}, so each uses files of \
+             up to {}, and reserves at most {} in advance",
             mib(ring.disk_bytes),
             mib(sizes.segment_limit),
             mib(ahead)
         ),
         None => tracing::info!(
-            "journals: {journals} with segments of {}, which keep at least {} whatever \
-             --journal-bytes says, and take up to {} of the disk while all are busy",
+            "journals (write-ahead logs): {journals}, in files of {}. They keep at least {} on the \
+             disk whatever --journal-bytes says, and take up to {} under load",
             ByteSize(segment),
             ByteSize(least),
             ByteSize(ring.journal_bytes.max(least).saturating_add(RING_SEGMENTS * least))

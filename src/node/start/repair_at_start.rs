@@ -79,7 +79,7 @@ pub fn repair_at_start(
             let is_first = logged_position.replace(position) != Some(position);
             if is_first {
                 tracing::error!(
-                    "group {group}: damaged entry at position {position}, behind the last \
+                    "Raft group {group}: damaged entry at position {position}, behind the last \
                      checkpoint: this node takes part in nothing before another one has given it \
                      what is damaged"
                 );
@@ -135,7 +135,7 @@ fn repair_headers(
     healed.retain(|segment| source.read(group, *segment, 0, &mut [0; ENTRY_ALIGN_BYTES]).is_ok());
     for segment in &healed {
         tracing::warn!(
-            "group {group}: the disk couldn't read the header of segment {segment}, so it was \
+            "Raft group {group}: the disk couldn't read the header of segment {segment}, so it was \
              written again. Check the disk"
         );
     }
@@ -181,31 +181,31 @@ fn repair(
             .and_then(|client| damage.repair(source, &mut Asked { client, node }, write));
         match repaired {
             Ok(Repaired::Nothing) if should_log => {
-                tracing::warn!("group {group}: node {node} doesn't have it yet");
+                tracing::warn!("Raft group {group}: node {node} doesn't have it yet");
             }
             Ok(Repaired::Nothing) => {}
             Ok(Repaired::Trimmed) => {
                 tracing::warn!(
-                    "group {group}: node {node}, which leads it, has let go of what is damaged"
+                    "Raft group {group}: node {node}, which leads it, has let go of what is damaged"
                 );
                 outcome = Repaired::Trimmed;
             }
             Ok(Repaired::Entries(entries)) => {
                 tracing::warn!(
-                    "group {group}: {entries} damaged entries from position {position} on are \
+                    "Raft group {group}: {entries} damaged entries from position {position} on are \
                      whole again: node {node} had them"
                 );
                 return Repaired::Entries(entries);
             }
             Ok(Repaired::CutOff) => {
                 tracing::warn!(
-                    "group {group}: cut off a damaged entry at position {position}, and all behind \
-                     it: no voter has an intact copy. Their records may have been acknowledged. \
-                     Check the disk"
+                    "Raft group {group}: cut off a damaged entry at position {position}, and all \
+                     behind it: no voter has an intact copy. Their records may have been \
+                     acknowledged. Check the disk"
                 );
                 return Repaired::CutOff;
             }
-            Err(why) if should_log => tracing::warn!("group {group}: from node {node}: {why}"),
+            Err(why) if should_log => tracing::warn!("Raft group {group}: from node {node}: {why}"),
             Err(_) => {}
         }
     }
@@ -218,7 +218,8 @@ fn repair(
     {
         let nodes: Vec<String> = doubt.unheard.iter().map(NodeId::to_string).collect();
         tracing::warn!(
-            "group {group}: the entry is no torn tail: {}. Start the nodes that may have it: {}",
+            "Raft group {group}: the entry is no torn tail: {}. Start the nodes that may have it: \
+             {}",
             doubt.tail.sign,
             nodes.join(", ")
         );

@@ -40,7 +40,7 @@ macro_rules! reasons {
 reasons! {
     /// Why `hutong cluster balance` proposes a move.
     Motive {
-        LeavesCatalog = 1: "every node copies group 0",
+        LeavesCatalog = 1: "every node copies Raft group 0",
         SpreadsTopic = 2: "other shards lead less of the topic",
         RelievesShard = 3: "its shard leads too many partitions",
     }
@@ -58,7 +58,7 @@ reasons! {
     /// Why a move makes no progress.
     Obstacle {
         Turn = 1: "other moves come first",
-        NoAnswer = 2: "the target group doesn't answer: see 'hutong cluster status'",
+        NoAnswer = 2: "the target Raft group doesn't answer: see 'hutong cluster status'",
         Replicas = 3: "a replica of the target is down, behind or cut off from its leader: see \
                        'hutong cluster status'",
         Transactions = 4: "an open transaction can't move along: end it, or start the nodes of \
@@ -78,7 +78,8 @@ reasons! {
         Asked = 1: "an operator asked for that",
         NoSpace = 2: "the target's disk is too full: free space, or choose another target",
         Unreadable = 3: "records couldn't be read: repair or trim the partition first",
-        TooManyQueues = 4: "the target group has no room for more queues: choose another target",
+        TooManyQueues = 4: "the target Raft group has no room for more queues: choose another \
+                            target",
         Misfit = 5: "the copy didn't match the partition: begin the move again",
         Restored = 6: "the cluster was restored or recovered: begin the move again",
         Interrupted = 7: "it was interrupted while transactions moved along: begin the move again",

@@ -108,7 +108,10 @@ fn trap_uploads_that_fail_for_long_are_a_problem_and_go_on_under_new_names() {
     assert_eq!((problems(cluster, 0), local_start(cluster)), (String::new(), 0));
     cluster.skip_ms(3_600_000);
     rest(cluster);
-    assert_eq!(problems(cluster, 0), "the uploads of group 0 are 60 minutes late: see the log");
+    assert_eq!(
+        problems(cluster, 0),
+        "the uploads of Raft group 0 are 60 minutes late: see the log"
+    );
     cluster.bucket.is_away = false;
     cluster.run_coarsely_ms(60_000);
     assert!(problems(cluster, 0).is_empty() && local_start(cluster) > 70);

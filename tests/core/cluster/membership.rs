@@ -84,7 +84,7 @@ fn begin_removal(cluster: &mut Cluster) {
 fn assert_not_forgotten(cluster: &mut Cluster, when: &str) {
     for node in 0..3 {
         let refused = cluster.change(node, Change::Forget { node: NODE }).expect_err(when);
-        assert!(refused.contains("node 3 is still needed: group "), "{when}: {refused}");
+        assert!(refused.contains("node 3 is still needed: Raft group "), "{when}: {refused}");
     }
 }
 

@@ -5,7 +5,7 @@ use hutong_core::shard::message::ShardMessage;
 use hutong_core::shard::output::Output;
 
 const CROWDED: RaftGroupId = RaftGroupId(1);
-const MOVES: &str = " of topic t moves from group ";
+const MOVES: &str = " of topic t moves from Raft group ";
 
 /// A cluster with `hutong.balance=all` whose three partitions lie in one group.
 fn crowded(layout: Layout) -> Cluster {
@@ -92,7 +92,7 @@ fn nothing_moves_by_reports_that_have_stopped_coming() {
     cluster.hang(2, is_report);
     load(cluster, 70, [20; 3]);
     assert_eq!(moves(cluster), 0);
-    cluster.assert_said(0, "nothing is moved by load while node 0 doesn't report on group 2");
+    cluster.assert_said(0, "nothing is moved by load while node 0 doesn't report on Raft group 2");
 }
 
 #[test]

@@ -43,7 +43,7 @@ def scenario(stage: Stage) -> None:
 
     mirror = f"hutong mirror --from-config {kafka.login} --user mirror --password-file password"
     said = here(f"{mirror} check")
-    check("the password of ann" in said and "1 group" in said and "AUTHORIZATION" not in said, said)
+    check("the password of ann" in said and "1 consumer group" in said and "AUTHORIZATION" not in said, said)
     said = here(f"hutong mirror check --from {kafka.tls['bootstrap.servers']}", status=1)
     check("TLS" in said and "--from-config" in said, said)
     said = here(f"hutong mirror check --from-config {stage.properties('tls', kafka.tls)}", status=1)

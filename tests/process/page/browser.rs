@@ -18,7 +18,7 @@ pub struct Browser {
 impl Browser {
     pub fn at(broker: &Broker) -> Browser {
         let said = broker.said();
-        let (_, rest) = said.rsplit_once("page at ").expect("it has a page");
+        let (_, rest) = said.rsplit_once("web UI at ").expect("it has a page");
         let (_, rest) = rest.split_once("://").unwrap();
         Browser { address: rest.split('/').next().unwrap().to_owned(), token: "none".into() }
     }

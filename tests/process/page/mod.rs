@@ -178,7 +178,7 @@ fn a_port_that_is_taken_is_a_warning() {
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = taken.local_addr().unwrap().to_string();
     let broker = Broker::start(1, &["--page", &address]);
-    assert!(broker.said().contains(&format!("no page at {address}")), "{}", broker.said());
+    assert!(broker.said().contains(&format!("no web UI at {address}")), "{}", broker.said());
 }
 
 #[test]

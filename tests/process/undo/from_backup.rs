@@ -64,7 +64,7 @@ fn a_topic_comes_back_with_its_offsets_settings_groups_and_queues_and_nothing_el
         hutong consume other -g billing --until-end
         hutong group alter workers -c share.record.lock.duration.ms=50000
         hutong topic delete orders jobs gone
-        says 'orders is restored: 850 records in 3 partitions, 1 group' \
+        says 'orders is restored: 850 records in 3 partitions, 1 consumer group' \
             topic restore place orders jobs
         is "$(names)" 'jobs orders other'
         { records orders; settings; } | diff before -

@@ -49,7 +49,7 @@ impl Layout {
         {
             return Err(format!(
                 "node {id} {SHARDS_UNKNOWN}: try again when 'hutong cluster status' shows a leader \
-                 for each group"
+                 for each Raft group"
             ));
         }
         let mut next = self.next();

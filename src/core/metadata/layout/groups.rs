@@ -206,13 +206,13 @@ impl Layout {
         let members = self.count_members();
         if copies == 0 || copies > members {
             return Err(format!(
-                "groups of {copies} replicas can't be: there are {members} nodes to hold them"
+                "Raft groups of {copies} replicas can't be: there are {members} nodes to hold them"
             ));
         }
         let room = self.room();
         if count == 0 || count > room {
             return Err(format!(
-                "a cluster has up to {GROUPS_MAX} groups: there are {}, so 1 to {room} can be \
+                "a cluster has up to {GROUPS_MAX} Raft groups: there are {}, so 1 to {room} can be \
                  added",
                 self.groups.len()
             ));

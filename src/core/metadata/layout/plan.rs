@@ -121,8 +121,8 @@ impl Layout {
         };
         if let Some(group) = next.groups.iter().position(is_stuck) {
             return Err(format!(
-                "no other node may lead group {group}: all that hold it are drained. Let one of \
-                 them lead again first, with 'hutong cluster drain NODE --undo'"
+                "no other node may lead Raft group {group}: all that hold it are drained. Let one \
+                 of them lead again first, with 'hutong cluster drain NODE --undo'"
             ));
         }
         next.plan_leaders(self, loads);
@@ -136,9 +136,9 @@ impl Layout {
     pub(crate) fn preferring(&self, group: RaftGroupId, to: NodeId) -> Result<Layout, String> {
         let mut next = self.next();
         let place = next.groups.get_mut(group.0 as usize);
-        let place = place.ok_or_else(|| format!("there is no group {group}"))?;
+        let place = place.ok_or_else(|| format!("there is no Raft group {group}"))?;
         let Some(at) = place.nodes.iter().position(|node| *node == to) else {
-            return Err(format!("node {to} doesn't hold group {group}"));
+            return Err(format!("node {to} doesn't hold Raft group {group}"));
         };
         place.nodes[..=at].rotate_right(1);
         if next.first(group) != Some(to) {
@@ -314,7 +314,9 @@ pub(super) mod tests {
             .draining(NodeId(2), true, Loads::NONE)
             .unwrap();
         assert!(
-            two.draining(NodeId(3), true, Loads::NONE).unwrap_err().contains("may lead group 0")
+            two.draining(NodeId(3), true, Loads::NONE)
+                .unwrap_err()
+                .contains("may lead Raft group 0")
         );
         // Three of the five nodes hold group 1. A group without other replicas stays where it is.
         let five = Layout::formed(5, &nodes(&[1, 2, 3, 4, 5])).with_groups(5, 1, |_| true).unwrap();
@@ -324,7 +326,9 @@ pub(super) mod tests {
             .draining(NodeId(3), true, Loads::NONE)
             .unwrap();
         assert!(
-            two.draining(NodeId(4), true, Loads::NONE).unwrap_err().contains("may lead group 1")
+            two.draining(NodeId(4), true, Loads::NONE)
+                .unwrap_err()
+                .contains("may lead Raft group 1")
         );
         assert!(two.draining(NodeId(5), true, Loads::NONE).is_ok());
     }

@@ -109,12 +109,12 @@ impl Layout {
         } else if stopped.len() < 3 {
             "add nodes in other racks, until there are three racks"
         } else if groups.contains(&CATALOG_GROUP) {
-            "group 0 is on all nodes, so add nodes to other racks until none has half of them"
+            "Raft group 0 is on all nodes, so add nodes to other racks until none has half of them"
         } else {
             "they have too few replicas, or too many for the nodes of the other racks"
         };
         let (count, all) = (groups.len(), self.groups.len());
-        Some(format!("the loss of rack {rack} would stop {count} of the {all} groups: {cure}"))
+        Some(format!("the loss of rack {rack} would stop {count} of the {all} Raft groups: {cure}"))
     }
 }
 
@@ -150,7 +150,7 @@ mod tests {
         assert!(
             four.rack_warning(BTreeSet::new)
                 .unwrap()
-                .contains("rack a would stop 1 of the 7 groups: group 0")
+                .contains("rack a would stop 1 of the 7 Raft groups: Raft group 0")
         );
         let six = join(&join(&four, 5, "b"), 6, "c");
         assert_eq!((six.rack_warning(BTreeSet::new), by_node(&held(&six))), (None, vec![3; 6]));

@@ -121,7 +121,7 @@ impl Layout {
                 false => self.why_kept(group.0 as usize, &topics, &deleted),
             };
             match why {
-                Some(why) => return Err(format!("group {group} lies on {lost}. {why}")),
+                Some(why) => return Err(format!("Raft group {group} lies on {lost}. {why}")),
                 None => self.groups[group.0 as usize].nodes.clear(),
             }
         }
@@ -182,8 +182,8 @@ impl Layout {
             }
             check_majority(&place.nodes, &is_up).map_err(|lost| {
                 format!(
-                    "without node {id}, group {group} would lie on {lost}, and nothing could be \
-                     written any more. Start the others, or add a node first"
+                    "without node {id}, Raft group {group} would lie on {lost}, and nothing could \
+                     be written any more. Start the others, or add a node first"
                 )
             })?;
         }
@@ -266,7 +266,7 @@ mod tests {
             };
             let refused =
                 layout.without_node(NodeId(3), is_up, topics_in, Loads::NONE).unwrap_err();
-            assert!(refused.starts_with(&format!("group {alone} lies on node ")), "{refused}");
+            assert!(refused.starts_with(&format!("Raft group {alone} lies on node ")), "{refused}");
             assert!(refused.contains("that is no majority"), "{refused}");
             assert!(refused.contains("delete these (a, b, c and 2 more)"), "{refused}");
             // While the node runs, others can copy its groups.

@@ -108,7 +108,7 @@ impl Log {
         }
         self.transaction_counts.next_warning = counts_at.after_ms(WARNING_MS);
         let line = format!(
-            "group {}: its partitions keep {kept} aborted transactions, and refuse new \
+            "Raft group {}: its partitions keep {kept} aborted transactions, and refuse new \
              transactions at {most}: shorten the retention of their topics, or trim them",
             self.id
         );

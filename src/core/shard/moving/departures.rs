@@ -103,7 +103,10 @@ impl Moving<'_> {
             let name = format!("partition {number} of topic {}", topic.name);
             let departure = Departure::new(name, placement, log.replica.term(), self.now.time);
             let (name, from, to) = (&departure.name, placement.group, moving.target);
-            self.log(LogLevel::Info, format!("{name} is moving from group {from} to group {to}"));
+            self.log(
+                LogLevel::Info,
+                format!("{name} is moving from Raft group {from} to group {to}"),
+            );
             self.state.departures.insert(moving.copy, departure);
         }
     }
@@ -117,7 +120,10 @@ impl Moving<'_> {
         let Departure { name, placement, .. } = departure;
         if let Some(arrived) = self.catalog.placement(copy) {
             let (from, to) = (placement.group, arrived.group);
-            self.log(LogLevel::Info, format!("{name} has moved from group {from} to group {to}"));
+            self.log(
+                LogLevel::Info,
+                format!("{name} has moved from Raft group {from} to group {to}"),
+            );
         } else if let Some(why) = self.catalog.cancellation(placement.first_key) {
             self.log(LogLevel::Warn, format!("the move of {name} was cancelled, because {why}"));
         }

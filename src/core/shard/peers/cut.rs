@@ -114,7 +114,7 @@ impl Cut {
         for (group, led) in &ends {
             let loyal = after.replicas(*group).filter(|cut| cut.counts && cut.term == led.term);
             if progress[group].term != led.term || 2 * loyal.count() <= led.voters.into() {
-                return Err(format!("group {group} is changing its leader"));
+                return Err(format!("Raft group {group} is changing its leader"));
             }
         }
         Ok(Cut {
@@ -150,7 +150,7 @@ impl Round {
         let is_behind = |led: &GroupCut| led.committed < appended[&led.group];
         while let Some(led) = self.leaders(groups)?.into_values().find(is_behind) {
             if shards.time_after(COMMIT_PAUSE) - began > COMMIT_TIMEOUT {
-                return Err(format!("group {} doesn't commit its entries", led.group));
+                return Err(format!("Raft group {} doesn't commit its entries", led.group));
             }
             self = self.again(shards, 0);
         }
@@ -173,5 +173,5 @@ impl Round {
 
 /// The error message for a group that can't be backed up because no leader answers.
 pub fn leaderless(group: RaftGroupId) -> String {
-    format!("group {group} has no leader that answers")
+    format!("Raft group {group} has no leader that answers")
 }

@@ -157,8 +157,8 @@ fn misfits(own: &Hello, hello: &Hello) -> Option<String> {
     let fit = one.groups == other.groups && one.segment_bytes == other.segment_bytes;
     (!fit).then(|| {
         format!(
-            "node {} was made with {} groups and segments of {} bytes, node {} with {} groups and \
-             segments of {} bytes: start all nodes of a new cluster with the same --groups and \
+            "node {} was made with {} Raft groups and segments of {} bytes, node {} with {} groups \
+             and segments of {} bytes: start all nodes of a new cluster with the same --groups and \
              --segment-bytes, and the wrong one with an empty data directory",
             one.node, one.groups, one.segment_bytes, other.node, other.groups, other.segment_bytes
         )

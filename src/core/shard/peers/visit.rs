@@ -206,7 +206,7 @@ impl Change {
             Change::Drain { node, drains } => layout.draining(*node, *drains, loads),
             Change::Transfer { group, to } => match layout.preferring(*group, *to) {
                 Ok(_) if !is_up(*to) => {
-                    Err(format!("node {to} can't be reached, so it can't lead group {group}"))
+                    Err(format!("node {to} can't be reached, so it can't lead Raft group {group}"))
                 }
                 next => next,
             },

@@ -39,9 +39,9 @@ impl Repairs {
                 damage.state = State::Hopeless { until };
                 self.metrics.damaged += 1;
                 let line = format!(
-                    "group {}: the entry at position {at} is as node {node} has it, so it isn't \
-                     damage of the disk that keeps readers from what they want; compare the nodes \
-                     with 'hutong journal verify --against'",
+                    "Raft group {}: the entry at position {at} is as node {node} has it, so it \
+                     isn't damage of the disk that keeps readers from what they want; compare the \
+                     nodes with 'hutong journal verify --against'",
                     group.log.id
                 );
                 outputs.push_back(Output::Log { level: LogLevel::Error, line });
@@ -186,7 +186,7 @@ fn told(group: &RaftGroup, at: Position, found_by: FoundBy, is_repairable: bool)
         FoundBy::Trace => "the disk has an old entry in its place".to_string(),
         FoundBy::Disk => "the disk can't read it".to_string(),
     };
-    let place = format!("group {id}: damaged entry in segment {segment} at position {at}");
+    let place = format!("Raft group {id}: damaged entry in segment {segment} at position {at}");
     match is_repairable {
         true => format!("{place}: consumers wait while other nodes are asked for it; {by}"),
         false => format!(
@@ -305,7 +305,7 @@ impl Repair<'_> {
         self.repairs.give_up(group, at, now);
         if is_first {
             let line = format!(
-                "group {group}: no other node that can be reached has the damaged entry at \
+                "Raft group {group}: no other node that can be reached has the damaged entry at \
                  position {at}: consumers get KAFKA_STORAGE_ERROR, and the nodes are asked \
                  again from time to time"
             );
@@ -340,8 +340,8 @@ impl Repair<'_> {
             }
             Err(why) => {
                 let line = format!(
-                    "group {group}: node {from} was asked for the damaged entry at position {at}: \
-                     {why}"
+                    "Raft group {group}: node {from} was asked for the damaged entry at position \
+                     {at}: {why}"
                 );
                 self.outputs.push_back(Output::Log { level: LogLevel::Error, line });
             }
@@ -429,7 +429,7 @@ impl Repair<'_> {
         self.repairs.metrics.repaired += 1;
         self.repairs.end(group, at, true);
         let line = format!(
-            "group {group}: the damaged entry in segment {segment} at position {position} is \
+            "Raft group {group}: the damaged entry in segment {segment} at position {position} is \
              whole again: node {node} had it"
         );
         self.outputs.push_back(Output::Log { level: LogLevel::Warn, line });

@@ -51,7 +51,7 @@ impl fmt::Display for Uncounted {
         f.write_str(match self {
             Uncounted::Missing => "isn't created yet",
             Uncounted::Filling => "waits for a snapshot, or is being filled from one",
-            Uncounted::Withdrawn => "takes no part in its group; the log says why",
+            Uncounted::Withdrawn => "takes no part in its Raft group; the log says why",
             Uncounted::Learner => "has no vote yet",
             Uncounted::Leaderless => "hears no leader",
             Uncounted::Behind => "is catching up with its leader",

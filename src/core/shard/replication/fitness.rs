@@ -139,7 +139,7 @@ impl RaftGroup {
         let hangs = |request| {
             let seconds = (STUCK_CHECKS * BALANCE_INTERVAL).as_secs();
             let line = format!(
-                "group {id}: the disk has finished no {request} for {seconds} s; another node \
+                "Raft group {id}: the disk has finished no {request} for {seconds} s; another node \
                  leads the group meanwhile, if one can"
             );
             Some((LogLevel::Error, line))
@@ -147,10 +147,10 @@ impl RaftGroup {
         // A full disk was already logged when there was no space for a segment.
         match (before, trouble) {
             (Some(DiskFault::Stuck), None) => {
-                Some((LogLevel::Info, format!("group {id}: the disk takes writes again")))
+                Some((LogLevel::Info, format!("Raft group {id}: the disk takes writes again")))
             }
             (Some(DiskFault::StuckReading), None) => {
-                Some((LogLevel::Info, format!("group {id}: the disk finishes reads again")))
+                Some((LogLevel::Info, format!("Raft group {id}: the disk finishes reads again")))
             }
             (None | Some(DiskFault::StuckReading), Some(DiskFault::Stuck)) => hangs("write"),
             (None | Some(DiskFault::Stuck), Some(DiskFault::StuckReading)) => hangs("read"),

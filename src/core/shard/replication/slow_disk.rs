@@ -105,8 +105,8 @@ impl SlowDisk {
             self.is_slow = true;
             self.lagged = now;
             let line = format!(
-                "group {id}: the disk is too slow: it lacks {} KiB that the other nodes have on \
-                 disk, and would hold up producers; another node leads the group, if one can, \
+                "Raft group {id}: the disk is too slow: it lacks {} KiB that the other nodes have \
+                 on disk, and would hold up producers; another node leads the group, if one can, \
                  until the disk has kept up for {} s",
                 commit.0.saturating_sub(flushed.0) >> 10,
                 self.probation.as_secs()
@@ -117,6 +117,7 @@ impl SlowDisk {
             self.lagged = now;
         }
         self.is_slow = now.since(self.lagged) < self.probation;
-        (!self.is_slow).then(|| (LogLevel::Info, format!("group {id}: the disk keeps up again")))
+        (!self.is_slow)
+            .then(|| (LogLevel::Info, format!("Raft group {id}: the disk keeps up again")))
     }
 }

@@ -170,7 +170,7 @@ impl<'a> Context<'a> {
 
     /// Logs a line about the group.
     pub(super) fn log(&mut self, level: LogLevel, line: &str) {
-        let line = format!("group {}: {line}", self.group.log.id);
+        let line = format!("Raft group {}: {line}", self.group.log.id);
         self.outputs.push_back(Output::Log { level, line });
     }
 }

@@ -199,8 +199,8 @@ impl LastNode<'_> {
         let Journals { mut settled, commands, ends, losses } =
             self.apply_journals(files, source, progress)?;
         let catalog_group = settled.get_mut(&CATALOG_GROUP);
-        let catalog_group =
-            catalog_group.ok_or_else(|| "group 0, which has the catalog, isn't here".to_owned())?;
+        let catalog_group = catalog_group
+            .ok_or_else(|| "Raft group 0, which has the catalog, isn't here".to_owned())?;
         let found = catalog_group.catalog.take();
         let mut catalog =
             found.unwrap_or_else(|| Catalog::new(self.groups, self.formed, self.formed_level));
@@ -257,7 +257,7 @@ impl LastNode<'_> {
             files.group == CATALOG_GROUP || !files.checkpoint.as_deref().is_some_and(is_marker)
         };
         let unknown = |group: RaftGroupId, entry: Undecodable| {
-            format!("group {group}: {entry}. Use the release that has written it")
+            format!("Raft group {group}: {entry}. Use the release that has written it")
         };
         let mut all = Journals::default();
         let mut begun = Vec::new();
@@ -311,7 +311,7 @@ impl LastNode<'_> {
             return Ok(Some(found));
         };
         if loss == Loss::Journal {
-            return Err(refusal(format!("group {group}: {loss}")));
+            return Err(refusal(format!("Raft group {group}: {loss}")));
         }
         losses.insert(group, loss);
         Ok(Some(found).filter(|found| found.recovered.last.index.0 > 0))

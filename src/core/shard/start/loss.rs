@@ -15,9 +15,9 @@ use hutong_protocol::model::position::{Position, Term};
 
 /// The advice in the error message of a node that has lost files and has no other node to get them
 /// from.
-pub const CURE_ALONE: &str = "Put the group's folder back as it was, or restore the whole data \
-                              directory from a backup. To go on with what is left, run 'hutong \
-                              cluster recover' on the data directory";
+pub const CURE_ALONE: &str = "Put the Raft group's folder back as it was, or restore the whole \
+                              data directory from a backup. To go on with what is left, run \
+                              'hutong cluster recover' on the data directory";
 
 /// The part of a group's files that is lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -64,7 +64,7 @@ pub(crate) fn open_group(
     }
     let mut settled = Settled::new(manifest);
     for (file, why) in &settled.manifest.unreadable {
-        let line = format!("group {group}: dense file {file} can't be read: {why}");
+        let line = format!("Raft group {group}: dense file {file} can't be read: {why}");
         opened.notes.push((LogLevel::Info, line));
     }
     if !opened.group.is_filling() {
@@ -121,7 +121,7 @@ fn open_journal(
     if let Some(Doubt { tail: DamagedTail { position, sign, .. }, .. }) =
         doubt(config, files, &found)
     {
-        let why = format!("group {group}: damaged entry at position {position}: {sign}");
+        let why = format!("Raft group {group}: damaged entry at position {position}: {sign}");
         return Err(refusal(config, group, &why));
     }
     let members = members_at_start(config, group, &found);
@@ -130,10 +130,11 @@ fn open_journal(
     match loss_of(files, &found).or(lacks_members.then_some(Loss::Checkpoint)) {
         None => {}
         Some(loss) if !lacks_members && is_harmless(config, loss, &members) => {
-            notes.push((LogLevel::Error, format!("group {group}: {loss}; it goes on without")));
+            notes
+                .push((LogLevel::Error, format!("Raft group {group}: {loss}; it goes on without")));
         }
         Some(loss) if config.is_alone() => {
-            return Err(refusal(config, group, &format!("group {group}: {loss}")));
+            return Err(refusal(config, group, &format!("Raft group {group}: {loss}")));
         }
         Some(loss) => return Ok(open_filling(config, files, LogLevel::Error, &loss.to_string())),
     }
@@ -302,7 +303,8 @@ fn open_filling(config: &ShardConfig, files: &GroupFiles, level: LogLevel, why: 
     group.log.journal.cluster_tag = tag_to_write(config);
     group.log.journal.set_sizes(config.first_journal_sizes());
     group.filling = Some(Box::new(Filling::found(&files.segments, marker)));
-    let note = format!("group {id}: {why}: it takes no part in the group until it has a snapshot");
+    let note =
+        format!("Raft group {id}: {why}: it takes no part in the group until it has a snapshot");
     Opened { group, catalog: None, notes: vec![(level, note)] }
 }
 
@@ -469,7 +471,7 @@ fn checkpoint_of(files: &GroupFiles) -> Result<Checkpoint, String> {
     let problem = match &files.checkpoint {
         Some(bytes) if is_marker(bytes) => {
             let why = checkpoint::decode(bytes).err().unwrap_or_default();
-            return Err(format!("group {}: {why}", files.group));
+            return Err(format!("Raft group {}: {why}", files.group));
         }
         Some(bytes) => match checkpoint::decode(bytes) {
             Ok(checkpoint) => return Ok(checkpoint),
@@ -486,10 +488,10 @@ fn checkpoint_of(files: &GroupFiles) -> Result<Checkpoint, String> {
 
 fn notes(group: RaftGroupId, found: &Replayed) -> Vec<(LogLevel, String)> {
     let mut notes = Vec::new();
-    let mut note = |level, line: String| notes.push((level, format!("group {group}: {line}")));
+    let mut note = |level, line: String| notes.push((level, format!("Raft group {group}: {line}")));
     let (replayed, blocks) = (found.raft.len(), found.unreadable.len());
     if replayed > 0 {
-        note(LogLevel::Info, format!("read {replayed} journal entries behind the checkpoint"));
+        note(LogLevel::Info, format!("replayed the last {replayed} entries of its journal"));
     }
     if let Some(first) = found.unreadable.first() {
         let line = format!(

@@ -52,9 +52,9 @@ fn check(expected: &mut Owner, found: Owner, file: &str) -> Result<(), String> {
     }
     let group = expected.group;
     if ![ClusterTag::NONE, expected.cluster_tag].contains(&found.cluster_tag) {
-        Err(format!("group {group}: {file} belongs to another cluster"))
+        Err(format!("Raft group {group}: {file} belongs to another cluster"))
     } else if found.group != group {
-        Err(format!("group {group}: {file} belongs to group {}", found.group))
+        Err(format!("Raft group {group}: {file} belongs to group {}", found.group))
     } else {
         Ok(())
     }

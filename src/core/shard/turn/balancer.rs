@@ -164,10 +164,10 @@ impl Shard {
         let end_of = |group| {
             let Some(planned) = layout.first(group) else { return Ok(Position(0)) };
             if self.cluster.leading(group).is_none_or(|leader| leader.node != planned) {
-                return Err(format!("node {planned} can't take over group {group}"));
+                return Err(format!("node {planned} can't take over Raft group {group}"));
             }
             let end = self.reports.end_of(group, now);
-            end.ok_or_else(|| format!("node {planned} doesn't report on group {group}"))
+            end.ok_or_else(|| format!("node {planned} doesn't report on Raft group {group}"))
         };
         layout.group_ids().map(end_of).collect()
     }
@@ -181,7 +181,7 @@ impl Shard {
             let (from, to) = (layout.first(group)?, next.first(group)?);
             Some(BalancerMove {
                 at: now.wallclock,
-                what: format!("the leader of group {group}"),
+                what: format!("the leader of Raft group {group}"),
                 way: format!("from node {from} to node {to}"),
                 why: overload.to_string(),
             })
@@ -209,7 +209,7 @@ impl Shard {
             let made = BalancerMove {
                 at: now.wallclock,
                 what: BalancerMove::of_partition(&topic.name, partition),
-                way: format!("from group {from} to group {to}"),
+                way: format!("from Raft group {from} to group {to}"),
                 why: format!("it got {}, {cause}", rate_in_words(bytes_per_second)),
             };
             let (id, target) = (topic.id, Target::Group(to));

@@ -63,7 +63,7 @@ impl Shard {
         match leaderless {
             None => Ok(next),
             Some(group) => Err(format!(
-                "group {group} would move, and has no leader yet: wait until 'hutong cluster \
+                "Raft group {group} would move, and has no leader yet: wait until 'hutong cluster \
                  status' tells one, and try again"
             )),
         }
@@ -131,7 +131,7 @@ impl Shard {
                 _ => "may have it as a member, and no leader has told otherwise",
             };
             return Err(format!(
-                "node {node} {STILL_NEEDED}: group {group} {why}. Start any node that 'hutong \
+                "node {node} {STILL_NEEDED}: Raft group {group} {why}. Start any node that 'hutong \
                  cluster status' misses, and run 'hutong cluster remove {node}' again"
             ));
         }
@@ -144,7 +144,7 @@ impl Shard {
         let (layout, own) = (self.control.catalog.layout(), self.loads_for_replicas());
         if let Some(group) = layout.taken_by(next).find(|group| own.pinned.contains(group)) {
             return Err(format!(
-                "that balance would move group {group}, which has a pinned partition: run it \
+                "that balance would move Raft group {group}, which has a pinned partition: run it \
                  again, with the command of this node's release"
             ));
         }

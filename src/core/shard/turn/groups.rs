@@ -55,8 +55,8 @@ impl Shard {
         group.withdraw();
         let id = group.log.id;
         let line = format!(
-            "group {id}: {entry}. It is committed, so this node takes no part in the group any \
-             more. Start the node with the newest release that has run in this cluster"
+            "Raft group {id}: {entry}. It is committed, so this node takes no part in the group \
+             any more. Start the node with the newest release that has run in this cluster"
         );
         self.outputs.push_back(Output::Log { level: LogLevel::Error, line });
         self.refuse_all(index);

@@ -171,8 +171,8 @@ impl Shard {
             _ => "",
         };
         let reason = format!(
-            "group {group}: {what} failed: {failure}. What the disk holds is unknown now, so this \
-             node stops; nothing that was acknowledged depends on it{cure}"
+            "Raft group {group}: {what} failed: {failure}. What the disk holds is unknown now, so \
+             this node stops; nothing that was acknowledged depends on it{cure}"
         );
         self.outputs.push_back(Output::Fatal { reason });
     }

@@ -165,7 +165,8 @@ impl Shard {
             // acknowledged.
             let checkpoint = Bytes::from(marker(group, None));
             self.outputs.push_back(Output::RemoveGroup { group, checkpoint });
-            let line = format!("group {group} is held by other nodes now, and was deleted here");
+            let line =
+                format!("Raft group {group} is held by other nodes now, and was deleted here");
             self.outputs.push_back(Output::Log { level: LogLevel::Info, line });
             // A newer layout may already have given the group back.
             if let Some(layout) = self.control.layout().cloned() {
@@ -276,7 +277,7 @@ impl Holding<'_> {
                     return;
                 }
                 let line = format!(
-                    "group {group} was given to this node, and its directory can't be made: \
+                    "Raft group {group} was given to this node, and its directory can't be made: \
                      {failure}. It is tried again every {RETRY_AFTER:?}"
                 );
                 self.outputs.push_back(Output::Log { level: LogLevel::Error, line });

@@ -38,8 +38,8 @@ impl Shard {
             false => "Their consumers get KAFKA_STORAGE_ERROR until the file is put back",
         };
         let line = format!(
-            "group {id}: segment {segment} is missing in {}/group-{id}, and has records that are \
-             still wanted. {cure}",
+            "Raft group {id}: segment {segment} is missing in {}/group-{id}, and has records that \
+             are still wanted. {cure}",
             self.config.data_directory
         );
         self.outputs.push_back(Output::Log { level: LogLevel::Error, line });

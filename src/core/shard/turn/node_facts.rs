@@ -51,8 +51,8 @@ impl Shard {
             .balanced(|_| true, &self.loads_for_replicas())
             .is_ok_and(|balanced| balanced.groups != next.groups)
         {
-            let line = "some shards or racks have more groups than their share: 'hutong cluster \
-                        balance' spreads them evenly";
+            let line = "some shards or racks have more Raft groups than their share: 'hutong \
+                        cluster balance' spreads them evenly";
             self.outputs.push_back(Output::Log { level: LogLevel::Info, line: line.into() });
         }
         Some(next)

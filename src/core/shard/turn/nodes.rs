@@ -152,7 +152,7 @@ impl Shard {
                     self.repairs.trace_up_to(self.groups.at(index), at, FoundBy::CatchUp);
                 }
                 CatchUpWork::Note(level, line) => {
-                    let line = format!("group {group}: {line}");
+                    let line = format!("Raft group {group}: {line}");
                     self.outputs.push_back(Output::Log { level, line });
                 }
             }
@@ -420,8 +420,8 @@ impl Shard {
                 GroupWork::Lost(item) => self.lose(item),
                 GroupWork::Truncated(Truncated { at, first, last }) => {
                     let line = format!(
-                        "group {id}: entries {first} to {last} were cut off: the leader of term \
-                         {} has others there, and none of these was known to be committed",
+                        "Raft group {id}: entries {first} to {last} were cut off: the leader of \
+                         term {} has others there, and none of these was known to be committed",
                         group.log.replica.term()
                     );
                     self.outputs.push_back(Output::Log { level: LogLevel::Info, line });
@@ -431,9 +431,9 @@ impl Shard {
                 GroupWork::Differs(why) => {
                     group.withdraw();
                     let line = format!(
-                        "group {id}: the journal of this node differs from its leader's: {why}. \
-                         This node takes no part in the group any more. Compare the nodes with \
-                         'hutong journal verify'"
+                        "Raft group {id}: the journal of this node differs from its leader's: \
+                         {why}. This node takes no part in the group any more. Compare the nodes \
+                         with 'hutong journal verify'"
                     );
                     self.outputs.push_back(Output::Log { level: LogLevel::Error, line });
                     self.refuse_all(index);
@@ -450,22 +450,22 @@ impl Shard {
             LostEntries::Lost { leader, acknowledged, last } => {
                 group.wants_snapshot();
                 format!(
-                    "group {id}: this node has less than it acknowledged: node {leader}, which \
-                     leads, knows that entry {acknowledged} was on this disk, and the last one \
-                     here is {last}. The data directory is an older copy, or the disk has lost \
-                     what was written. This node takes no part in the group until it has a \
-                     snapshot"
+                    "Raft group {id}: this node has less than it acknowledged: node {leader}, \
+                     which leads, knows that entry {acknowledged} was on this disk, and the last \
+                     one here is {last}. The data directory is an older copy, or the disk has lost \
+                     what was written. This node takes no part in the group until it has a snapshot"
                 )
             }
             LostEntries::Older { leader, term, index, committed } => {
                 group.withdraw();
                 format!(
-                    "group {id}: node {leader}, which leads in term {term}, has data that is older \
-                     than what was acknowledged: entry {index} is another one there, and here all \
-                     up to {committed} were committed. Nothing is cut off here, and this node \
-                     takes no part in the group any more. To keep what it has, stop all nodes and \
-                     run 'hutong cluster recover' on its data directory; to go by what the others \
-                     have, stop it, remove it with 'hutong cluster remove', and add another node"
+                    "Raft group {id}: node {leader}, which leads in term {term}, has data that is \
+                     older than what was acknowledged: entry {index} is another one there, and \
+                     here all up to {committed} were committed. Nothing is cut off here, and this \
+                     node takes no part in the group any more. To keep what it has, stop all nodes \
+                     and run 'hutong cluster recover' on its data directory; to go by what the \
+                     others have, stop it, remove it with 'hutong cluster remove', and add another \
+                     node"
                 )
             }
         };

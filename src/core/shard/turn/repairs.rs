@@ -57,7 +57,7 @@ impl Shard {
             }
         };
         if is_news {
-            let line = format!("group {group}: a read for a backup has failed: {why}");
+            let line = format!("Raft group {group}: a read for a backup has failed: {why}");
             self.outputs.push_back(Output::Log { level: LogLevel::Error, line });
         }
     }

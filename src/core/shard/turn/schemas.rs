@@ -174,7 +174,7 @@ impl Shard {
         request: &LogRequest,
     ) -> Result<(), String> {
         let leader = self.cluster.leading(group).filter(|leader| leader.node != self.config.node);
-        let node = leader.ok_or_else(|| format!("group {group} has no leader"))?.node;
+        let node = leader.ok_or_else(|| format!("Raft group {group} has no leader"))?.node;
         // Below this level, the node at the end of a relay route may not know the request.
         let may_detour = self.control.catalog.level() >= FeatureLevel::SCHEMAS;
         match self.peers.ask_schemas(node, group, number, request, may_detour) {

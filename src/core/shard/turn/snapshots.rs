@@ -119,7 +119,7 @@ impl Shard {
                     self.outputs.push_back(Output::WriteCheckpoint { group, position, bytes });
                 }
                 FillWork::Note(level, line) => {
-                    let line = format!("group {group}: {line}");
+                    let line = format!("Raft group {group}: {line}");
                     self.outputs.push_back(Output::Log { level, line });
                 }
                 FillWork::Cleared => {
@@ -157,7 +157,7 @@ impl Shard {
         for to in replies {
             self.answer_standing(to, standing);
         }
-        let line = format!("group {id}: {line}");
+        let line = format!("Raft group {id}: {line}");
         self.outputs.push_back(Output::Log { level: LogLevel::Info, line });
         match catalog {
             Some(catalog) if id == CATALOG_GROUP => {

@@ -47,8 +47,8 @@ impl Shard {
             }
             (false, true) => {
                 let line = "this node is out of date: it lacks changes of topics, settings or \
-                            users that other nodes have. It hands its groups over and serves no \
-                            client until it has caught up: check its network and its disk";
+                            users that other nodes have. It hands its Raft groups over and serves \
+                            no client until it has caught up: check its network and its disk";
                 log(LogLevel::Warn, line.into());
             }
             (true, false) => log(LogLevel::Info, "this node is up to date".into()),

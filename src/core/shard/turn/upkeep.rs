@@ -219,8 +219,8 @@ impl Shard {
         let written = result.is_ok();
         if let Err(failure) = result {
             let line = format!(
-                "group {group}: the checkpoint could not be written: {failure:?}. The last one \
-                 stays; a restart reads more of the journal"
+                "Raft group {group}: the checkpoint could not be written: {failure:?}. The last \
+                 one stays; a restart reads more of the journal"
             );
             self.outputs.push_back(Output::Log { level: LogLevel::Warn, line });
         }
@@ -256,7 +256,8 @@ impl Shard {
                 }
             };
             let line = format!(
-                "group {group}: no disk space for segment {segment}. {what} until some is freed"
+                "Raft group {group}: no disk space for segment {segment}. {what} until some is \
+                 freed"
             );
             self.outputs.push_back(Output::Log { level: LogLevel::Error, line });
         }

@@ -53,7 +53,7 @@ impl Shard {
             }
             Visit::Ends { group, from } => {
                 let part = self.ends(group, from).map(|part| part.encode());
-                Some(part.map_err(|_| format!("no group {group} here")))
+                Some(part.map_err(|_| format!("no Raft group {group} here")))
             }
             Visit::Pulse => Some(Ok(self.pulse().encode())),
             Visit::SchemasCut => Some(Ok(self.tell_backup(&visit))),

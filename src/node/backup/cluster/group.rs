@@ -153,7 +153,7 @@ impl GroupCopy {
     ) -> Result<Option<Checkpoint>> {
         let Some(bytes) = self.from.checkpoint(group)? else { return Ok(None) };
         let checkpoint = checkpoint::decode(&bytes)
-            .map_err(|why| anyhow!("can't copy group {group} of {}: {why}", self.from))?;
+            .map_err(|why| anyhow!("can't copy Raft group {group} of {}: {why}", self.from))?;
         target.write(&target.group(group)?, "checkpoint", &bytes)?;
         Ok(Some(checkpoint))
     }
@@ -164,8 +164,8 @@ impl GroupCopy {
         let has_begun_anew = self.go_on(cut, pace)?;
         ensure!(
             !has_begun_anew,
-            "group {} of {} lets go of its journal faster than it can be copied: allow more with \
-             --per-second, raise --journal-bytes, or try again when less is produced",
+            "Raft group {} of {} lets go of its journal faster than it can be copied: allow more \
+             with --per-second, raise --journal-bytes, or try again when less is produced",
             cut.group,
             self.from
         );

@@ -204,7 +204,7 @@ impl Backup<'_> {
         self.each(&leaders, GroupCopy::prepare)?;
         let cut = found.cut(&groups, order.appended)?;
         let made_at_ms = now_ms();
-        ensure!(found.groups()? == all, "groups keep being added: try again later");
+        ensure!(found.groups()? == all, "Raft groups keep being added: try again later");
         // The journals' ends are chosen, so the data that is left to copy no longer grows. The
         // backup's default time limit is therefore lifted. A limit from the operator still applies.
         self.pace.may_finish = order.limits.catch_up.is_none();
@@ -215,7 +215,7 @@ impl Backup<'_> {
             let copy = self.copies.get_mut(&group).expect("it was chosen");
             if !copy.ends_at(led) {
                 copy.forget_journal(&self.target)?;
-                anyhow::bail!("group {group} keeps changing its leader: try again later");
+                anyhow::bail!("Raft group {group} keeps changing its leader: try again later");
             }
         }
         Ok((Progress { until: cut.progress, has_whole_transactions: true }, made_at_ms))
@@ -303,7 +303,7 @@ impl Backup<'_> {
         )?;
         ensure!(
             alone.emptied.is_empty(),
-            "groups without a leader have just got partitions of {}: try again",
+            "Raft groups without a leader have just got partitions of {}: try again",
             alone.emptied_in_words()
         );
         whole::check_all(

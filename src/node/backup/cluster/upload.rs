@@ -222,10 +222,10 @@ impl Backup<'_> {
         let groups = Vec::from_iter(self.copies.keys().copied());
         let made_at_ms = now_ms();
         let cut = found.cut(&groups, &appended)?;
-        ensure!(found.groups()? == groups, "groups keep being added: try again later");
+        ensure!(found.groups()? == groups, "Raft groups keep being added: try again later");
         for (group, copy) in &mut self.copies {
             copy.follow(cut.ends[group], &mut self.pace)?;
-            ensure!(copy.ends_at(cut.ends[group]), "group {group} keeps changing its leader");
+            ensure!(copy.ends_at(cut.ends[group]), "Raft group {group} keeps changing its leader");
             copy.upload_held(&needed, &self.target, uploader, &mut self.pace)?;
         }
         pins.release();

@@ -10,7 +10,7 @@ use hutong_protocol::model::position::LogIndex;
 /// The balancer's window, the life of a report, and time to commit the decision.
 const LOAD_AGE_MAX: u64 = 8 * SECOND;
 /// In the log, these words stand before the group that the balancer takes a partition from.
-const MOVES_FROM: &str = " moves from group ";
+const MOVES_FROM: &str = " moves from Raft group ";
 
 /// The last growth of each group's journal.
 #[derive(Debug, Default)]

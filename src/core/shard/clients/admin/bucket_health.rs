@@ -41,7 +41,7 @@ impl AdminRequests {
             && delay_ms > PACK_DELAY_MS_MAX
         {
             health.problems.push(format!(
-                "the uploads of group {group} are {} minutes late: see the log",
+                "the uploads of Raft group {group} are {} minutes late: see the log",
                 delay_ms / 60_000
             ));
         }

@@ -111,7 +111,7 @@ fn told(raft_group: RaftGroupId, deleted: &[Record], why: &str, hours: i64) -> S
         names.push(format!("and {} more", deleted.len() - NAMES_MAX));
     }
     format!(
-        "group {raft_group}: the longest idle consumer groups are deleted with their offsets, \
+        "Raft group {raft_group}: the longest idle consumer groups are deleted with their offsets, \
          because {why}: {}. Each was idle for {hours} h or more. Delete groups that aren't needed, \
          or set offsets.retention.minutes",
         names.join(", ")

@@ -315,7 +315,7 @@ impl Fetches {
                 .get(group_id)
                 .is_some_and(|group| group.log.journal.start() <= position)
         {
-            let line = format!("group {group_id}: a journal read failed: {failure:?}");
+            let line = format!("Raft group {group_id}: a journal read failed: {failure:?}");
             context.outputs.push_back(Output::Log { level: LogLevel::Error, line });
             // A bad sector doesn't fail the fetches that wait for this read. They go on as they do
             // around any other damaged journal entry.

@@ -50,7 +50,7 @@ const NOT_FOUND: Refusal = (ErrorCode::GROUP_ID_NOT_FOUND, "There is no such sha
 /// Refuses ids that no share group or member can have.
 pub(super) fn check_ids(group: &str, member: &str) -> Result<(), Refusal> {
     if !(1..=CONSUMER_GROUP_NAME_BYTES_MAX).contains(&group.len()) {
-        return Err((ErrorCode::INVALID_REQUEST, "The id of a group has 1 to 1024 bytes."));
+        return Err((ErrorCode::INVALID_REQUEST, "The id of a share group has 1 to 1024 bytes."));
     }
     match member.chars().count() {
         1..=MEMBER_ID_CHARS_MAX => Ok(()),
@@ -80,11 +80,11 @@ pub(super) fn route<'g>(
 ) -> Result<(&'g Log, &'g Members), Refusal> {
     rights
         .group(id)
-        .map_err(|code| (code, "No ACL allows this client to do that with the group."))?;
+        .map_err(|code| (code, "No ACL allows this client to do that with the share group."))?;
     if !(1..=CONSUMER_GROUP_NAME_BYTES_MAX).contains(&id.len()) {
-        return Err((ErrorCode::INVALID_GROUP_ID, "The id of a group has 1 to 1024 bytes."));
+        return Err((ErrorCode::INVALID_GROUP_ID, "The id of a share group has 1 to 1024 bytes."));
     }
-    let elsewhere = (ErrorCode::NOT_COORDINATOR, "Another broker coordinates the group.");
+    let elsewhere = (ErrorCode::NOT_COORDINATOR, "Another broker coordinates the share group.");
     let log = &groups.get(catalog.coordinator_of(id)).ok_or(elsewhere)?.log;
     match (&log.leaders.queues.leader, &log.leaders.consumer_groups.leader) {
         (Some(leader), Some(consumers)) => {
@@ -112,13 +112,14 @@ pub(crate) fn check_empty(
 ) -> Result<bool, Refusal> {
     let (_, members) = route(catalog, groups, rights, id)?;
     if members.group(id).is_some() {
-        return Err((ErrorCode::NON_EMPTY_GROUP, "The group has members: stop them first."));
+        return Err((ErrorCode::NON_EMPTY_GROUP, "The share group has members: stop them first."));
     }
     let Some(group) = catalog.share_groups().get(id) else { return Ok(false) };
     let CoordinatorStart { time: began, catalog_version: version } = members.since;
     let config = catalog.group_configs().of_share(id);
     if group.since <= version && now < began.after_ms(2 * config.heartbeat_ms) {
-        let why = "The coordinator is new, and still waits for the group's members. Try again.";
+        let why =
+            "The coordinator is new, and still waits for the share group's members. Try again.";
         return Err((ErrorCode::COORDINATOR_LOAD_IN_PROGRESS, why));
     }
     Ok(true)

@@ -264,7 +264,7 @@ impl Sharing<'_> {
         if all.is_empty() {
             return Ok(false);
         }
-        let unknown = (ErrorCode::INVALID_RECORD_STATE, "The group has got no such records.");
+        let unknown = (ErrorCode::INVALID_RECORD_STATE, "The share group has got no such records.");
         let spot = Spot::find(self.catalog, &call.group, named).ok_or(unknown)?;
         let log = &self.groups.get(spot.place.group).ok_or(unknown)?.log;
         if spot.start(log, self.now) != Some(Start::Begun) {

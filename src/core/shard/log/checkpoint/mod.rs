@@ -220,7 +220,7 @@ pub fn owner_of(bytes: &[u8]) -> Option<Owner> {
 /// The defect of the checkpoint, worded as the end of a sentence.
 pub fn decode(bytes: &[u8]) -> Result<Checkpoint, String> {
     if is_marker(bytes) {
-        return Err("the group is being brought up by a snapshot of another node, which begins \
+        return Err("the Raft group is being brought up by a snapshot of another node, which begins \
                     again when this one is started"
             .into());
     }
